@@ -8,6 +8,7 @@
 import { channel } from "node:diagnostics_channel";
 import type { OwnershipKind } from "./errors.ts";
 
+/** A message on the diagnostics channel `quorate:ownership`. */
 export interface OwnershipDiagnostics {
   readonly kind: OwnershipKind;
   readonly event: "held" | "failed" | "released" | "lost";
@@ -16,29 +17,39 @@ export interface OwnershipDiagnostics {
   readonly token: bigint;
   /** Milliseconds spent waiting (`held`, `failed`) or holding (`released`, `lost`). */
   readonly ms: number;
+  /** The error of a `failed` event, or why ownership ended. */
   readonly error: unknown;
 }
 
+/** A message on the diagnostics channel `quorate:registration`. */
 export interface RegistrationDiagnostics {
+  /** The service name. */
   readonly service: string;
+  /** The key in the store. */
   readonly key: string;
+  /** The current state. */
   readonly state: string;
   readonly epoch: number;
   readonly error: unknown;
 }
 
+/** A message on the diagnostics channel `quorate:resolution`. */
 export interface ResolutionDiagnostics {
   /**
    * `change`: the list changed. `failure`: a picked endpoint failed. `last-good`: the list was loaded from `cacheDir`.
    */
   readonly event: "change" | "failure" | "last-good";
+  /** The service name. */
   readonly service: string;
   readonly endpoints: number;
+  /** The store revision that this reflects. */
   readonly revision: bigint;
 }
 
+/** A message on the diagnostics channel `quorate:config`. */
 export interface ConfigDiagnostics {
   readonly event: "applied" | "rejected" | "last-good" | "incomplete";
+  /** The store revision that this reflects. */
   readonly revision: bigint;
   /** The affected paths. Values are never published. */
   readonly paths: readonly string[];

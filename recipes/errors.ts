@@ -44,7 +44,9 @@ export interface RecipeErrorDetails {
 /** Base class of the errors raised by recipes. Recipes also pass through the SDK's `ClientError`. */
 export class RecipeError extends Error {
   override readonly name: string = "RecipeError";
+  /** Stable error code. */
   readonly code: RecipeErrorCode;
+  /** Whether the requested change was applied. `unknown` for {@link UnconfirmedError}. */
   readonly outcome: Outcome;
 
   constructor(code: RecipeErrorCode, message: string, details: RecipeErrorDetails = {}) {
@@ -59,7 +61,9 @@ export class RecipeError extends Error {
  */
 export class SessionLostError extends RecipeError {
   override readonly name = "SessionLostError";
+  /** ID of the lease. */
   readonly leaseId: bigint;
+  /** Why the lease was lost. */
   readonly reason: LeaseLostReason;
 
   constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: RecipeErrorDetails = {}) {
@@ -86,7 +90,9 @@ export class OwnershipLostError extends RecipeError {
   override readonly name: string = "OwnershipLostError";
   /** Name of the lock or election. */
   readonly subject: string;
+  /** Fencing token of the ownership that ended. */
   readonly token: bigint;
+  /** Why ownership ended. */
   readonly reason: OwnershipLostReason;
 
   constructor(
@@ -125,6 +131,7 @@ export class LockLostError extends OwnershipLostError {
   override readonly name = "LockLostError";
 }
 
+/** The leadership is no longer held. Code `LEADERSHIP_LOST`. */
 export class LeadershipLostError extends OwnershipLostError {
   override readonly name = "LeadershipLostError";
 }

@@ -17,6 +17,7 @@ import {
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
+/** Options of {@link Barrier.hold}. */
 export interface HoldOptions extends WaitOptions {
   /**
    * Attaches the barrier to a session, so that it is released when the session ends, for example because the holder
@@ -41,6 +42,7 @@ export interface HoldOptions extends WaitOptions {
  * await new Barrier(client, "barriers/import").wait({ timeout: "10m" });
  */
 export class Barrier {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
 

@@ -24,6 +24,7 @@ import {
 import type { MutexOptions } from "../lock/mutex.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
+/** Options of {@link DoubleBarrier}. */
 export interface DoubleBarrierOptions extends MutexOptions {
   /** Number of participants per round, from 1 to 100. Must be the same for all users of the barrier. */
   readonly count: number;
@@ -49,7 +50,9 @@ const readyKey = (name: string): string => `${name}/ready`;
  * await handle.leave();
  */
 export class DoubleBarrier {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
+  /** Number of participants per round. */
   readonly count: number;
   readonly #client: Client;
   readonly #sessions: Sessions;

@@ -1,6 +1,7 @@
 // Configuration errors. They never contain secret values, so they are safe to log.
 import { RecipeError, type RecipeErrorDetails } from "../errors.ts";
 
+/** One validation problem in a configuration. */
 export interface ConfigIssue {
   /** Dot-separated path of the value; empty for the root. */
   readonly path: string;
@@ -12,6 +13,7 @@ export interface ConfigIssue {
 /** The configuration failed validation (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
 export class ConfigError extends RecipeError {
   override readonly name = "ConfigError";
+  /** The individual problems; empty if the error is not about specific values. */
   readonly issues: readonly ConfigIssue[];
 
   constructor(

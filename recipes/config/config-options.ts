@@ -4,6 +4,7 @@ import type { ConfigError } from "./config-error.ts";
 import type { ConfigSource } from "./config-sources.ts";
 import type { DeepReadonly } from "./config-tree.ts";
 
+/** Options of {@link loadConfig}. */
 export interface ConfigOptions<S extends StandardSchema> {
   /** Any Standard Schema (zod, valibot, arktype, ...), synchronous or asynchronous. Its output becomes `current`. */
   readonly schema: S;
@@ -31,16 +32,21 @@ export interface ConfigOptions<S extends StandardSchema> {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** One changed value. */
 export interface ConfigDifference {
+  /** Dot-separated path of the value. */
   readonly path: string;
   /** The old value, with secrets masked. */
   readonly before: unknown;
+  /** The new value, with secrets masked. */
   readonly after: unknown;
 }
 
+/** Details of an applied configuration update. */
 export interface ConfigChange {
   /** Store revision of the change; `0n` if it came from a static source. */
   readonly revision: bigint;
+  /** Name of the source. */
   readonly source: string;
   readonly differences: readonly ConfigDifference[];
   /** The changed paths that need a restart to take effect. */
@@ -49,7 +55,9 @@ export interface ConfigChange {
 
 /** An update that failed validation and was not applied. */
 export interface ConfigRejection {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** Name of the source. */
   readonly source: string;
   readonly error: ConfigError;
 }
@@ -68,8 +76,11 @@ export type ConfigOrigin =
   | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly reason: ConfigError }
   | { readonly kind: "lastGood"; readonly savedAt: string; readonly reason: ConfigError };
 
+/** Events of a {@link Config}. */
 export interface ConfigEvents<T> {
+  /** Emitted after each change has been applied. */
   change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
+  /** Emitted when an update fails validation. `current` is unchanged. */
   rejected: [rejection: ConfigRejection];
   /**
    * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being

@@ -3,7 +3,9 @@ import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
 import { safeEmit } from "../internal/safe-emit.ts";
 
+/** Events of a {@link ConfigSlice}. */
 export interface ConfigSliceEvents<Part> {
+  /** Emitted after each change has been applied. */
   change: [next: Part, previous: Part];
 }
 
@@ -22,6 +24,7 @@ export class ConfigSlice<Part> extends EventEmitter<ConfigSliceEvents<Part>> imp
     this.#onDispose = onDispose;
   }
 
+  /** The selector's result for the current configuration. */
   get current(): Part {
     return this.#current;
   }

@@ -16,7 +16,9 @@ export interface SourceProblem {
 
 /** A snapshot of a source's values. */
 export interface SourceState {
+  /** The source's values. */
   readonly tree: ConfigTree;
+  /** Structural errors. If there are any, the state is rejected. */
   readonly problems: readonly SourceProblem[];
   /** Store revision of the snapshot; `0n` for sources outside the cluster. */
   readonly revision: bigint;
@@ -26,6 +28,7 @@ export interface SourceState {
 export interface StaticSource {
   readonly kind: "static";
   readonly name: string;
+  /** Reads the source. A thrown error becomes `CONFIG_UNAVAILABLE`. */
   readonly read: () => SourceState | Promise<SourceState>;
 }
 
@@ -41,6 +44,7 @@ export interface LiveSource {
   readonly watch: (options: FollowOptions) => LiveFeed;
 }
 
+/** An entry of {@link ConfigOptions.sources}. */
 export type ConfigSource = StaticSource | LiveSource;
 
 export interface FollowOptions {
@@ -65,6 +69,7 @@ export const defaults = (tree: ConfigTree): StaticSource => ({
   read: () => ({ tree, problems: [], revision: noRevision }),
 });
 
+/** Options of {@link file}. */
 export interface FileOptions {
   /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
   readonly optional?: boolean;
@@ -93,6 +98,7 @@ export const file = (path: string, options: FileOptions = {}): StaticSource => (
 
 const emptyState: SourceState = { tree: {}, problems: [], revision: noRevision };
 
+/** Options of {@link env}. */
 export interface EnvOptions {
   /** Only variables with this prefix are read. The prefix is removed from the path. */
   readonly prefix: string;

@@ -12,6 +12,7 @@ import { isRetryable, retryDelayMs, type WaitOptions } from "../internal/waiting
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 
+/** Options of {@link Election}. */
 export interface ElectionOptions {
   /** The session to campaign with. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
@@ -19,7 +20,9 @@ export interface ElectionOptions {
 
 /** The leader of an election, or a candidate. */
 export interface Leader {
+  /** The key in the store. */
   readonly key: string;
+  /** ID of the lease. */
   readonly leaseId: bigint;
   /** Create revision of the key. Increases with every new leader; together with `key` it identifies the leader. */
   readonly epoch: bigint;
@@ -113,8 +116,11 @@ const anyValue = {
   decode: (stored: Uint8Array): Uint8Array => stored,
 };
 
+/** Result of {@link Election.inspect}. */
 export interface ElectionInspection {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** The current leader; `undefined` if there is none. */
   readonly leader: Leader | undefined;
   /** The other candidates, in the order in which they would be elected. */
   readonly candidates: readonly Leader[];
@@ -145,6 +151,7 @@ export interface ElectionInspection {
  * }
  */
 export class Election {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
   readonly #sessions: Sessions;
@@ -224,14 +231,17 @@ export class Elections {
     this.#options = options;
   }
 
+  /** Returns the election named `prefix + name`. */
   election(name: string): Election {
     return new Election(this.#client, (this.#options.prefix ?? "") + name, { session: this.#options.session });
   }
 
+  /** See {@link Election.campaign}. */
   campaign(name: string, value: string, options: WaitOptions = {}): Promise<Leadership> {
     return this.election(name).campaign(value, options);
   }
 
+  /** See {@link Election.lead}. */
   lead<T>(
     name: string,
     value: string,
@@ -241,6 +251,7 @@ export class Elections {
     return this.election(name).lead(value, body, options);
   }
 
+  /** See {@link Election.observe}. */
   observe(name: string, options: { readonly signal?: AbortSignal } = {}): LeaderWatch {
     return this.election(name).observe(options);
   }

@@ -16,6 +16,7 @@ import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";
 
+/** Options of {@link Group}. */
 export interface GroupOptions<S extends StandardSchema = StandardSchema> {
   /** Standard Schema (zod, valibot, arktype, ...) that validates member data. Default: any JSON value. */
   readonly schema?: S;
@@ -37,6 +38,7 @@ export interface GroupOptions<S extends StandardSchema = StandardSchema> {
  * console.log(list.members.map(({ id, data }) => `${id}: ${data.slots}`));
  */
 export class Group<S extends StandardSchema = StandardSchema> {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
   readonly #sessions: Sessions;

@@ -7,8 +7,11 @@ import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import type { MemberRecord } from "./member-record.ts";
 
+/** A member of a {@link Group}. */
 export interface GroupMember<T = unknown> {
+  /** The member ID, unique within the group. */
   readonly id: string;
+  /** The member's published data. */
   readonly data: T;
   /** Join time according to the member's clock; `undefined` if another client library wrote the key. */
   readonly since: Date | undefined;
@@ -18,8 +21,11 @@ export interface GroupMember<T = unknown> {
   readonly joinRevision: bigint;
 }
 
+/** A change of a group's members. */
 export interface MembersChange<T = unknown> {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** All members after the change, sorted by ID. */
   readonly members: readonly GroupMember<T>[];
   readonly joined: readonly GroupMember<T>[];
   /** Members that left gracefully. */
@@ -30,7 +36,9 @@ export interface MembersChange<T = unknown> {
   readonly updated: readonly GroupMember<T>[];
 }
 
+/** Events of a {@link GroupMemberList}. */
 export interface GroupEvents<T> {
+  /** Emitted after each change has been applied. */
   change: [change: MembersChange<T>];
   /** A key holds malformed JSON or data that fails the schema. The member's last valid version is kept. */
   invalid: [key: string, error: Error];
@@ -43,6 +51,7 @@ export interface GroupEvents<T> {
  * its last state, and {@link staleForMs} reports its age.
  */
 export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> implements AsyncDisposable {
+  /** The group name. */
   readonly group: string;
   readonly #range: ListWatch<MemberRecord<T>>;
   readonly #live = new LiveValue<readonly GroupMember<T>[]>([]);
@@ -67,6 +76,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     return this.#live.current;
   }
 
+  /** Returns the member with this ID, if any. */
   get(id: string): GroupMember<T> | undefined {
     return this.#members.get(id);
   }

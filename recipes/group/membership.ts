@@ -10,6 +10,7 @@ import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { type Author, checkedMemberId, encodeMember, readMember } from "./member-record.ts";
 
+/** Options of {@link Group.join}. */
 export interface JoinOptions<T = unknown> {
   /**
    * Member ID, without slashes. If another process later joins with the same ID, this membership becomes `replaced`.
@@ -31,7 +32,9 @@ export interface JoinOptions<T = unknown> {
  */
 export type MembershipState = "joining" | "joined" | "suspended" | "replaced" | "failed" | "left";
 
+/** Events of a {@link Membership}. */
 export interface MembershipEvents {
+  /** Emitted on every state transition. */
   state: [state: MembershipState, previous: MembershipState];
   /** An operation failed and is being retried, or an update was rejected. */
   warning: [error: unknown];
@@ -44,8 +47,11 @@ const states = { absent: "joining", present: "joined", suspended: "suspended" } 
  * see this one expire and redistribute its work before this process notices.
  */
 export class Membership<T = unknown> extends EventEmitter<MembershipEvents> implements AsyncDisposable {
+  /** The group name. */
   readonly group: string;
+  /** The member ID, unique within the group. */
   readonly id: string;
+  /** The key in the store. */
   readonly key: string;
   readonly #instanceId = randomUUID();
   readonly #presence: Presence<T | undefined>;
@@ -79,6 +85,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     });
   }
 
+  /** The current state. */
   get state(): MembershipState {
     const { end, state } = this.#presence;
     return end === "closed" ? "left" : (end ?? states[state]);
@@ -94,6 +101,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     return this.#presence.session;
   }
 
+  /** The member's published data. */
   get data(): T | undefined {
     return this.#presence.reconciler.content;
   }

@@ -23,6 +23,7 @@ type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 export interface OnceContext {
   /** Aborts when the lock is lost and another instance may start the task. */
   readonly signal: AbortSignal;
+  /** The lock held while the task runs. Use it to guard intermediate writes. */
   readonly lock: HeldLock;
   /**
    * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect

@@ -16,6 +16,7 @@ import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
 import { retry, retryRead, WaitDeadline } from "../internal/waiting.ts";
 import { Singleton, type SingletonContext, type SingletonOptions, type SingletonState } from "./singleton.ts";
 
+/** Options of {@link schedule}. */
 export interface ScheduleOptions extends SingletonOptions {
   /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
   readonly timeZone?: string;
@@ -41,17 +42,22 @@ export interface ScheduleContext extends SingletonContext {
 
 /** The stored record of a run. */
 export interface ScheduleRun {
+  /** The scheduled time of the run. */
   readonly slot: Date;
   /** Stays `running` if the instance crashed during the run. */
   readonly outcome: "running" | "done" | "failed";
   readonly startedAt: Date;
+  /** `undefined` while the outcome is `running`. */
   readonly finishedAt: Date | undefined;
   /** Host name and process ID of the instance, separated by a space. */
   readonly by: string;
 }
 
+/** Events of a {@link Schedule}. */
 export interface ScheduleEvents {
+  /** Emitted on every state transition. */
   state: [state: SingletonState, previous: SingletonState];
+  /** Emitted after a run on this instance has finished and was recorded. */
   run: [run: ScheduleRun];
   /**
    * A run threw, or the scheduler failed (`slot` is then `undefined`). Later slots still run. Without a listener, this
@@ -67,6 +73,7 @@ const clockDifferenceMaxMs = 60_000;
 
 /** A scheduled job, returned by {@link schedule}. */
 export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
   readonly #cron: Cron;

@@ -24,6 +24,7 @@ import type { SessionInit } from "../session/session-source.ts";
  */
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
+/** Options of {@link singleton}. */
 export interface SingletonOptions extends ElectionOptions {
   /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
@@ -45,7 +46,9 @@ export interface SingletonContext {
   readonly leadership: Leadership;
 }
 
+/** Events of a {@link Singleton}. */
 export interface SingletonEvents {
+  /** Emitted on every state transition. */
   state: [state: SingletonState, previous: SingletonState];
   /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
   failure: [error: unknown];
@@ -56,6 +59,7 @@ const pauseStepMs = 500;
 
 /** A task that runs on one instance at a time, returned by {@link singleton}. */
 export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDisposable {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
   readonly #election: Election;
@@ -87,6 +91,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     this.#running = keepProcessAlive(this.#run());
   }
 
+  /** The current state. */
   get state(): SingletonState {
     return this.#state;
   }

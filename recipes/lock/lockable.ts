@@ -13,6 +13,7 @@ export class HeldLock extends Ownership {}
 
 /** Base class of {@link Mutex}, {@link Semaphore} and both sides of a {@link ReadWriteLock}. */
 export abstract class Lockable {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
 
   /** @internal */

@@ -7,6 +7,7 @@ import type { HeldLock } from "./lockable.ts";
 import { acquireAll, type HeldLocks } from "./multi-lock.ts";
 import { type LockInspection, Mutex, type MutexOptions } from "./mutex.ts";
 
+/** Options of {@link Locks}. */
 export interface LocksOptions extends MutexOptions {
   /** Prepended to every lock name. Default: `""`. */
   readonly prefix?: string;
@@ -39,6 +40,7 @@ export class Locks {
     });
   }
 
+  /** See {@link Mutex.acquire}. */
   acquire(name: string, options: WaitOptions = {}): Promise<HeldLock> {
     return this.mutex(name).acquire(options);
   }
@@ -51,14 +53,17 @@ export class Locks {
     );
   }
 
+  /** See {@link Mutex.tryAcquire}. */
   tryAcquire(name: string, options: Pick<WaitOptions, "signal"> = {}): Promise<HeldLock | undefined> {
     return this.mutex(name).tryAcquire(options);
   }
 
+  /** See {@link Mutex.runExclusive}. */
   runExclusive<T>(name: string, body: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
     return this.mutex(name).runExclusive(body, options);
   }
 
+  /** See {@link Mutex.inspect}. */
   inspect(name: string, options: { readonly signal?: AbortSignal } = {}): Promise<LockInspection> {
     return this.mutex(name).inspect(options);
   }

@@ -32,6 +32,7 @@ export class HeldLocks implements AsyncDisposable {
     this.#check();
   }
 
+  /** The lock names, separated by commas. */
   get name(): string {
     return this.locks.map(({ name }) => name).join(", ");
   }

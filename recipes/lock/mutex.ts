@@ -13,6 +13,7 @@ import {
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 
+/** Options of {@link Mutex}. */
 export interface MutexOptions {
   /** The session that the lock is attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
@@ -20,8 +21,11 @@ export interface MutexOptions {
   readonly label?: string | undefined;
 }
 
+/** Result of {@link Mutex.inspect}. */
 export interface LockInspection {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** The current holder; `undefined` if the lock is free. */
   readonly holder: LockContender | undefined;
   /** The waiters, in acquisition order. */
   readonly waiters: readonly LockContender[];

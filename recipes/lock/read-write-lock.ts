@@ -21,7 +21,9 @@ import type { MutexOptions } from "./mutex.ts";
 
 type Side = "read" | "write";
 
+/** Result of {@link ReadWriteLock.inspect}. */
 export interface ReadWriteLockInspection {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
   /** The current readers. */
   readonly readers: readonly LockContender[];
@@ -44,6 +46,7 @@ export interface ReadWriteLockInspection {
  * await catalog.write.runExclusive((lock) => lock.commit(client.txn().then(op.put("catalog/price", "12"))));
  */
 export class ReadWriteLock {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   /** The shared side of the lock. */
   readonly read: Lockable;

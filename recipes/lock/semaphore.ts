@@ -21,14 +21,19 @@ import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
 
+/** Options of {@link Semaphore}. */
 export interface SemaphoreOptions extends MutexOptions {
   /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
   readonly permits: number;
 }
 
+/** Result of {@link Semaphore.inspect}. */
 export interface SemaphoreInspection {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** Maximum number of concurrent holders. */
   readonly permits: number;
+  /** The current holders, in acquisition order. */
   readonly holders: readonly LockContender[];
   /**
    * The waiters, in acquisition order. One session has at most `permits` entries in `holders` and `waiters` combined;
@@ -70,6 +75,7 @@ const int32: Codec<number> = {
  * }, { timeout: "1m" });
  */
 export class Semaphore extends Lockable {
+  /** Maximum number of concurrent holders. */
   readonly permits: number;
   readonly #client: Client;
   readonly #sessions: Sessions;

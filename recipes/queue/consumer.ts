@@ -8,11 +8,13 @@ import { emitOrWarn } from "../internal/safe-emit.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
 import type { QueueItem } from "./item.ts";
 
+/** Options of {@link Queue.consume}. */
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
 }
 
+/** Events of a {@link Consumer}. */
 export interface ConsumerEvents<T> {
   /**
    * The handler threw, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
@@ -28,6 +30,7 @@ export interface ConsumerEvents<T> {
 
 /** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
 export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implements AsyncDisposable {
+  /** The queue name. */
   readonly name: string;
   readonly #take: (signal: AbortSignal) => Promise<QueueItem<T>>;
   readonly #body: (item: QueueItem<T>) => unknown;

@@ -6,16 +6,21 @@ import { lenientText } from "../internal/ownership/contenders.ts";
 import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
 import { dueAtOnce, type QueueLayout } from "./layout.ts";
 
+/** An item in the {@link DeadLetterQueue}. */
 export interface DeadLetter<T> {
+  /** The item ID, accepted by `retry` and `discard`. */
   readonly id: string;
   /** The item's value; `undefined` if the codec cannot decode it. */
   readonly value: T | undefined;
+  /** The item's priority; lower values are delivered first. */
   readonly priority: number;
+  /** Number of failed deliveries. */
   readonly failures: number;
   /** The reason for the last failure. */
   readonly reason: string;
 }
 
+/** The dead letters of a queue, available as {@link Queue.deadLetters}. */
 export class DeadLetterQueue<T> {
   readonly #client: Client;
   readonly #layout: QueueLayout;

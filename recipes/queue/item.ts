@@ -38,8 +38,11 @@ const delayMaxMs = 315_360_000_000;
  * the session has ended, because the item may have been redelivered.
  */
 export class QueueItem<T = string> implements AsyncDisposable {
+  /** The item ID, stable across deliveries. Use it as an idempotency key. */
   readonly id: string;
+  /** The decoded value. */
   readonly value: T;
+  /** The item's priority; lower values are delivered first. */
   readonly priority: number;
   /** Delivery number, starting at 1. */
   readonly attempt: number;

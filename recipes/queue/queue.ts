@@ -31,6 +31,7 @@ import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
 import { priorityDefault, priorityMax, QueueLayout } from "./layout.ts";
 import { Producer } from "./producer.ts";
 
+/** Options of {@link Queue}. */
 export interface QueueOptions<T> {
   /** Codec for item values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -45,6 +46,7 @@ export interface QueueOptions<T> {
   readonly session?: SessionInit | undefined;
 }
 
+/** Options of {@link Queue.add}. */
 export interface AddOptions {
   /** An integer from 0 to 99999; lower values are delivered first. Default: 100. */
   readonly priority?: number;
@@ -59,9 +61,11 @@ export interface QueueInspection {
    * `jobs/2`.
    */
   readonly ready: number;
+  /** Items that were added with a delay or are waiting for redelivery. */
   readonly delayed: number;
   /** Items that are being processed. */
   readonly claimed: number;
+  /** Items in the dead-letter queue. */
   readonly deadLetters: number;
 }
 
@@ -88,6 +92,7 @@ const valueBytesMax = 2 ** 20;
  * }, { concurrency: 4 });
  */
 export class Queue<T = string> implements AsyncDisposable {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   /** Items that reached `maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;

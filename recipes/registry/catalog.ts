@@ -8,6 +8,7 @@ import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { type EndpointRecord, mayBeEndpoint, maybeEndpoint } from "./endpoint-record.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 
+/** Options of {@link Registry.services}. */
 export interface ServicesOptions {
   /**
    * Include only services whose names start with this prefix, such as `shop/`. Default: `""`, which reads and watches
@@ -16,6 +17,7 @@ export interface ServicesOptions {
   readonly prefix?: string;
 }
 
+/** Options of {@link Registry.catalog}. */
 export interface CatalogOptions extends ServicesOptions {
   /**
    * Also include the service whose instances are directly under the prefix, such as `shop` for `shop/`. Useful for
@@ -24,13 +26,17 @@ export interface CatalogOptions extends ServicesOptions {
   readonly includeParent?: boolean;
 }
 
+/** A change of a {@link Catalog}. */
 export interface CatalogChange {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
   /** The affected services, by name. */
   readonly services: ReadonlyMap<string, ServiceDelta>;
 }
 
+/** Events of a {@link Catalog}. */
 export interface CatalogEvents {
+  /** Emitted after each change has been applied. */
   change: [change: CatalogChange];
   /** The watch failed and is being retried. */
   warning: [error: ClientError];
@@ -48,6 +54,7 @@ export interface CatalogEvents {
  * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
  */
 export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
+  /** The service name prefix; empty for all services. */
   readonly prefix: string;
   readonly #range: ListWatch<EndpointRecord | undefined>;
   readonly #instances: InstancesByService;

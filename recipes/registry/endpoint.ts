@@ -11,7 +11,9 @@ export interface Endpoint<M = unknown> {
   readonly id: string;
   /** The registered address: `host:port`, `host` or `unix:PATH`. */
   readonly address: string;
+  /** The host part of `address`, without IPv6 brackets. */
   readonly host: string;
+  /** The port of `address`; `undefined` if it has none. */
   readonly port: number | undefined;
   /** The registered metadata. For a shared address, that of the oldest process. */
   readonly metadata: M;

@@ -17,6 +17,7 @@ export interface StoppableServer {
   close(onClosed: (error?: Error) => void): unknown;
 }
 
+/** Options of {@link gracefulShutdown}. */
 export interface ShutdownOptions {
   /** Registrations to drain first. */
   readonly registrations?: readonly Registration[];

@@ -59,6 +59,7 @@ export interface GrpcModule {
   readonly Metadata: new () => unknown;
 }
 
+/** Options of {@link registerGrpcResolver}. */
 export interface GrpcResolverOptions extends ResolveOptions {
   /** URI scheme of the targets. Default: `quorate`. */
   readonly scheme?: string;

@@ -5,6 +5,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { anySignal } from "../internal/waiting.ts";
 
+/** A periodic health check; see {@link RegisterOptions.check}. */
 export interface HealthCheck {
   /** The check. It fails if it throws, rejects or returns `false`, and passes otherwise. `signal` aborts on timeout. */
   readonly run: (context: { readonly signal: AbortSignal }) => unknown;

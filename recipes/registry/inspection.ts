@@ -5,12 +5,16 @@ import { checkedService, type EndpointRecord, isInstanceOf, maybeEndpoint, servi
 
 /** A registered process. Resolvers merge processes that share an address into one endpoint. */
 export interface InstanceInspection {
+  /** The key in the store. */
   readonly key: string;
   /** See {@link Registration.instanceId}; `undefined` if another client library registered the instance. */
   readonly instanceId: string | undefined;
+  /** The advertised address: `host:port`, `host` or `unix:PATH`. */
   readonly address: string;
   readonly zone: string | undefined;
+  /** The registered metadata. */
   readonly metadata: unknown;
+  /** Relative load-balancing weight. */
   readonly weight: number;
   /** `leaving` if the instance is deregistering or has been asked to drain. */
   readonly state: "listed" | "leaving";

@@ -61,12 +61,22 @@ interface Written {
   readonly modRevision: bigint;
 }
 
+/**
+ * What the reconciler is working towards. `publish` and `unpublish` switch between the first two states.
+ * - `closing`: like `unpublished`, but the key cannot be published again.
+ * - `stopped`: a permanent error occurred or another process took over the key. Final.
+ */
+type State =
+  | { readonly kind: "published" }
+  | { readonly kind: "unpublished" }
+  | { readonly kind: "closing" }
+  | { readonly kind: "stopped"; readonly error: unknown; readonly isClosed: boolean };
+
 export class LeasedKeyReconciler<C> {
   readonly #options: ReconcilerOptions<C>;
   readonly #ending = new AbortController();
   readonly #running: Promise<void>;
-  #isWanted = false;
-  #isClosing = false;
+  #state: State = { kind: "unpublished" };
   /** Serializes content changes, so that a rejection is attributed to the right one. */
   #updating: Promise<unknown> = Promise.resolve();
   #refused: { readonly version: number; readonly error: unknown } | undefined;
@@ -80,12 +90,10 @@ export class LeasedKeyReconciler<C> {
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
   /** Revision of our last write; `0n` before the first. */
   #lastRevision = 0n;
-  #isReplaced = false;
   #watch: Watch<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
   #isChanged = false;
-  #failure: unknown;
-  readonly #state = new Condition();
+  readonly #changed = new Condition();
 
   constructor(options: ReconcilerOptions<C>) {
     this.#options = options;
@@ -114,8 +122,8 @@ export class LeasedKeyReconciler<C> {
   /** Publishes or rewrites the key and resolves once it is written. */
   async publish(signal?: AbortSignal): Promise<void> {
     this.#throwIfClosing();
-    this.#isWanted = true;
-    this.#state.notifyAll();
+    if (this.#state.kind === "unpublished") this.#state = { kind: "published" };
+    this.#changed.notifyAll();
     this.#renew();
     const { version } = this.#desired;
     await this.#until(() => this.#hasWritten(version), signal);
@@ -164,9 +172,9 @@ export class LeasedKeyReconciler<C> {
    * Deletes the key. Resolves once it is gone or belongs to another process. Rejects if it is published again first.
    */
   async unpublish(signal?: AbortSignal): Promise<void> {
-    this.#isWanted = false;
+    if (this.#state.kind === "published") this.#state = { kind: "unpublished" };
     // Wake callers that are waiting for a write.
-    this.#state.notifyAll();
+    this.#changed.notifyAll();
     this.#notify();
     await this.#until(() => this.#isGone || this.#isWanted, signal);
     if (this.#isWanted) throw new RecipeError("CONFLICT", `${this.#options.key} was resumed concurrently`);
@@ -174,7 +182,7 @@ export class LeasedKeyReconciler<C> {
 
   /** Deletes the key and stops. `deadline` only limits the wait; the delete is retried until the session ends. */
   async close(deadline?: AbortSignal): Promise<void> {
-    this.#isClosing = true;
+    this.#state = this.#state.kind === "stopped" ? { ...this.#state, isClosed: true } : { kind: "closing" };
     try {
       await this.unpublish(deadline);
     } finally {
@@ -185,6 +193,18 @@ export class LeasedKeyReconciler<C> {
           () => undefined,
         );
     }
+  }
+
+  get #isWanted(): boolean {
+    return this.#state.kind === "published";
+  }
+
+  get #isClosing(): boolean {
+    return this.#state.kind === "stopped" ? this.#state.isClosed : this.#state.kind === "closing";
+  }
+
+  get #failure(): unknown {
+    return this.#state.kind === "stopped" ? this.#state.error : undefined;
   }
 
   get #isGone(): boolean {
@@ -201,7 +221,7 @@ export class LeasedKeyReconciler<C> {
 
   /** Rejects on a permanent failure or when `signal` aborts. */
   #until(isReached: () => boolean, signal: AbortSignal | undefined): Promise<void> {
-    return this.#state.until(isReached, signal, () => this.#failure);
+    return this.#changed.until(isReached, signal, () => this.#failure);
   }
 
   #notify(): void {
@@ -218,7 +238,7 @@ export class LeasedKeyReconciler<C> {
         this.#isChanged = false;
         await this.#reconcile();
         attempt = 1;
-        this.#state.notifyAll();
+        this.#changed.notifyAll();
         await this.#untilChanged();
       } catch (error) {
         if (signal.aborted) return;
@@ -241,16 +261,15 @@ export class LeasedKeyReconciler<C> {
 
   #fail(error: unknown): void {
     this.#retain(undefined);
-    this.#failure = error;
-    this.#isWanted = false;
+    this.#state = { kind: "stopped", error, isClosed: this.#isClosing };
     this.#written = undefined;
     this.#turn?.turn.leave();
     this.#turn = undefined;
-    this.#state.notifyAll();
+    this.#changed.notifyAll();
   }
 
   async #reconcile(): Promise<void> {
-    if (this.#isReplaced) return;
+    if (this.#state.kind === "stopped") return;
     if (!this.#isWanted) return this.#remove();
     const session = await this.#session();
     if (!this.#isWanted) return this.#remove();
@@ -419,7 +438,6 @@ export class LeasedKeyReconciler<C> {
   }
 
   #onReplaced(): void {
-    this.#isReplaced = true;
     this.#options.onReplaced();
     this.#fail(new RecipeError("REPLACED", `${this.#options.key} was replaced by another process`));
   }

@@ -7,6 +7,7 @@ import { backoffMs } from "../../sdk/internal/backoff.ts";
 export interface Candidate {
   /** The endpoint's key, stable across updates of the same instance. */
   readonly key: string;
+  /** Relative load-balancing weight. */
   readonly weight: number;
   /** Number of calls in flight. */
   readonly pending: number;
@@ -14,6 +15,7 @@ export interface Candidate {
 
 /** A load-balancing strategy. It may keep state, so create one per resolver. */
 export interface PickStrategy {
+  /** Returns one of `candidates`, which is never empty. */
   pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined): C;
 }
 
@@ -100,6 +102,7 @@ export function sticky(): PickStrategy {
   };
 }
 
+/** How long a resolver skips an endpoint after failed calls. */
 export interface FailureBackoff {
   /**
    * Milliseconds for which an endpoint is skipped after its first failure. Doubles with each consecutive failure, with

@@ -27,6 +27,7 @@ import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import type { Authorship, LeasedKeyReconciler } from "./leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "./presence.ts";
 
+/** Options of {@link Registry.register}. */
 export interface RegisterOptions {
   /**
    * Service name. Instances are stored under `<service>/`. Names may contain slashes: `user` and `user/admin` are
@@ -82,7 +83,9 @@ export type RegistrationState =
   | "failed"
   | "closed";
 
+/** Events of a {@link Registration}. */
 export interface RegistrationEvents {
+  /** Emitted on every state transition. */
   state: [state: RegistrationState, previous: RegistrationState];
   /** An operation failed and is being retried, or an update was rejected. */
   warning: [error: unknown];
@@ -105,8 +108,11 @@ interface Content {
  * resolvers may keep the service's last instance for a minute.
  */
 export class Registration extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
+  /** The service name. */
   readonly service: string;
+  /** The advertised address: `host:port`, `host` or `unix:PATH`. */
   readonly address: string;
+  /** The key in the store. */
   readonly key: string;
   /** A random UUID that identifies this registration. Stored in its record. */
   readonly instanceId: string = randomUUID();
@@ -153,6 +159,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
   }
 
+  /** The current state. */
   get state(): RegistrationState {
     const { end, state } = this.#presence;
     if (end !== undefined) return end;
@@ -180,10 +187,12 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     return this.#probe?.failure;
   }
 
+  /** The registered metadata. */
   get metadata(): unknown {
     return this.#reconciler.content.metadata;
   }
 
+  /** Relative load-balancing weight. */
   get weight(): number {
     return this.#reconciler.content.weight;
   }

@@ -12,6 +12,7 @@ import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
 import { ServiceList } from "./service-list.ts";
 
+/** Options of {@link Registry}. */
 export interface RegistryOptions {
   /** The session that registrations are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
@@ -38,6 +39,7 @@ export interface RegistryOptions {
  * console.log(billing.endpoints.map(({ address }) => address));
  */
 export class Registry {
+  /** The client that sends the requests. */
   readonly client: Client;
   readonly #sessions: Sessions;
   readonly #cacheDir: string | undefined;

@@ -35,11 +35,13 @@ import { type Candidate, type FailureBackoff, FailureTracker, type PickStrategy,
  */
 export type WhenEmpty = { readonly keepLast: Duration } | "empty" | "error";
 
+/** Options of {@link Registry.resolve}. */
 export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
   /**
    * Standard Schema that validates instance metadata. If an update fails it, the instance's last valid version is kept.
    */
   readonly metadata?: S;
+  /** What to do when all instances disappear without deregistering. Default: `{ keepLast: "60s" }`. */
   readonly whenEmpty?: WhenEmpty;
   /**
    * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
@@ -62,15 +64,23 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
   readonly backoff?: FailureBackoff;
 }
 
+/** A change of a resolver's endpoints. */
 export interface ResolutionChange<M = unknown> {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** All endpoints after the change, sorted by key. */
   readonly endpoints: readonly Endpoint<M>[];
+  /** Entries added by this change. */
   readonly added: readonly Endpoint<M>[];
+  /** Entries removed by this change. */
   readonly removed: readonly Endpoint<M>[];
+  /** Entries modified by this change. */
   readonly updated: readonly Endpoint<M>[];
 }
 
+/** Events of a {@link Resolver}. */
 export interface ResolverEvents<M> {
+  /** Emitted after each change has been applied. */
   change: [change: ResolutionChange<M>];
   /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
   invalid: [key: string, error: Error];
@@ -147,6 +157,7 @@ const keepLastDefault: WhenEmpty = { keepLast: "60s" };
  * const reply = await billing.run(({ address }) => fetch(`http://${address}/invoices`));
  */
 export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> implements AsyncDisposable {
+  /** The service name. */
   readonly service: string;
   readonly #client: Client;
   readonly #instances: InstanceList<M>;

@@ -15,15 +15,23 @@ export interface ServiceSummary {
   readonly revision: bigint;
 }
 
+/** A change of a {@link ServiceList}. */
 export interface ServicesChange {
+  /** The store revision that this reflects. */
   readonly revision: bigint;
+  /** All services after the change, sorted by name. */
   readonly services: readonly ServiceSummary[];
+  /** Entries added by this change. */
   readonly added: readonly ServiceSummary[];
+  /** Entries removed by this change. */
   readonly removed: readonly ServiceSummary[];
+  /** Entries modified by this change. */
   readonly updated: readonly ServiceSummary[];
 }
 
+/** Events of a {@link ServiceList}. */
 export interface ServiceListEvents {
+  /** Emitted after each change has been applied. */
   change: [change: ServicesChange];
   /** The watch failed and is being retried. */
   warning: [error: ClientError];
@@ -39,6 +47,7 @@ export interface ServiceListEvents {
  * shop.on("change", ({ added, removed }) => console.log(`+${added.length} -${removed.length}`));
  */
 export class ServiceList extends EventEmitter<ServiceListEvents> implements AsyncDisposable {
+  /** The service name prefix; empty for all services. */
   readonly prefix: string;
   readonly #catalog: Catalog;
   readonly #list = new LiveValue<readonly ServiceSummary[]>([]);

@@ -26,12 +26,15 @@ import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
  */
 export type SessionState = LeaseState;
 
+/** Events of a {@link Session}. */
 export interface SessionEvents {
+  /** Emitted on every state transition. */
   state: [state: SessionState, previous: SessionState];
   /** Emitted once, after `signal` has aborted. */
   lost: [cause: SessionLostError];
 }
 
+/** Options of {@link openSession}. */
 export interface SessionOptions {
   /** Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. Default: `"15s"`. */
   readonly ttl?: DurationString | undefined;
@@ -58,6 +61,7 @@ const revokePauseMaxMs = 5000;
  * await work({ signal: session.signal });
  */
 export class Session extends EventEmitter<SessionEvents> implements AsyncDisposable {
+  /** The client that sends the requests. */
   readonly client: Client;
   readonly #lease: LeaseHandle;
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
@@ -88,6 +92,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     return this.#lease.ttlMs;
   }
 
+  /** The current state. */
   get state(): SessionState {
     this.#check();
     return this.#lost === undefined ? this.#lease.state : "lost";

@@ -30,6 +30,7 @@ export interface PrometheusModule {
   readonly Histogram: new (configuration: MetricConfiguration) => { observe(labels: Labels, value: number): void };
 }
 
+/** Options of {@link collectMetrics}. */
 export interface MetricsOptions {
   /** Prefix of all metric names. Default: `quorate_`. */
   readonly prefix?: string;

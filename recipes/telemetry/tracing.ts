@@ -34,6 +34,7 @@ export interface OpenTelemetryModule {
   readonly SpanStatusCode: { readonly ERROR: number };
 }
 
+/** Options of {@link traceSpans}. */
 export interface TracingOptions {
   /** Create spans only inside an active span, which omits background activity such as lock checks. Default: `false`. */
   readonly requireParentSpan?: boolean;

@@ -7,6 +7,7 @@ import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import { isRetryable, keepProcessAlive, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
 
+/** Options of {@link Topic.read}. */
 export interface ReadOptions {
   /**
    * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
@@ -23,6 +24,7 @@ export interface ReadOptions {
   readonly onInvalid?: (error: unknown, position: bigint) => void;
 }
 
+/** A message read from a {@link Topic}. */
 export interface TopicMessage<T = string> {
   /** The message's create revision, greater than that of every earlier message. */
   readonly position: bigint;
@@ -109,6 +111,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     return { done: true, value: undefined };
   }
 
+  /** Saves the position of a named reader and stops reading. Idempotent. */
   async close(): Promise<void> {
     await this.return();
   }

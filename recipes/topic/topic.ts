@@ -20,6 +20,7 @@ import { noResponseError, retry, type WaitDeadline, type WaitOptions, waitForClu
 import { RetentionLeases } from "./retention-leases.ts";
 import { messagesPrefix, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
+/** Options of {@link Topic}. */
 export interface TopicOptions<T> {
   /** Codec for message values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -43,6 +44,7 @@ export interface TopicOptions<T> {
  * for await (const message of changes.read({ name: "search-index" })) await updateIndex(message.value);
  */
 export class Topic<T = string> {
+  /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
   readonly #client: Client;
   readonly #codec: Codec<T>;

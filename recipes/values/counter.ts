@@ -6,6 +6,7 @@ import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 
+/** Options of {@link Counter}. */
 export interface ValueOptions {
   /** The session that idempotency keys are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
@@ -45,6 +46,7 @@ export class Counter {
     this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
   }
 
+  /** The name given at creation, from which the keys in the store are derived. */
   get name(): string {
     return this.#cell.name;
   }

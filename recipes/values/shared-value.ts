@@ -9,6 +9,7 @@ import { sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 import type { ValueOptions } from "./counter.ts";
 
+/** Options of {@link SharedValue}. */
 export interface SharedValueOptions<T> extends ValueOptions {
   /** Codec for the value. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -47,6 +48,7 @@ export class SharedValue<T = string> {
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
   }
 
+  /** The name given at creation, from which the keys in the store are derived. */
   get name(): string {
     return this.#cell.name;
   }

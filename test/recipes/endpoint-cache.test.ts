@@ -53,7 +53,7 @@ eachTarget((world) => {
       (error) => error instanceof RecipeError && error.code === "STALE",
     );
     await waitFor("it is told", () =>
-      warnings.some((text) => text.includes(file) && /2 instances, last known .* 36\d\d s ago/.test(text)),
+      warnings.some((text) => text.includes(file) && /2 instances, 36\d\d s old/.test(text)),
     );
     assert.equal(statSync(file).mtime.getTime(), savedAt.getTime(), "what is not known to be true is not marked so");
     await registrations[0]!.close();

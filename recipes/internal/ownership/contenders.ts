@@ -138,7 +138,9 @@ export async function listKeys(
 
 /** A holder of a lock, or a waiter. */
 export interface LockContender {
+  /** The key in the store. */
   readonly key: string;
+  /** ID of the lease. */
   readonly leaseId: bigint;
   /** The key's create revision: its position in the queue, and the holder's fencing token. */
   readonly token: bigint;

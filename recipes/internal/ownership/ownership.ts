@@ -31,6 +31,7 @@ import { waitDelete } from "./wait-delete.ts";
 /** `held` and `suspended` mirror the {@link SessionState}. `lost` and `released` are final. */
 export type OwnershipState = SessionState | "released";
 
+/** Result of {@link Ownership.release}. */
 export type ReleaseResult =
   | { readonly released: true }
   /** Ownership had already ended, for the reason in `lost`. Nothing was changed. */
@@ -56,6 +57,7 @@ export abstract class Ownership implements AsyncDisposable {
    * delayed writes from an earlier holder.
    */
   readonly token: bigint;
+  /** The session that the key is attached to. */
   readonly session: Session;
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
@@ -88,6 +90,7 @@ export abstract class Ownership implements AsyncDisposable {
     return this.#deadlineSignal.signal;
   }
 
+  /** The current state. */
   get state(): OwnershipState {
     this.#check();
     if (this.#lost !== undefined) return this.#lost.reason === "released" ? "released" : "lost";
