@@ -1,4 +1,4 @@
-// Barriers: who waits, what lets them through, and what becomes of them when somebody dies.
+// Tests of Barrier and DoubleBarrier, including crashed participants.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -15,7 +15,7 @@ import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
 
 eachTarget((world) => {
-  test("a barrier holds everybody up until somebody releases it", async () => {
+  test("Barrier blocks all waiters until it is released", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}import`;
     const barrier = new Barrier(client, name);
@@ -29,7 +29,7 @@ eachTarget((world) => {
     for (const one of waiting) assert(!(await isSettled(one)));
     assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof WaitTimeoutError);
     assert.equal(await barrier.release(), true);
-    // Closed again at once: whoever waited has passed.
+    // Waiters pass even if the barrier is held again immediately.
     await barrier.hold();
     await Promise.all(waiting);
     assert.equal(await barrier.isHeld(), true);
@@ -38,7 +38,7 @@ eachTarget((world) => {
     await barrier.wait();
   });
 
-  test("a barrier that lives with a session opens when that ends; any other stays", async () => {
+  test("a barrier with a session is released when the session ends; one without stays held", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const session = await openSession(client, { ttl: "60s" });
@@ -50,7 +50,7 @@ eachTarget((world) => {
     assert.equal(await new Barrier(client, `${prefix}b`).isHeld(), true);
   });
 
-  test("closing a barrier whose answer is lost counts once, and says that it was we", async () => {
+  test("hold returns true after a lost response", async () => {
     await using cut = await connectThroughProxy(world);
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     cut.proxy.cutNext("toClient");
@@ -61,7 +61,7 @@ eachTarget((world) => {
     assert.equal(await barrier.isHeld(), false);
   });
 
-  test("a double barrier lets all in together and out together, round after round", async () => {
+  test("DoubleBarrier enters and leaves together over several rounds", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}round`;
     const inside = new Set<number>();
@@ -73,7 +73,7 @@ eachTarget((world) => {
         for (let round = 0; round < rounds; round++) {
           begun += 1;
           const place = await barrier.enter({ timeout: "60s" });
-          // Nobody is inside before all have come, and nobody is in the next round before all have left this one.
+          // No participant enters before all have arrived, or starts the next round before all have left.
           assert.equal(begun, (round + 1) * clients.length);
           inside.add(index);
           if (index === 0) await sleep(10);
@@ -85,7 +85,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(clients[0]!, `${name}/`), []);
   });
 
-  test("one too many is refused, and one who dies inside counts as having left", async () => {
+  test("an extra participant is rejected, and a crashed one counts as having left", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}round`;
     const barrier = new DoubleBarrier(client, name, { count: 2 });
@@ -98,7 +98,7 @@ eachTarget((world) => {
     await session.close();
     await leaving;
     assert(victim.signal.aborted);
-    // Alone in a new round one waits, also while an older round's sign is still there.
+    // The ready key of an older round does not admit a new participant.
     await client.kv.put(`${name}/ready`, "");
     assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
     const one = new DoubleBarrier(client, `${name}2`, { count: 1 });
@@ -107,7 +107,7 @@ eachTarget((world) => {
     await place.leave();
   });
 
-  test("whoever dies while the others gather is missed, not counted", async () => {
+  test("a participant that crashes before the round starts is not counted", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}round`;
     const session = await openSession(client, { ttl: "60s" });
@@ -126,7 +126,7 @@ eachTarget((world) => {
     await Promise.all(places.map((place) => place.leave()));
   });
 
-  test("who gives up holding a barrier without an answer is told that it may be held", async () => {
+  test("hold() reports an unknown outcome if it is canceled without a response", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     await barrier.isHeld();

@@ -1,4 +1,4 @@
-// The list of services, and what is known of each instance.
+// Tests of the service list, the catalog and instance inspection.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry, type ServiceList, WaitTimeoutError } from "../../recipes/index.ts";
@@ -13,7 +13,7 @@ const shown = ({ services, prefix }: ServiceList): string =>
   services.map(({ name, instances }) => `${name.slice(prefix.length)}:${instances}`).join(" ");
 
 eachTarget((world) => {
-  test("services are those that can be resolved, whoever registered them; processes at one address count once", async () => {
+  test("the service list includes other clients' instances and counts a shared address once", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
@@ -51,7 +51,7 @@ eachTarget((world) => {
     assert.equal(shown(list), "go:1 go/deep:1 user:2 user/admin:1", "the other worker is still there");
   });
 
-  test("it follows what comes, changes and goes, and tells it", async () => {
+  test("ServiceList emits change when a service is added, updated or removed", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
@@ -83,7 +83,7 @@ eachTarget((world) => {
     assert.deepEqual(names, [0]);
   });
 
-  test("it survives a cut, and what went meanwhile is gone", async () => {
+  test("ServiceList catches up after a partition", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = new Registry(await world.connect());
     const prefix = world.prefix();
@@ -104,7 +104,7 @@ eachTarget((world) => {
     await Promise.all([two!.close(), three.close()]);
   });
 
-  test("a catalogue of what lies below a service shows that service too, where it is asked for", async () => {
+  test("includeParent adds the service directly under the prefix", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const registry = new Registry(client);
@@ -117,7 +117,7 @@ eachTarget((world) => {
     );
   });
 
-  test("an inspection shows every process with its lease, and what others have registered", async () => {
+  test("inspect() lists every process with its lease, including other clients' instances", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client, { session: { ttl: "20s" } });

@@ -1,5 +1,4 @@
-// What is held while the server forgets its history: whoever watched has to look again, and looking may fail for a while.
-// Compacting disturbs every watch that begins meanwhile, so these tests have their servers to themselves.
+// Locks during compactions. A compaction affects all watches, so these tests use dedicated servers.
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
@@ -10,7 +9,7 @@ import { connectThroughProxy, eachTarget } from "./support.ts";
 
 eachTarget(
   (world) => {
-    test("a holder whose questions fail after a compaction still hears that its key was removed", async () => {
+    test("a holder detects the deletion of its key even if reads fail after a compaction", async () => {
       await using cut = await connectThroughProxy(world);
       const direct = await world.connect();
       const name = `${world.prefix()}lock`;
@@ -19,7 +18,7 @@ eachTarget(
       await cut.proxy.refuse();
       for (let i = 0; i < 5; i++) await direct.kv.put(`${name}-other`, String(i));
       await direct.kv.compact((await direct.kv.list(name)).revision);
-      // The member falls silent at the very moment at which the watch has ended and somebody has to ask.
+      // The member stops responding just when the watch ends and the key must be read.
       let isSilent = false;
       let failures = 0;
       const onWatch = (message: unknown): void => {
@@ -50,7 +49,7 @@ eachTarget(
       assert(lost instanceof LockLostError && lost.reason === "deleted");
     });
 
-    test("a waiter whose predecessor went while nobody remembers gets its turn", async () => {
+    test("a waiter acquires the lock if its predecessor's delete was compacted", async () => {
       await using cut = await connectThroughProxy(world);
       const direct = await world.connect();
       const name = `${world.prefix()}lock`;

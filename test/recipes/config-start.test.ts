@@ -1,4 +1,4 @@
-// How a configuration begins while the cluster is away: with what there is, or not before it comes.
+// Tests of loadConfig while the cluster is unavailable.
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -24,7 +24,7 @@ function memoryLogger(): Logger & { readonly warnings: string[] } {
 }
 
 eachTarget((world) => {
-  test("a first start without the cluster uses what there is, loudly, and takes the cluster's values when they come", async () => {
+  test("a first start without the cluster warns, uses the other sources and applies cluster values later", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const prefix = world.prefix();
@@ -54,7 +54,7 @@ eachTarget((world) => {
     await waitFor("it is kept", () => existsSync(lastGood) && readFileSync(lastGood, "utf8").includes("fast"));
   });
 
-  test("a start that needs the cluster's values waits for them: as long as it is told to, or as long as it takes", async () => {
+  test("a start that needs cluster values waits for timeout, or indefinitely without one", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const prefix = world.prefix();

@@ -1,4 +1,4 @@
-// What the texts of a configuration are taken for: nothing is lost by it, and what tools leave behind is no value.
+// Tests of lossless parsing of configuration values.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ import { eachTarget } from "./support.ts";
 
 const anything = z.record(z.string(), z.unknown());
 
-/** Texts and what they are taken for. */
+/** Input strings and their parsed values. */
 const meanings: readonly (readonly [text: string, value: unknown])[] = [
   ["8080", 8080],
   ["8080\n", 8080],
@@ -35,7 +35,7 @@ const meanings: readonly (readonly [text: string, value: unknown])[] = [
   ],
 ];
 
-test("environment: only what a number would be written as is a number, and no digit is lost anywhere", async () => {
+test("env: only numbers that round-trip are parsed, without loss of digits", async () => {
   const variables = Object.fromEntries(meanings.map(([text], index) => [`APP_V${index}`, text]));
   await using config = await loadConfig({ schema: anything, sources: [env({ prefix: "APP_", variables })] });
   for (const [index, [text, value]] of meanings.entries()) {
@@ -43,7 +43,7 @@ test("environment: only what a number would be written as is a number, and no di
   }
 });
 
-test("files: a byte order mark says nothing, and long numbers keep their digits", async () => {
+test("file: a byte order mark is ignored and long numbers keep their digits", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-config-"));
   try {
     const path = join(folder, "app.json");
@@ -60,7 +60,7 @@ test("files: a byte order mark says nothing, and long numbers keep their digits"
 });
 
 eachTarget((world) => {
-  test("the store: the same texts mean the same, in keys of their own and in one document", async () => {
+  test("cluster: values parse the same in separate keys and in one document", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const [index, [text]] of meanings.entries()) await client.kv.put(`${prefix}v${index}`, text);
@@ -74,7 +74,7 @@ eachTarget((world) => {
     assert.deepEqual(document.current, { id: "12345678901234567890" });
   });
 
-  test("a prefix without its slash is refused: it would take in what belongs to others", async () => {
+  test("a prefix without a trailing slash is rejected", async () => {
     const client = await world.connect();
     assert.throws(() => cluster(client, { prefix: "config/app" }), /expected a trailing slash, as in "config\/app\/"/);
     const own = await world.connect({ namespace: world.prefix() });
@@ -83,7 +83,7 @@ eachTarget((world) => {
     assert.deepEqual(all.current, { port: 80 });
   });
 
-  test("folders that key browsers make are passed over; a value below an empty name is still refused", async () => {
+  test("directory markers are ignored, but a value with an empty path segment is rejected", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await client.kv.put(prefix, "");

@@ -1,4 +1,4 @@
-// Configuration: where it comes from, what is judged, what is shown, what survives an outage.
+// Tests of configuration sources, validation, change events and outages.
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ const schema = z.object({
   db: z.object({ password: z.string().min(8) }).default({ password: "password" }),
 });
 
-/** A logger that remembers. */
+/** A logger that records its lines. */
 function memoryLogger(): Logger & { readonly lines: string[] } {
   const lines: string[] = [];
   const log = (fields: object, message: string): void => {
@@ -51,7 +51,7 @@ function record<T>(config: Config<T>) {
 }
 
 eachTarget((world) => {
-  test("sources lie over each other in their order; the schema types, completes and freezes the result", async () => {
+  test("sources are merged in order, and the schema's output is frozen", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const path = fresh();
@@ -75,7 +75,7 @@ eachTarget((world) => {
     assert.throws(() => Object.assign(config.current.http, { port: 5 }), TypeError);
   });
 
-  test("a change is shown as one whole state, with what differs, as soon as it is stored", async () => {
+  test("a change is applied atomically and lists its differences", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using config = await loadConfig({
@@ -110,12 +110,12 @@ eachTarget((world) => {
       },
     ]);
     assert.deepEqual([config.revision, config.pendingRestart], [revision, ["http.port"]]);
-    // What changes nothing is no change.
+    // A write that changes no value emits no event.
     await client.kv.put(`${prefix}mode`, '"fast"');
     await client.kv.delete(`${prefix}http/timeoutMs`);
     await waitFor("the next change", () => changes.length > 1);
     assert.deepEqual(changes[1]?.differences, [{ path: "http.timeoutMs", before: 5, after: 1000 }]);
-    // What is as it was at the start needs no restart any more.
+    // Reverting to the startup value clears pendingRestart.
     await client.kv.put(`${prefix}http/port`, "1");
     await waitFor("it is changed back", () => config.current.http.port === 1);
     assert.deepEqual([changes[2]?.restartRequired, config.pendingRestart], [["http.port"], []]);
@@ -149,7 +149,7 @@ eachTarget((world) => {
       assert(index === 0 || revision > changes[index - 1]!.revision);
   });
 
-  test("an invalid update is refused, told and visible, and the old state stays; the next good one ends that", async () => {
+  test("an invalid update is rejected and reported, and the previous state is kept until a valid one", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const logger = memoryLogger();
@@ -170,14 +170,14 @@ eachTarget((world) => {
       ["http.port"],
     );
     assert(logger.lines.some((line) => line.includes("http.port")));
-    // Still refused as a whole: half a state is none.
+    // The merged state is still invalid, so no part of it is applied.
     await client.kv.put(`${prefix}mode`, "fast");
     await waitFor("it is refused again", () => rejections.length > 1);
     assert.equal(config.current.mode, "safe");
     await client.kv.put(`${prefix}http/port`, "80");
     await waitFor("it is taken", () => changes.length > 0);
     assert.deepEqual([config.current.http.port, config.current.mode, config.rejected], [80, "fast", undefined]);
-    // Keys that contradict each other, names that reach into objects, bytes that are no text.
+    // Conflicting keys, reserved property names and invalid UTF-8.
     for (const [key, value] of [
       ["mode/deeper", "1"],
       ["__proto__/polluted", "1"],
@@ -194,7 +194,7 @@ eachTarget((world) => {
     assert.equal(changes.length, 1);
   });
 
-  test("asynchronous schemas judge one state after the other, in order", async () => {
+  test("asynchronous schemas validate states one at a time, in order", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     let running = 0;
@@ -205,7 +205,7 @@ eachTarget((world) => {
         validate: async (value) => {
           assert.equal(++running, 1);
           const { n } = value as { n: number };
-          // The first takes longest: a judge that did not wait would show it last.
+          // The first validation is the slowest, so concurrent validation would apply it last.
           await sleep(Math.max(0, 20 - n * 5));
           running -= 1;
           return n % 2 === 0 ? { issues: [{ message: "even", path: ["n"] }] } : { value: { n } };
@@ -244,7 +244,7 @@ eachTarget((world) => {
     await waitFor("the defaults are back", () => config.current.http.port === 1);
   });
 
-  test("secrets are shown to the program and to nobody else", async () => {
+  test("secrets are masked everywhere except in current", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const logger = memoryLogger();
@@ -273,7 +273,7 @@ eachTarget((world) => {
     assert(shown.includes("db.password: invalid value"));
   });
 
-  test("a part can be followed by itself; loops get the newest state", async () => {
+  test("select() reports changes of a slice, and changes() yields the latest state", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const config = await loadConfig({
@@ -302,7 +302,7 @@ eachTarget((world) => {
     assert.equal((await states.next()).done, true);
   });
 
-  test("without the cluster it starts from the last good state, loudly, and follows the cluster when it is back", async () => {
+  test("without the cluster, startup uses the last good state, warns and resumes watching later", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const prefix = world.prefix();
@@ -311,7 +311,7 @@ eachTarget((world) => {
     const sources = [defaults({ http: { port: 1 } }), cluster(cut.client, { prefix })];
     const options = { schema, sources, lastGood, logger, timeout: "300ms" } as const;
     await direct.kv.put(`${prefix}http/port`, "7");
-    // Nothing may be taken for the last good state yet, however long the cluster takes.
+    // A long timeout prevents a fallback on a slow machine.
     const first = await loadConfig({ ...options, timeout: "30s" });
     await first.close();
     assert.equal(statSync(lastGood).mode & 0o777, 0o600);
@@ -336,7 +336,7 @@ eachTarget((world) => {
     await waitFor("it is connected", () => config.staleForMs() === 0);
   });
 
-  test("a start with an invalid state in the cluster takes the last good one; without one it is an error", async () => {
+  test("invalid cluster values fall back to the last good state, or fail without one", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const lastGood = fresh();
@@ -353,14 +353,14 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}http/port`, "9");
     await waitFor("it is live", () => config.origin.kind === "live" && config.current.http.port === 9);
     assert.equal(config.rejected, undefined);
-    // A last good state that does not fit a newer program does not help.
+    // A last good state that fails a newer schema is not used.
     await client.kv.put(`${prefix}http/port`, "nonsense");
     const stricter = z.object({ http: z.object({ port: z.number().max(5) }) });
     assert.match(
       (await rejection(loadConfig({ schema: stricter, sources, lastGood, logger }))).message,
       /is also invalid/,
     );
-    // Nor does a file that is none.
+    // Neither is a malformed file.
     writeFileSync(lastGood, "{");
     assert.equal(
       ((await rejection(loadConfig({ schema, sources, lastGood, logger }))) as ConfigError).code,
@@ -369,7 +369,7 @@ eachTarget((world) => {
     assert(logger.lines.some((line) => /failed to read the last good/.test(line)));
   });
 
-  test("a store that shows less than was applied before is not believed", async () => {
+  test("a revision older than the one already applied is rejected", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const lastGood = fresh();
@@ -377,7 +377,7 @@ eachTarget((world) => {
     const sources = [defaults({ http: { port: 1 } }), cluster(client, { prefix })];
     await client.kv.put(`${prefix}http/port`, "7");
     await (await loadConfig({ schema, sources, lastGood, logger })).close();
-    // As an earlier run may have left it: the same cluster, further on than it is now.
+    // Simulate a file from an earlier run: same cluster, higher revision.
     const saved = JSON.parse(readFileSync(lastGood, "utf8")) as { sources: { revision: string; clusterId: string }[] };
     saved.sources[0]!.revision = "1000000";
     writeFileSync(lastGood, JSON.stringify(saved));
@@ -385,14 +385,14 @@ eachTarget((world) => {
     await using config = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(config.current.http.port, 7);
     assert.match(config.rejected?.error.message ?? "", /was already applied/);
-    // Another cluster counts for itself.
+    // Revisions of another cluster are not compared.
     saved.sources[0]!.clusterId = "12345";
     writeFileSync(lastGood, JSON.stringify(saved));
     await using other = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(other.current.http.port, 8);
   });
 
-  test("files and environment are read again when asked for", async () => {
+  test("reload() reads files and environment again", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const path = fresh();
@@ -416,9 +416,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: what is forgotten would be missed by those who begin to watch beside it.
+// Uses a dedicated server, because compaction would break the watches of concurrent tests.
 eachTarget((world) => {
-  test("a compaction during an outage ends in what is true now", async () => {
+  test("the configuration resyncs after a compaction during an outage", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const prefix = world.prefix();

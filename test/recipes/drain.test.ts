@@ -1,4 +1,4 @@
-// Taking an instance off its list from outside, and putting it back.
+// Tests of Registry.drain and Registry.resume.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type RegistrationState, Registry } from "../../recipes/index.ts";
@@ -8,7 +8,7 @@ import { eachTarget, keysBelow } from "./support.ts";
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
 eachTarget((world) => {
-  test("an instance that somebody else drains leaves the list for good, and comes back when it is asked to", async () => {
+  test("a remotely drained instance stays deregistered until it is resumed", async () => {
     const [owner, other] = [await world.connect(), await world.connect()];
     const service = `${world.prefix()}s`;
     const registry = new Registry(other);
@@ -22,10 +22,10 @@ eachTarget((world) => {
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.drain(instance!), "done");
-    // At once, though it was the last one: this is no outage.
+    // Removed immediately although it was the last instance: a drain is not an outage.
     await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     assert.deepEqual([registration.state, await keysBelow(other, service)], ["drained", []]);
-    // What it says of itself changes, but that does not bring it back.
+    // An update does not register it again.
     await registration.update({ metadata: { version: 2 } });
     assert.equal(await registry.drain(instance!), "notFound");
     assert.deepEqual(await keysBelow(other, service), []);
@@ -38,11 +38,11 @@ eachTarget((world) => {
     assert.deepEqual([states[0], states.at(-1)], ["drained", "registered"]);
   });
 
-  test("what does not answer is passed over by resolvers, and nobody comes back who has ended", async () => {
+  test("resolvers skip an unresponsive drained instance, and a closed one cannot be resumed", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
-    // As a process that stands still has left it.
+    // A record as a paused process would leave it.
     const silent = { id: "0123456789abcdef", epoch: 1, version: 4, weight: 1, place: "x" };
     await client.kv.put(`${service}/x`, JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }));
     const [instance] = await registry.inspect(service);
@@ -59,7 +59,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, service), [], "the wish is taken back");
   });
 
-  test("an instance of another language's client is deleted, with a farewell", async () => {
+  test("draining another client library's instance deletes its key gracefully", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);

@@ -1,4 +1,4 @@
-// Elections: who leads, what it may write, what others see of it.
+// Tests of elections: campaigning, guarded writes and observation.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -16,7 +16,7 @@ import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes } from "./support.ts";
 
 eachTarget((world) => {
-  test("the key is etcd's; who leads is told by key and create revision; the value is what was proclaimed", async () => {
+  test("an election uses etcd's key layout, with the create revision as epoch", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}election`;
     const session = await openSession(client, { ttl: "10s" });
@@ -40,7 +40,7 @@ eachTarget((world) => {
     assert.equal(await election.leader(), undefined);
   });
 
-  test("candidates lead one after the other, in the order in which they stood, with growing epochs", async () => {
+  test("candidates are elected in FIFO order with increasing epochs", async () => {
     const name = `${world.prefix()}election`;
     const candidates: Promise<bigint>[] = [];
     const order: string[] = [];
@@ -68,7 +68,7 @@ eachTarget((world) => {
     );
   });
 
-  test("a campaign returns only after its own key was seen as it was made", async () => {
+  test("campaign() returns only after verifying its key's create revision", async () => {
     const one = await world.connect();
     const other = await world.connect();
     const name = `${world.prefix()}election`;
@@ -85,7 +85,7 @@ eachTarget((world) => {
     assert(error instanceof RecipeError && error.code === "REMOVED", String(error));
   });
 
-  test("what a leader writes carries its epoch: once another leads, the old one writes nothing, whatever it believes", async () => {
+  test("a deposed leader's guarded writes are rejected", async () => {
     const [one, other] = [await world.connect(), await world.connect()];
     const name = `${world.prefix()}election`;
     const first = await new Election(one, name).campaign("one");
@@ -107,7 +107,7 @@ eachTarget((world) => {
     await second.resign();
   });
 
-  test("observing starts with who leads and tells every change, in the order of the store", async () => {
+  test("observe() yields the current leader and then every change in order", async () => {
     const client = await world.connect();
     const observer = await world.connect();
     const name = `${world.prefix()}election`;
@@ -122,7 +122,7 @@ eachTarget((world) => {
     })();
     await waitFor("it has begun", () => seen.length > 0);
     await before.proclaim("renamed");
-    // Standing changes nothing for those who observe.
+    // A new candidate is not a leader change.
     const waiting = new Election(observer, name).campaign("next");
     await waitFor("it stands", async () => (await keysBelow(client, `${name}/`)).length === 2);
     await before.resign();
@@ -141,7 +141,7 @@ eachTarget((world) => {
     await last.resign();
   });
 
-  test("a proclamation whose answer is lost is cleared up before it returns; a late one cannot undo a newer one", async () => {
+  test("proclaim() resolves a lost response before returning", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}election`;
@@ -154,26 +154,26 @@ eachTarget((world) => {
     // Two at once take effect in the order of the calls.
     await Promise.all([leadership.proclaim("4"), leadership.proclaim("5")]);
     assert.equal((await direct.kv.get(leadership.key))?.value, "5");
-    // A hand from outside does not depose it.
+    // An external write to the key does not depose the leader.
     await direct.kv.put(leadership.key, "graffiti", { leaseId: leadership.session.id });
     await leadership.proclaim("6");
     assert.equal((await direct.kv.get(leadership.key))?.value, "6");
     await leadership.resign();
   });
 
-  test("a proclamation that was held up on the way and comes late does not undo what was proclaimed since", async () => {
+  test("a delayed proclamation does not overwrite a newer one", async () => {
     await using twoWays = await connectTwoWays(world);
     const { client, proxy } = twoWays;
     const direct = await world.connect();
     const session = await openSession(client, { ttl: "60s" });
     const leadership = await new Election(client, `${world.prefix()}election`, { session }).campaign("0");
     proxy.blackhole("toServer");
-    // The first request is held; when its connection is given up the same is asked elsewhere.
+    // The proxy holds the first request, and the client retries on another endpoint.
     await leadership.proclaim("1");
     await leadership.proclaim("2");
     const { revision } = (await direct.kv.list(leadership.key)).header;
     proxy.heal();
-    // Whatever was held has arrived once something sent after it through the proxy is answered.
+    // Once a later request through the proxy succeeds, the held one has arrived.
     await waitFor("the proxy is in use again", async () => (await passes(proxy)) && (await direct.kv.count("x")) === 0);
     await sleep(200);
     const now = await direct.kv.get(leadership.key);
@@ -182,7 +182,7 @@ eachTarget((world) => {
     await leadership.resign();
   });
 
-  test("a leader that is cut off steps down before its successor leads, and its work is told", async () => {
+  test("a partitioned leader's signal aborts before its successor is elected", async () => {
     await using cut = await connectThroughProxy(world);
     const other = await world.connect();
     const name = `${world.prefix()}election`;
@@ -203,7 +203,7 @@ eachTarget((world) => {
     assert.deepEqual(events, ["first leads", "first stops", "second leads"]);
   });
 
-  test("standing in vain ends in time, and leaves no candidate behind", async () => {
+  test("a campaign that times out leaves no key behind", async () => {
     const client = await world.connect();
     const elections = new Elections(client, { prefix: world.prefix() });
     const leadership = await elections.campaign("e", "one");
@@ -237,9 +237,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: what is forgotten would be missed by those who begin to watch beside it.
+// Uses a dedicated server, because compaction would break the watches of concurrent tests.
 eachTarget((world) => {
-  test("an observer that was cut off while the store forgot what happened goes on, and never goes back", async () => {
+  test("an observer resumes in order after a compaction during a partition", async () => {
     await using cut = await connectThroughProxy(world);
     const client = await world.connect();
     const name = `${world.prefix()}election`;

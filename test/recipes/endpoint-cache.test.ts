@@ -1,4 +1,4 @@
-// The last list on disk: programs that start while the cluster is away.
+// Tests of the endpoint cache (cacheDir).
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -34,7 +34,7 @@ eachTarget((world) => {
     return { direct, registrations, cut };
   }
 
-  test("a client that starts while the cluster is away has the last list, says so, and takes up what is new later", async () => {
+  test("a resolver starts from the cache during an outage, warns and catches up later", async () => {
     const cacheDir = folderFor();
     const service = `${world.prefix()}shop/billing`;
     const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
@@ -68,7 +68,7 @@ eachTarget((world) => {
     await cut[Symbol.asyncDispose]();
   });
 
-  test("instances that are all gone when the cluster is back are shown for a while, as after any outage", async () => {
+  test("cached instances that are all gone after the outage are kept for keepLast", async () => {
     const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
     const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
@@ -85,7 +85,7 @@ eachTarget((world) => {
     await cut[Symbol.asyncDispose]();
   });
 
-  test("without a list that can be used it waits for the cluster, and says what is wrong with the file", async () => {
+  test("with an unusable cache file, resolve() warns and waits for the cluster", async () => {
     const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
     const { registrations, cut } = await savedAndCut(service, cacheDir);
@@ -104,7 +104,7 @@ eachTarget((world) => {
     await cut[Symbol.asyncDispose]();
   });
 
-  test("a folder that cannot be written to is told of once, and the list works without it", async () => {
+  test("an unwritable cacheDir causes one warning and does not affect the resolver", async () => {
     const notFolder = join(folderFor(), "file");
     writeFileSync(notFolder, "");
     const service = `${world.prefix()}s`;
@@ -122,7 +122,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("a gRPC channel is given the last list, too", async () => {
+  test("a gRPC channel falls back to the cache", async () => {
     const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
     const { registrations, cut } = await savedAndCut(service, cacheDir);

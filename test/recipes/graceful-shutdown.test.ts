@@ -1,4 +1,4 @@
-// The orderly end of a service: a process that gets SIGTERM while it has work to do, with the cluster and without.
+// Tests of gracefulShutdown with requests in flight, with and without the cluster.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -15,7 +15,7 @@ const program = join(repositoryRoot, "dist", "test", "recipes", "orderly-service
 
 eachTarget((world) => {
   for (const isAway of [false, true]) {
-    test(`a request that has begun is answered before the process ends${isAway ? ", also without the cluster" : ""}`, async () => {
+    test(`an in-flight request completes before exit${isAway ? " while the cluster is unavailable" : ""}`, async () => {
       const direct = await world.connect();
       const service = `${world.prefix()}s`;
       await using proxy = await TcpProxy.start(world.server.endpoint);
@@ -28,7 +28,7 @@ eachTarget((world) => {
         if (isAway) await proxy.refuse();
         child.kill("SIGTERM");
         await waitFor("nothing new is taken", async () => {
-          // Whoever gets in before that is answered, too.
+          // Requests accepted before the listener closes must complete too.
           const signal = AbortSignal.timeout(50);
           return fetch(`http://127.0.0.1:${port}`, { signal }).then(
             () => false,
@@ -48,7 +48,7 @@ eachTarget((world) => {
   }
 });
 
-test("the end begins once, names what fails, goes on with the rest, and does not take for ever", async () => {
+test("shutdown runs once, reports failed steps, continues and respects the grace period", async () => {
   const codes: number[] = [];
   const done: string[] = [];
   const exit = (code: number): void => void codes.push(code);

@@ -1,4 +1,4 @@
-// Groups: who is there, who came, who left and who was lost.
+// Tests of group membership.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -10,19 +10,19 @@ import { connectThroughProxy, eachTarget, patient } from "./support.ts";
 
 const ids = (list: readonly { readonly id: string }[]): string => list.map(({ id }) => id).join(" ");
 
-/** Everything that a list tells, as text. */
+/** Records a list's events as strings. */
 function record(list: GroupMemberList<unknown>): string[] {
   const seen: string[] = [];
   list.on("change", ({ joined, left, lost, updated }) => {
     const parts = { joined, left, lost, updated };
-    // Each by itself: what happens at nearly the same time comes as one change.
+    // One entry per member, because concurrent changes may be batched.
     for (const [what, members] of Object.entries(parts)) for (const { id } of members) seen.push(`${what} ${id}`);
   });
   return seen;
 }
 
 eachTarget((world) => {
-  test("members see one another join, change, leave and vanish", async () => {
+  test("the member list reports joins, updates, leaves and expiries", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}workers`;
     const group = new Group(client, name);
@@ -40,7 +40,7 @@ eachTarget((world) => {
     await waitFor("the change", () => seen.length === 3);
     assert.deepEqual([list.get("a")?.data, list.get("a")?.incarnation], [{ slots: 5 }, incarnation]);
     assert.deepEqual(await a.leave(), { removed: true });
-    // As when a process dies: nobody says farewell, and nobody comes back.
+    // Simulate a crash: no graceful leave and no rejoin.
     await client.lease.revoke(session.id);
     await waitFor("nobody is left", () => list.members.length === 0);
     assert.deepEqual(seen.slice(0, 5), ["joined a", "joined b", "updated a", "left a", "lost b"]);
@@ -49,7 +49,7 @@ eachTarget((world) => {
     await a.leave();
   });
 
-  test("a member that lost its session joins again by itself, through a cut", async () => {
+  test("a member rejoins after losing its session in a partition", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}g`;
@@ -76,7 +76,7 @@ eachTarget((world) => {
     await waitFor("it left", () => seen.at(-1) === "left a");
   });
 
-  test("a membership that was removed by hand comes back; who joins with its id replaces it", async () => {
+  test("a deleted membership is recreated, and a join with the same ID replaces it", async () => {
     const [one, two] = await Promise.all([world.connect(), world.connect()]);
     const name = `${world.prefix()}g`;
     const first = await new Group(one, name).join({ id: "a", data: "first" });
@@ -90,7 +90,7 @@ eachTarget((world) => {
     await second.leave();
   });
 
-  test("data must fit the schema; what others have stored is a member if it does, and groups below are others", async () => {
+  test("member data is validated, and nested groups are ignored", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}g`;
     const group = new Group(client, name, { schema: z.object({ port: z.number() }) });
@@ -113,7 +113,7 @@ eachTarget((world) => {
     await membership.leave();
   });
 
-  test("a member can leave while the cluster is away, and is made up for", async () => {
+  test("leave() returns during an outage and completes later", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const direct = await world.connect();
     const name = `${world.prefix()}g`;

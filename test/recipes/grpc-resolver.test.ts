@@ -1,4 +1,4 @@
-// The resolver in @grpc/grpc-js: real channels that call real servers, and the two shapes of listeners that there are.
+// Tests of the grpc-js resolver with real channels, and with both listener forms.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
@@ -24,7 +24,7 @@ after(() => {
   for (const server of servers) server.forceShutdown();
 });
 
-/** A gRPC server that answers with its own address, or, where it is told to, takes calls and never answers. */
+/** A gRPC server that responds with its own address, or never responds if `hold` is given. */
 async function startServer(hold?: () => void): Promise<{
   readonly server: grpc.Server;
   readonly port: number;
@@ -67,7 +67,7 @@ class Caller implements Disposable {
     });
   }
 
-  /** Who answered, over so many calls. */
+  /** Returns the addresses that served `count` calls. */
   async callers(count: number): Promise<Set<string>> {
     const answers = new Set<string>();
     for (let index = 0; index < count; index++) answers.add(await this.call());
@@ -80,11 +80,11 @@ class Caller implements Disposable {
 }
 
 let schemes = 0;
-/** grpc-js knows one resolver per scheme in the whole process; tests that run beside one another take one each. */
+/** grpc-js has one resolver per scheme and process, so concurrent tests use distinct schemes. */
 const ownScheme = (): string => `test${++schemes}`;
 
 eachTarget((world) => {
-  test("a channel calls all instances in turn, drops those that go, takes up those that come", async () => {
+  test("a channel balances over all instances and tracks additions and removals", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
@@ -97,7 +97,7 @@ eachTarget((world) => {
     const both = new Set([one.address, two.address]);
     await waitFor("both are called", async () => (await caller.callers(4)).size === 2);
     assert.deepEqual(await caller.callers(10), both);
-    // One dies without a word. Calls may fail until it is off the list, and reach the other.
+    // One server crashes. Calls may fail until it is deregistered.
     one.server.forceShutdown();
     await first.close();
     await waitFor("only the other is called", async () => {
@@ -141,10 +141,10 @@ eachTarget((world) => {
     const scheme = ownScheme();
     registerGrpcResolver(grpc, new Registry(await world.connect()), { scheme });
     using caller = new Caller(`${scheme}:///`);
-    assert.match((await rejection(caller.call())).message, /UNAVAILABLE: service: /);
+    assert.match((await rejection(caller.call())).message, /UNAVAILABLE: invalid service: /);
   });
 
-  test("a call that an instance takes with it into death fails, or goes to another where the service config allows it", async () => {
+  test("a call to a crashing instance fails, or is retried if the service config allows it", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
@@ -174,10 +174,10 @@ eachTarget((world) => {
         await sleep(5);
         return taken >= 2;
       });
-      // As when a process is killed: its connections end in the middle, and nobody listens any more.
+      // Simulate a kill: reset open connections and reject new ones.
       await wire.refuse();
       const outcomes = await Promise.allSettled(calls);
-      // Its place in the list is no different: whoever calls now may still be sent to the dead.
+      // It is still registered, so new calls may still be sent to it.
       assert.equal(victim.state, "registered");
       return outcomes;
     };
@@ -188,7 +188,7 @@ eachTarget((world) => {
     assert.equal(survivor.state, "registered");
   });
 
-  test("without instances calls fail soon, or wait if they are told to; the first instance ends that", async () => {
+  test("without instances, calls fail fast unless waitForReady is set", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
@@ -203,7 +203,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("while the cluster is away the channel keeps what it has, and takes up changes when it is back", async () => {
+  test("a channel keeps its list during an outage and catches up afterwards", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}svc`;
@@ -224,7 +224,7 @@ eachTarget((world) => {
     await second.close();
   });
 
-  test("a call that cannot wait for the cluster any longer hears what is in the way", async () => {
+  test("a call that fails during an outage reports the cause", async () => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
     await waitFor("it is cut off", () => cut.client.status !== "connected");
@@ -232,13 +232,10 @@ eachTarget((world) => {
     registerGrpcResolver(grpc, new Registry(cut.client), { scheme });
     using caller = new Caller(`${scheme}:///billing`);
     const error = await rejection(caller.call());
-    assert.match(
-      error.message,
-      /UNAVAILABLE: billing: the cluster does not say where its instances are: .*127\.0\.0\.1/,
-    );
+    assert.match(error.message, /UNAVAILABLE: failed to resolve billing: .*127\.0\.0\.1/);
   });
 
-  test("a channel that was idle, and let its resolver go, finds the instances of now when it is used again", async () => {
+  test("an idle channel resolves again when it is reused", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
@@ -246,7 +243,7 @@ eachTarget((world) => {
     registerGrpcResolver(grpc, registry, { scheme });
     const [one, two] = await Promise.all([startServer(), startServer()]);
     const first = await registry.register({ service, address: "127.0.0.1", port: one.port });
-    // The least that grpc-js allows.
+    // The minimum that grpc-js accepts.
     using caller = new Caller(`${scheme}:///${service}`, { "grpc.client_idle_timeout_ms": 1000 });
     assert.equal(await caller.call({ waitForReady: true }), one.address);
     const isWatching = (): boolean =>
@@ -261,7 +258,7 @@ eachTarget((world) => {
     await second.close();
   });
 
-  test("registries are told apart by the target's authority; an unknown one is an error", async () => {
+  test("the target's authority selects the registry, and an unknown one is an error", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);
@@ -279,7 +276,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("listeners of either shape are told: the first list, changes, and errors; nothing after destroy", async () => {
+  test("both listener forms receive lists and errors, and nothing after destroy", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     interface GrpcResolver {
@@ -288,7 +285,7 @@ eachTarget((world) => {
     }
     type ResolverClass = new (target: { path: string; authority?: string }, listener: unknown) => GrpcResolver;
     let ResolverOf: ResolverClass | undefined;
-    // Stands in for a grpc-js of whichever version: what it registers is used with listeners made here.
+    // A fake grpc-js that captures the registered resolver class.
     const experimental = {
       registerResolver: (_: string, given: unknown): void => {
         ResolverOf = given as ResolverClass;
@@ -324,7 +321,7 @@ eachTarget((world) => {
       assert.equal(told.length, 0, "never from within");
       await waitFor("the first list", () => told.length === 1);
       resolver.updateResolution();
-      // Nothing that a channel needs to know.
+      // A metadata change does not concern the channel.
       await registration.update({ metadata: told.length });
       const unix = await registry.register({ service, address: "unix:/run/x.sock" });
       await waitFor("the new one", () => told.length === 2);

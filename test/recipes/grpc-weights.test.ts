@@ -1,4 +1,4 @@
-// Weights as repeated entries: right within what is promised, however odd they are, and never a list without end.
+// Tests of weight emulation by repeated entries.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -17,7 +17,7 @@ test("entries are as few as the weights allow, and evenly spread", () => {
   assert.equal(repeated(), "");
 });
 
-test("shares are right within 10 % while the lightest wants a hundredth; beyond that everybody gets something", () => {
+test("shares are accurate to 10% if the lightest weight is at least 1%, and never zero", () => {
   const weights = fc.array(fc.double({ min: 1, max: 1000, noNaN: true }), { minLength: 1, maxLength: 50 });
   fc.assert(
     fc.property(weights, (drawn) => {

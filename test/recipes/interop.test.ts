@@ -1,4 +1,4 @@
-// Side by side with etcd's own clients: whoever holds a lock or leads, here or there, the other side waits.
+// Locks and elections shared with etcdctl.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex } from "../../recipes/index.ts";
@@ -19,7 +19,7 @@ const startEtcdctl = (program: string, endpoint: string, args: readonly string[]
 eachTarget((world) => {
   if (etcdctl === undefined) return;
 
-  test("etcdctl holds a lock, we wait; we hold it, etcdctl waits", async () => {
+  test("Mutex and etcdctl lock exclude each other", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
@@ -42,7 +42,7 @@ eachTarget((world) => {
     await waitFor("etcdctl gets it", () => again.output.includes(name));
   });
 
-  test("etcdctl leads, we stand behind it and see what it proclaims; we lead, etcdctl does", async () => {
+  test("Election and etcdctl elect share one queue and see each other's values", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}election`;
     const election = new Election(client, name);

@@ -1,4 +1,4 @@
-// Work that runs once in a cluster, or on one instance at a time: who runs it, what happens when that one goes.
+// Tests of singleton, once and schedule.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -21,7 +21,7 @@ const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<voi
   new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 
 eachTarget((world) => {
-  test("a singleton runs on one instance at a time and moves on when that one stops, fails or loses its session", async () => {
+  test("a singleton runs on one instance at a time and fails over on close, error or session loss", async () => {
     const name = `${world.prefix()}cleanup`;
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const running: string[] = [];
@@ -54,7 +54,7 @@ eachTarget((world) => {
     const second = await current();
     assert.notEqual(second, first);
     assert.equal(most, 1);
-    // Its session ends behind its back: it hears of it, somewhat later, and another goes on.
+    // Revoke its session externally. It notices later, and another instance takes over.
     const waiting = jobs.find((job) => job !== first && job !== second)!;
     failing.add(waiting.id);
     const failures: unknown[] = [];
@@ -63,13 +63,13 @@ eachTarget((world) => {
     await waitFor("the next one has failed", () => failures.length === 1);
     assert.match(String(failures[0]), /bad luck/);
     await waitFor("the one that lost its session has stopped", () => !running.includes(second.id));
-    // Its own session is lost for good, so only the one that failed is left, and begins anew.
+    // Its fixed session is lost, so only the failed instance remains, and it restarts.
     assert.equal(await current(), waiting);
     await Promise.all(jobs.map(({ job }) => job.close()));
     assert.deepEqual(running, []);
   });
 
-  test("once: one of many does it, the others wait until it is done", async () => {
+  test("once: one caller runs the task while the others wait", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}migration`;
     let times = 0;
@@ -89,7 +89,7 @@ eachTarget((world) => {
     assert.equal(times, 1);
   });
 
-  test("once: what fails is tried by the next; what writes here is written together with the mark, or not at all", async () => {
+  test("once: a failed task is retried, and finish() commits atomically with the marker", async () => {
     await using cut = await connectThroughProxy(world);
     const { client } = cut;
     const prefix = world.prefix();
@@ -101,7 +101,7 @@ eachTarget((world) => {
     const counter = `${prefix}written`;
     await client.kv.put(counter, "0");
     const wasHere = await once(client, name, async ({ finish }) => {
-      // The answer is lost: the same transaction must not be carried out twice.
+      // Drop the response: the transaction must not be applied twice.
       cut.proxy.cutNext("toClient");
       await finish(client.txn().then(op.put(counter, "1")));
     });
@@ -116,7 +116,7 @@ eachTarget((world) => {
     assert.equal(await client.kv.get(`${name}2`), undefined);
   });
 
-  test("once: whoever does not want to wait for the one at work need not", async () => {
+  test("once: a waiting caller can time out", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}migration`;
     let end!: () => void;
@@ -131,7 +131,7 @@ eachTarget((world) => {
     assert.equal(await working, true);
   });
 
-  test("a schedule runs each slot once in the cluster, whoever runs it", async () => {
+  test("a schedule runs each slot once in the cluster", async () => {
     const name = `${world.prefix()}tick`;
     const slots: number[] = [];
     const clients = [await world.connect(), await world.connect(), await world.connect()];
@@ -147,14 +147,14 @@ eachTarget((world) => {
     }
     await waitFor("the last one runs it", () => jobs.filter(({ state }) => state === "running").length === 1);
     await Promise.all(jobs.map((job) => job.close()));
-    // Every second from the first to the last, none twice and none left out.
+    // Every second exactly once.
     const expected = slots.map((_, index) => slots[0]! + index * 1000);
     assert.deepEqual(slots, expected);
     const last = await jobs[0]!.last();
     assert.deepEqual([last?.outcome, last?.slot.getTime()], ["done", slots.at(-1)]);
   });
 
-  test("slots that nobody ran are run late, once or each, or not at all, as the job says", async () => {
+  test("missed slots are handled according to the missed option", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const dayMs = 86_400_000;
@@ -180,7 +180,7 @@ eachTarget((world) => {
     assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
   });
 
-  test("a run that fails is told and written down, and the next one comes; a bad pattern is refused at once", async () => {
+  test("a failed run is reported and recorded, and an invalid pattern is rejected", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}tick`;
     let runs = 0;
@@ -204,7 +204,7 @@ eachTarget((world) => {
     assert.throws(() => schedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), RecipeError);
   });
 
-  test("once: there is one end, and nothing is dropped after it without a word", async () => {
+  test("once: a second finish() is rejected", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}migration`;
     const put = (value: string) => client.txn().then(op.put(`${name}-data`, value));

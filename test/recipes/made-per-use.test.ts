@@ -1,4 +1,4 @@
-// Recipes are cheap objects: a program may make one for every request, and leaves nothing behind that grows with them.
+// Creating a recipe object per request must not leak leases or keys.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Barrier, Counter, Mutex, once, Queue, SharedValue, Topic } from "../../recipes/index.ts";
@@ -9,7 +9,7 @@ const uses = 20;
 
 eachTarget(
   (world) => {
-    test("they share sessions, and the leases of what they publish", async () => {
+    test("recipe objects share sessions and topic leases", async () => {
       const client = await world.connect();
       const name = world.prefix();
       const session = { ttl: "20s" } as const;
@@ -26,7 +26,7 @@ eachTarget(
       assert.equal((await client.lease.list()).length - before, 2);
     });
 
-    test("what tells whether a change was carried out is one key at a time, and soon none", async () => {
+    test("idempotency keys are reused and deleted when idle", async () => {
       const client = await world.connect();
       const name = world.prefix();
       for (let index = 0; index < uses; index++) {
@@ -44,7 +44,7 @@ eachTarget(
       assert.equal(await new Counter(client, `${name}a`).add(), BigInt(uses) + 1n);
     });
 
-    test("but where a request may still come late, it stays and keeps that out", async () => {
+    test("an idempotency key is kept while a delayed request may arrive", async () => {
       await using twoWays = await connectTwoWays(world);
       const { client, proxy } = twoWays;
       const direct = await world.connect();

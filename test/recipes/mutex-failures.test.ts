@@ -1,4 +1,4 @@
-// Locks in bad weather: answers that are lost, requests that come late, networks that are cut, members that restart.
+// Mutex tests with lost responses, delayed requests and partitions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError } from "../../recipes/index.ts";
@@ -8,7 +8,7 @@ import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes, patient } from "./support.ts";
 
 eachTarget((world) => {
-  test("when the answer to joining the queue is lost, the key that it made is found again, and there is only one", async () => {
+  test("after a lost response, acquire() adopts its key instead of creating another", async () => {
     const direct = await world.connect();
     for (let round = 0; round < 3; round++) {
       await using cut = await connectThroughProxy(world);
@@ -19,7 +19,7 @@ eachTarget((world) => {
       assert.deepEqual(await keysBelow(direct, `${name}/`), [lock.key]);
       assert.equal((await direct.kv.get(lock.key))?.createRevision, lock.token);
       assert.equal(session.state, "held");
-      // The next turn of the same key must not be disturbed by what was unclear about this one.
+      // The unknown outcome must not affect the next acquisition of the same key.
       await lock.release();
       const again = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
       assert(again.token > lock.token);
@@ -31,13 +31,13 @@ eachTarget((world) => {
     }
   });
 
-  test("a joining that comes late, after its caller has gone, leaves nothing behind", async () => {
+  test("a delayed join leaves no key behind after its caller gave up", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "60s" });
     const giveUp = new AbortController();
-    // The request leaves and stays on the way.
+    // The proxy holds the request.
     cut.proxy.blackhole("toServer");
     const joining = new Mutex(cut.client, name, { session }).acquire({ signal: giveUp.signal });
     joining.catch(() => undefined);
@@ -49,7 +49,7 @@ eachTarget((world) => {
     const { revision } = await direct.kv.list(name);
     cut.proxy.heal();
     await cut.client.waitForReady({ timeout: "30s" });
-    // However late it is carried out, it is taken away again, while the session goes on.
+    // The late key is deleted while the session stays alive.
     await waitFor("its key is gone for good", async () => {
       const { items } = await direct.kv.list({ prefix: `${name}/` });
       return items.length === 0 && (await cut.client.kv.get("any")) === undefined;
@@ -65,7 +65,7 @@ eachTarget((world) => {
     await lock.release();
   });
 
-  test("a joining that is held up while the same is asked elsewhere makes no second key, then or later", async () => {
+  test("a delayed join that was retried on another endpoint leaves no second key", async () => {
     await using twoWays = await connectTwoWays(world);
     const { client, proxy } = twoWays;
     const direct = await world.connect();
@@ -77,7 +77,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);
     const other = await new Mutex(direct, name).acquire();
     proxy.heal();
-    // Now the first request arrives: its key appears behind the new holder, and is swept.
+    // The first request arrives now. Its key appears behind the new holder and is cleaned up.
     await waitFor("the proxy is in use again", () => passes(proxy));
     await waitFor("only the holder is there", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
     await sleep(200);
@@ -85,7 +85,7 @@ eachTarget((world) => {
     await other.release();
   });
 
-  test("a stray key of an unanswered joining is swept as soon as it appears", async () => {
+  test("an orphan key is deleted as soon as it appears", async () => {
     // Without liveness probes, whose response could be cut instead of the one to the transaction.
     await using cut = await connectThroughProxy(world, patient);
     const direct = await world.connect();
@@ -93,11 +93,11 @@ eachTarget((world) => {
     const session = await openSession(cut.client, { ttl: "60s" });
     cut.proxy.cutNext("toClient");
     await (await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" })).release();
-    // What a request does that was thought to be lost: it makes the key when nobody wants it any more.
+    // Simulate a delayed request that creates the key after the release.
     const key = `${name}/${formatLeaseId(session.id)}`;
     const ghost = await direct.kv.put(key, "late", { leaseId: session.id });
     await waitFor("it is swept", async () => (await direct.kv.get(key)) === undefined);
-    // Only what this session made: the same name in other hands stays.
+    // A key under another lease is not deleted.
     const other = await direct.lease.grant({ ttl: "60s" });
     await direct.kv.put(key, "not ours", { leaseId: other.id });
     await sleep(200);
@@ -106,7 +106,7 @@ eachTarget((world) => {
     await direct.lease.revoke(other.id);
   });
 
-  test("a release whose answer is lost is carried through, and counts as released", async () => {
+  test("a release whose response is lost counts as released", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
@@ -117,7 +117,7 @@ eachTarget((world) => {
     assert.equal(lock.state, "released");
   });
 
-  test("a release that cannot be confirmed says so, goes on in the background, and lets nobody in meanwhile", async () => {
+  test("an unconfirmed release is reported, retried in the background and blocks other acquisitions", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
@@ -138,7 +138,7 @@ eachTarget((world) => {
     await again.release();
   });
 
-  test("cut off from the cluster, the holder stops before another can get the lock, and its late writes do nothing", async () => {
+  test("a partitioned holder's signal aborts before the next acquisition, and its late writes fail", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const other = await world.connect();
     const prefix = world.prefix();
@@ -158,13 +158,13 @@ eachTarget((world) => {
     assert(lock.lost instanceof LockLostError && lock.lost.cause instanceof SessionLostError);
     cut.proxy.heal();
     await cut.client.waitForReady({ timeout: "30s" });
-    // Prepared while it was held, sent when another holds it: the server refuses, not we.
+    // Built while held and sent after the loss, so the server must reject it.
     assert(!(await late.commit()).succeeded);
     assert.equal(await other.kv.get(`${prefix}x`), undefined);
     await successor.release();
   });
 
-  test("whoever waits rides out a cut connection; whoever waits too long for the cluster loses its session", async () => {
+  test("a waiter survives a brief disconnect but loses its session in a long partition", async () => {
     await using cut = await connectThroughProxy(world);
     const other = await world.connect();
     const name = `${world.prefix()}lock`;
@@ -188,12 +188,12 @@ eachTarget((world) => {
     await (await second).release();
   });
 
-  test("a lease that ended while its owner slept is no lease: joining under it ends the session", async () => {
+  test("acquiring under an expired lease marks the session as lost", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
     await client.lease.revoke(session.id);
-    // No keepalive is due for a while: the queue itself tells.
+    // No keepalive is due, so the join must detect the expiry.
     const error = await rejection(new Mutex(client, name, { session }).acquire());
     assert(error instanceof SessionLostError && error.reason === "notFound");
     assert.equal(session.lost, error);

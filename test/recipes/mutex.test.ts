@@ -1,4 +1,4 @@
-// Locks in good weather: layout, order, what is woken, what is checked, what is told.
+// Mutex tests without faults: layout, ordering, wake-ups and errors.
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { test } from "node:test";
@@ -35,7 +35,7 @@ eachTarget((world) => {
   const connectMany = (count: number): Promise<Client[]> =>
     Promise.all(Array.from({ length: count }, () => world.connect()));
 
-  test("the key is etcd's: name, slash, lease id in hex; leased; its create revision is the token", async () => {
+  test("the key is <name>/<lease ID in hex>, and its create revision is the token", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
@@ -48,7 +48,7 @@ eachTarget((world) => {
     assert.deepEqual(await lock.release(), { released: true });
   });
 
-  test("contenders get it in the order in which they queued, with growing tokens, one at a time", async () => {
+  test("waiters acquire in FIFO order with increasing tokens", async () => {
     const clients = await connectMany(5);
     const name = `${world.prefix()}lock`;
     const waiting = await queueUp(clients, name);
@@ -77,7 +77,7 @@ eachTarget((world) => {
     for (const lock of waiting) await (await lock).release();
   });
 
-  test("a waiter that goes away in the middle of the queue wakes its successor and nobody else", async () => {
+  test("a waiter that leaves the middle of the queue wakes only its successor", async () => {
     const clients = await connectMany(6);
     const name = `${world.prefix()}lock`;
     const giveUp = new AbortController();
@@ -118,7 +118,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const [first, second, ...rest] = await queueUp(clients, name);
     const holder = await first!;
-    // Other tests of this file make calls too: what is counted is what the calls were about.
+    // Other tests make calls too, so compare the watches instead of counting calls.
     const watches = (): string =>
       clients
         .map((client) =>
@@ -143,7 +143,7 @@ eachTarget((world) => {
     for (const lock of rest) await (await lock).release();
   });
 
-  test("it is not enough that the key exists after the wait: it must be the one that was made", async () => {
+  test("a waiter whose key was recreated does not acquire the lock", async () => {
     const [holder, waiter] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(holder!, name).acquire();
@@ -152,7 +152,7 @@ eachTarget((world) => {
     waiting.catch(() => undefined);
     const key = `${name}/${formatLeaseId(session.id)}`;
     await waitFor("it waits", async () => (await holder!.kv.get(key)) !== undefined);
-    // Removed and made anew by another hand, under the same lease: that is another place in the queue.
+    // Recreate the key under the same lease, which changes its position.
     await holder!.kv.delete(key);
     await holder!.kv.put(key, "", { leaseId: session.id });
     await held.release();
@@ -161,7 +161,7 @@ eachTarget((world) => {
     assert(await holder!.kv.get(key), "what it did not make it does not delete");
   });
 
-  test("a place in the queue that was removed is never taken for ownership", async () => {
+  test("a waiter whose key was deleted does not acquire the lock", async () => {
     const [holder, waiter] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(holder!, name).acquire();
@@ -173,7 +173,7 @@ eachTarget((world) => {
     assert(((await rejection(waiting)) as RecipeError).code === "REMOVED");
   });
 
-  test("a lease revoked between the predecessor's end and the return is an error, never a lock", async () => {
+  test("a lease revoked just after the predecessor's release never yields a lasting lock", async () => {
     const [holder, waiter] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     for (let round = 0; round < 10; round++) {
@@ -186,7 +186,7 @@ eachTarget((world) => {
       const outcome = await waiting.catch((error: unknown) => error as Error);
       if (outcome instanceof Error) assert(outcome instanceof RecipeError, String(outcome));
       else {
-        // The release came first and the lock was real for a moment. It must not last.
+        // The release won the race, so the lock was held briefly. It must be lost now.
         await waitFor("it is lost", () => outcome.signal.aborted);
         assert(outcome.lost instanceof LockLostError);
       }
@@ -231,11 +231,11 @@ eachTarget((world) => {
     );
   });
 
-  test("names below other names have queues of their own", async () => {
+  test("nested names have independent queues", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}orders`;
     const nested: HeldLock[] = [];
-    // More than are looked at in one step.
+    // More keys than one read returns.
     for (let index = 0; index < 20; index++) nested.push(await new Mutex(one!, `${name}/${index}`).acquire());
     const outer = await new Mutex(other!, name).acquire({ timeout: "30s" });
     const queued = new Mutex(one!, name).acquire();
@@ -248,7 +248,7 @@ eachTarget((world) => {
     await Promise.all([free, ...nested].map((lock) => lock.release()));
   });
 
-  test("tryAcquire takes what is free; busy is an answer, and leaves no trace", async () => {
+  test("tryAcquire takes a free lock, and leaves no key if it is held", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name).tryAcquire();
@@ -263,7 +263,7 @@ eachTarget((world) => {
     await (await new Mutex(other!, name).tryAcquire())?.release();
   });
 
-  test("time that runs out is an error of its own, and nothing is left in the queue", async () => {
+  test("a timeout rejects with WaitTimeoutError and leaves no key", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name).acquire();
@@ -276,7 +276,7 @@ eachTarget((world) => {
     await (await new Mutex(one!, name).acquire({ timeout: "30s" })).release();
   });
 
-  test("giving up rejects with the reason, and nothing is left in the queue", async () => {
+  test("aborting rejects with the reason and leaves no key", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name).acquire();
@@ -296,7 +296,7 @@ eachTarget((world) => {
     await held.release();
   });
 
-  test("a key that somebody removes is a lock that is lost, though its session lives", async () => {
+  test("deleting the key loses the lock but not the session", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
@@ -311,7 +311,7 @@ eachTarget((world) => {
     await (await new Mutex(client, name, { session }).acquire()).release();
   });
 
-  test("the end of the session is the end of all its locks, told once each, with the cause", async () => {
+  test("losing the session aborts each of its locks once, with the cause", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const session = await openSession(client, { ttl: "60s" });
@@ -327,14 +327,14 @@ eachTarget((world) => {
       const release = await lock.release();
       assert(!release.released && release.lost === lock.lost);
     }
-    // Never silently made anew under the same session.
+    // A lost session cannot be used again.
     assert((await rejection(new Mutex(client, `${prefix}1`, { session }).acquire())) instanceof SessionLostError);
   });
 
-  test("a lease that another hand revokes ends its locks and its session at once", async () => {
+  test("an external lease revoke immediately ends the session and its locks", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    // No keepalive is due for the next minute: it is the vanished keys that tell.
+    // No keepalive is due, so the deleted keys must reveal the loss.
     const session = await openSession(client, { ttl: "5m" });
     const locks = await Promise.all([1, 2, 3].map((n) => new Mutex(client, `${prefix}${n}`, { session }).acquire()));
     await client.lease.revoke(session.id);
@@ -343,7 +343,7 @@ eachTarget((world) => {
     assert.equal(session.lost?.reason, "notFound");
   });
 
-  test("guarded writes happen only while it is held; the server decides, not the clock", async () => {
+  test("the server rejects guarded writes once the lock is lost", async () => {
     const client = await world.connect();
     const other = await world.connect();
     const prefix = world.prefix();
@@ -351,7 +351,7 @@ eachTarget((world) => {
     const write = (value: string) => client.txn().then(op.put(`${prefix}x`, value), op.get(`${prefix}x`));
     const first = await lock.commit(write("1"));
     assert(first.succeeded && first.responses[1]?.value === "1");
-    // A condition of its own that fails is an answer, not a loss.
+    // A failed condition of the transaction does not mean that the lock is lost.
     const second = await lock.commit(
       client
         .txn()
@@ -372,7 +372,7 @@ eachTarget((world) => {
     assert.equal((await client.kv.get(`${prefix}x`))?.value, "2");
   });
 
-  test("unlock deletes the key that was made for the lock and no other", async () => {
+  test("release() deletes only the key with the lock's create revision", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
@@ -385,7 +385,7 @@ eachTarget((world) => {
     assert.equal((await client.kv.get(lock.key))?.value, "another's");
   });
 
-  test("runExclusive tells apart what failed: the work, the lock, or both", async () => {
+  test("runExclusive distinguishes a failed body, a lost lock, and both", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
     const mutex = new Mutex(client, name);
@@ -418,7 +418,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, `${name}/`), []);
   });
 
-  test("who holds it and who waits can be seen", async () => {
+  test("inspect() lists the holder and the waiters", async () => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name, { label: "the first" }).acquire();

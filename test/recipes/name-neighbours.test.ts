@@ -1,4 +1,4 @@
-// Names that go on where another one ends: what lies there belongs to somebody else, and is neither taken nor waited for.
+// Keys of nested names must be neither consumed nor waited for.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Counter, Group, Mutex, Queue, ReadWriteLock } from "../../recipes/index.ts";
@@ -6,7 +6,7 @@ import { op } from "../../sdk/index.ts";
 import { connectThroughProxy, countCalls, eachTarget, patient } from "./support.ts";
 
 eachTarget((world) => {
-  test("a queue takes its own items, however crowded it is below its name, and touches nothing else", async () => {
+  test("a queue takes only its own items among unrelated keys", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}jobs`;
     const total = new Counter(client, `${name}/2030`);
@@ -39,8 +39,8 @@ eachTarget((world) => {
     assert(ready >= 0);
   });
 
-  test("what lies among a queue's items costs it a few calls, not one for each", async () => {
-    // By a way of its own: the other tests ask the same server meanwhile.
+  test("a queue skips unrelated keys in a few calls", async () => {
+    // Use a dedicated endpoint, so that other tests' calls are not counted.
     await using proxied = await connectThroughProxy(world, patient);
     const { client, proxy } = proxied;
     const name = `${world.prefix()}orders`;

@@ -1,4 +1,4 @@
-// Locks and elections beside data: what lies below their names and is none of their business, and what is left behind.
+// Locks and elections with unrelated data under their prefix, and during outages.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
@@ -7,7 +7,7 @@ import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, patient } from "./support.ts";
 
 eachTarget((world) => {
-  test("data below a lock's name is no contender, even where it looks like one; who minds it is told", async () => {
+  test("data under a lock's prefix does not block it and causes a warning", async () => {
     const client = await world.connect();
     // The warning comes once for each name, and the tests of all servers run in one process.
     const name = `${world.prefix()}orders-${world.target.name}`;
@@ -17,10 +17,10 @@ eachTarget((world) => {
     await client.kv.put(`${name}/42`, "a customer's order");
     await client.kv.put(`${name}/cafe`, "another");
     const leased = await client.lease.grant({ ttl: "60s" });
-    // Under a lease, and named like one: but not like its own.
+    // Leased and named like a contender, but after a different lease.
     await client.kv.put(`${name}/${formatLeaseId(leased.id + 1n)}`, "here", { leaseId: leased.id });
     const lock = await new Mutex(client, name).acquire({ timeout: "20s" });
-    const text = new RegExp(`${name}/(42|cafe) is stored under the prefix of lock ${name} is`);
+    const text = new RegExp(`${name}/(42|cafe) is stored under the prefix of lock ${name} `);
     await waitFor("the user is warned", () => warnings.some(({ message }) => text.test(message)));
     process.off("warning", onWarning);
     const { holder, waiters } = await new Mutex(client, name).inspect();
@@ -31,7 +31,7 @@ eachTarget((world) => {
     await again?.release();
   });
 
-  test("data below an election's name neither leads nor stands in the way", async () => {
+  test("data below an election's name is not a candidate", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}scheduler`;
     await client.kv.put(`${name}/1`, "last run");
@@ -45,13 +45,13 @@ eachTarget((world) => {
     await leadership.resign();
   });
 
-  test("a session that is lost here is ended on the server, however long that would keep it", async () => {
+  test("a locally lost session is revoked on the server", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "4s" });
     const lock = await new Mutex(cut.client, name, { session }).acquire();
-    // As after an election, when every lease begins anew: the server would keep it, and the next in line would wait.
+    // Keep the lease alive on the server, as a leader election would.
     await direct.lease.adopt(session.id);
     cut.proxy.blackhole("toClient");
     await waitFor("it is lost", () => lock.signal.aborted);
@@ -63,12 +63,12 @@ eachTarget((world) => {
     await successor.release();
   });
 
-  test("a session that had to wait for the cluster has its whole time when it is opened", async () => {
+  test("a session opened after an outage has its full TTL", async () => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
     const opening = openSession(cut.client, { ttl: "1s", timeout: "60s" });
-    // Longer than the session itself: what counts is when it was granted, not when it was asked for.
+    // The outage exceeds the TTL, which must count from the successful grant.
     setTimeout(() => void cut.proxy.accept(), 1500);
     const session = await opening;
     assert.equal(session.lost, undefined);
@@ -76,7 +76,7 @@ eachTarget((world) => {
     await session.close();
   });
 
-  test("whoever asks for a lock while the cluster is away waits for it, and hears why if that takes too long", async () => {
+  test("acquire() waits during an outage, and a timeout reports the cause", async () => {
     await using cut = await connectThroughProxy(world, { connectTimeout: 300 });
     const name = `${world.prefix()}lock`;
     await cut.proxy.refuse();

@@ -1,4 +1,4 @@
-// A service as its main program would have it: it answers each request when its parent says so, and ends on SIGTERM.
+// A test service that responds when its parent tells it to and shuts down on SIGTERM.
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { gracefulShutdown, Registry } from "../../recipes/index.ts";

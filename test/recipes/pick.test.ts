@@ -1,4 +1,4 @@
-// The strategies and the memory for failures, by themselves.
+// Unit tests of the load-balancing strategies and FailureTracker.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -34,7 +34,7 @@ test("random: each is reached", () => {
   for (const count of Object.values(counts)) assert(count > 100);
 });
 
-test("least pending: whoever has least to do for its weight; equals take turns", () => {
+test("leastPending picks the lowest load per weight and rotates among ties", () => {
   const strategy = leastPending();
   const busy = [candidate("a", 1, 3), candidate("b", 1, 1), candidate("c", 1, 2)];
   assert.deepEqual(tally(strategy, busy, 4), { a: 0, b: 4, c: 0 });
@@ -52,13 +52,13 @@ test("weighted: in exact proportion, evenly spread, and nothing for weight 0", (
   assert.deepEqual(tally(strategy, three, 70), { a: 50, b: 10, c: 10 });
   assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
   assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });
-  // Whoever comes and goes leaves nothing behind that could grow, and upsets nobody's share for long.
+  // Endpoint churn must not leak state or skew the shares.
   for (let index = 0; index < 1000; index++) strategy.pick([candidate(`x${index}`), candidate("a", 5)], undefined);
   const counts = tally(strategy, [candidate("a", 5), candidate("b", 1)], 60);
   assert(counts["a"]! >= 45 && counts["b"]! >= 5, JSON.stringify(counts));
 });
 
-test("sticky: the same for the same affinity; who goes moves only what it had; weights count", () => {
+test("sticky is stable per affinity, remaps minimally and honors weights", () => {
   const strategy = sticky();
   const list = ["a", "b", "c", "d"].map((key) => candidate(key));
   const names = Array.from({ length: 400 }, (_, index) => `customer-${index}`);
@@ -78,7 +78,7 @@ test("sticky: the same for the same affinity; who goes moves only what it had; w
   for (let index = 0; index < 10; index++) assert.equal(strategy.pick(list, undefined).key, own);
 });
 
-test("failures: passed over for longer each time, forgiven by a success, never all at once", () => {
+test("FailureTracker backs off exponentially, resets on success and never excludes all endpoints", () => {
   const ledger = new FailureTracker({ initialMs: 100, maxMs: 1000 });
   const list = ["a", "b"].map((incarnation) => ({ incarnation }));
   const usable = (nowMs: number): string =>
@@ -95,7 +95,7 @@ test("failures: passed over for longer each time, forgiven by a success, never a
   for (let index = 0; index < 50; index++) ledger.failed("a", 0);
   assert.equal(usable(799), "b");
   assert.equal(usable(1201), "ab");
-  // All have failed: the one whose time is up first is better than nobody.
+  // All have failed, so the one whose backoff ends first is used.
   ledger.failed("b", 0);
   assert.equal(usable(10), "b");
   ledger.succeeded("a");

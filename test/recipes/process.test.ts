@@ -1,4 +1,4 @@
-// What recipes do to the process they live in: jobs keep it alive, and nothing does once the client is closed.
+// Jobs keep the process alive, and nothing does after the client is closed.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { eachTarget } from "./support.ts";
 
 const packageUrl = pathToFileURL(join(repositoryRoot, "dist", "recipes", "everything.js")).href;
 
-/** Runs a program; its end must come by itself. */
+/** Runs a program that must exit without being killed. */
 function run(program: string, endpoint: string) {
   const source = `import { connect, Queue, schedule, singleton } from ${JSON.stringify(packageUrl)};
     const client = await connect({ endpoints: ${JSON.stringify(endpoint)}, electionTimeout: 100 });

@@ -1,4 +1,4 @@
-// Queues: order, who gets what, and that nothing is lost or done twice when answers, consumers or connections are lost.
+// Tests of queue ordering and delivery, with lost responses and crashed consumers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -44,7 +44,7 @@ eachTarget((world) => {
     assert((await rejection(queue.take({ timeout: 50 }))) instanceof WaitTimeoutError);
   });
 
-  test("what is ready lies as Go's priority queue has it, and what that client adds is taken", async () => {
+  test("ready items use the layout of Go's priority queue", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name);
@@ -83,7 +83,7 @@ eachTarget((world) => {
     await Promise.all(queues.map((queue) => queue.close()));
   });
 
-  test("the items of a consumer that is cut off go to another, and what it says later is refused", async () => {
+  test("a partitioned consumer's items are redelivered, and its late acknowledgment is rejected", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const prefix = world.prefix();
     const session = await openSession(mine, { ttl: "60s" });
@@ -104,7 +104,7 @@ eachTarget((world) => {
     assert.equal((await other.kv.get(`${prefix}result`))?.value, "good");
   });
 
-  test("an item that fails comes again and is poison in the end; from there it is tried again or thrown away", async () => {
+  test("a failing item is redelivered, then dead-lettered, and can be retried or discarded", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { maxAttempts: 3, retryDelay: 10 });
@@ -132,7 +132,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, `__${name}//reasons/`), []);
   });
 
-  test("work and its end are one transaction, and a condition that does not hold leaves the item as it was", async () => {
+  test("done() commits atomically, and a failed condition leaves the item claimed", async () => {
     await using cut = await connectThroughProxy(world);
     const { client } = cut;
     const prefix = world.prefix();
@@ -147,7 +147,7 @@ eachTarget((world) => {
     );
     const error = await rejection(refused);
     assert(error instanceof RecipeError && error.code === "CONFLICT");
-    // The answer is lost: it counts once all the same.
+    // Drop the response: the transaction must be applied once.
     cut.proxy.cutNext("toClient");
     await item.done(client.txn().then(op.put(`${prefix}x`, "2")));
     assert.equal((await client.kv.get(`${prefix}x`))?.version, 1n);
@@ -174,7 +174,7 @@ eachTarget((world) => {
     assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
   });
 
-  test("an item that is held up on its way, and was added again and done, does not come back", async () => {
+  test("a delayed add does not duplicate an item that was already processed", async () => {
     await using twoWays = await connectTwoWays(world);
     const { client, proxy } = twoWays;
     const direct = await world.connect();
@@ -190,7 +190,7 @@ eachTarget((world) => {
     assert.deepEqual(await new Queue(direct, name).inspect(), { ready: 0, delayed: 1, claimed: 0, deadLetters: 0 });
   });
 
-  test("a value that does not fit is refused when it is added, and put aside when it comes from elsewhere", async () => {
+  test("an invalid value is rejected on add and dead-lettered on take", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     const codec = json(z.object({ to: z.string() }));
@@ -213,7 +213,7 @@ eachTarget((world) => {
     assert((await rejection(numbers.add(undefined))) instanceof CodecError);
   });
 
-  test("what the server refuses leaves the item ours, and one refused item holds up nobody", async () => {
+  test("a rejected settle keeps the claim, and an unclaimable item does not block the queue", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { maxAttempts: 1 });
@@ -236,7 +236,7 @@ eachTarget((world) => {
     await other.close();
   });
 
-  test("an item as large as may be added can be taken, given back and done; a larger one is refused at once", async () => {
+  test("an item of the maximum size can be processed, and a larger one is rejected", async () => {
     const client = await world.connect();
     await using queue = new Queue(client, `${world.prefix()}mails`, { retryDelay: 0 });
     const largest = "x".repeat(2 ** 20);
@@ -248,7 +248,7 @@ eachTarget((world) => {
     await again.done();
   });
 
-  test("closing the client ends those who take and consume", async () => {
+  test("closing the client ends take() and consumers", async () => {
     const client = await world.connect();
     const queue = new Queue(client, `${world.prefix()}mails`);
     const troubles: unknown[] = [];
@@ -261,7 +261,7 @@ eachTarget((world) => {
     assert.deepEqual(troubles, []);
   });
 
-  test("an item that is there is taken without waiting; a lost session does not concern those who wait", async () => {
+  test("an available item is taken with timeout 0, and waiting survives a lost session", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { session: { ttl: "59s" } });
@@ -273,12 +273,12 @@ eachTarget((world) => {
     const again = await waiting;
     assert.deepEqual([again.id, again.attempt], [item.id, 2]);
     await again.done();
-    await waitFor("what nobody waits at is not followed", () => client.inspect().watches.length === 0);
+    await waitFor("an idle queue closes its watches", () => client.inspect().watches.length === 0);
     await queue.add("b");
     await (await queue.take()).done();
   });
 
-  test("whatever a body throws, the item comes again", async () => {
+  test("an item is redelivered whatever value the handler throws", async () => {
     const client = await world.connect();
     await using queue = new Queue(client, `${world.prefix()}mails`, { retryDelay: 0 });
     await queue.add("a");

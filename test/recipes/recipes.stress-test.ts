@@ -1,6 +1,6 @@
-// A few seconds of each campaign: what is guarded loses nothing, and what is not guarded does lose, which shows that the
-// referee can see it. Of those that lose each run draws one; `npm run test:long` has all. Longer ones:
-// dist/test/recipes/campaign/main.js.
+// Short stress runs of each mode. Guarded modes must lose nothing; unguarded modes must lose updates, which validates
+// the checker. Each run picks one unguarded mode, and `npm run test:long` runs all. For longer runs, see
+// campaign/main.ts.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { isLongRun, iterations } from "../support/iterations.ts";
@@ -18,7 +18,7 @@ const isInThisRun = (mode: Mode): boolean => isLongRun || !isExpectedToFail(mode
 describe("campaigns", () => {
   for (const target of targets()) {
     describe(`against ${target.name}`, () => {
-      // Against etcd a sample, for the recipes' sake; our own member has to stand the rest as well.
+      // Only a sample of the modes runs against etcd.
       for (const mode of target.name === "quorate" ? modes : (["outside", "outside-unfenced"] as const)) {
         if (!isInThisRun(mode)) continue;
         const isUnsafe = isExpectedToFail(mode);
@@ -28,7 +28,7 @@ describe("campaigns", () => {
             seed,
             sections: isUnsafe ? 0 : iterations(30, 300),
             untilLost: isUnsafe ? "something" : undefined,
-            // A busy machine takes longer over the same; the limit is for one that is stuck.
+            // A generous limit that only a hang exceeds.
             limitMs: 120_000,
             faultPauseMs: isUnsafe ? 700 : 1000,
             faults: isUnsafe ? ["stop-holder"] : allFaults,

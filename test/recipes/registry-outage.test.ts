@@ -1,4 +1,4 @@
-// Registering, resolving and leaving while the store is away, full or refuses.
+// Registry tests with an unavailable or full store, and with missing permissions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -17,7 +17,7 @@ import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
 
 eachTarget((world) => {
-  test("an instance can leave while the store is away: it hears that this is not confirmed, and it is made up for", async () => {
+  test("deregistering during an outage is reported as unconfirmed and completes later", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -44,7 +44,7 @@ eachTarget((world) => {
     assert.deepEqual(await drained!.close(), { removed: true });
   });
 
-  test("who waits for the store says how long, and hears what was in the way", async () => {
+  test("register() and resolve() time out with the cause", async () => {
     await using cut = await connectThroughProxy(world);
     const service = `${world.prefix()}s`;
     const registry = new Registry(cut.client);
@@ -58,7 +58,7 @@ eachTarget((world) => {
     assert.match(resolving.message, /after 300 ms waiting for the endpoints of .*: .*127\.0\.0\.1/);
   });
 
-  test("who does not say how long waits as long as it takes, and a warning tells of it", async () => {
+  test("without a timeout, calls wait indefinitely and emit a warning", async () => {
     await using cut = await connectThroughProxy(world);
     const service = `${world.prefix()}s`;
     const registry = new Registry(cut.client);
@@ -84,7 +84,7 @@ eachTarget((world) => {
     }
   });
 
-  test("a check that does not pass in time is named, with what it said last", async () => {
+  test("a registration timeout reports the failing health check", async () => {
     const client = await world.connect();
     const run = (): never => {
       throw new Error("no database");
@@ -96,9 +96,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: nobody could write beside it.
+// Uses a dedicated server, because a full store rejects all writes.
 eachTarget((world) => {
-  test("a store that is full still lets an instance leave", async () => {
+  test("an instance can deregister while the store is out of space", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registration = await new Registry(client).register({ service, address: "a:1" });
@@ -114,9 +114,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: its accounts count for everybody.
+// Uses a dedicated server, because auth affects all clients.
 eachTarget((world) => {
-  test("who may not read is told so at once, instead of waiting", async () => {
+  test("a missing read permission rejects immediately", async () => {
     const root = await world.connect();
     await root.auth.users.add("root", "root");
     await root.auth.users.grantRole("root", "root");
@@ -130,7 +130,7 @@ eachTarget((world) => {
     const refusal = await rejection(loadConfig({ schema, sources }));
     assert(refusal instanceof ConfigError && refusal.code === "CONFIG_UNAVAILABLE", String(refusal));
     assert.match(refusal.message, /no response from cluster config\/\* \(.*permission denied\)/);
-    // Where there is something to start with, it says what is wrong as well.
+    // A configuration with a fallback starts and warns about the permission.
     const warnings: string[] = [];
     const ignore = (): void => undefined;
     const logger = {

@@ -1,4 +1,4 @@
-// Processes that listen at one address, as the workers of node:cluster or pm2 do, and those that come after a crash.
+// Tests of processes that share an address, such as node:cluster workers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Registration, type RegistrationState, Registry, type Resolver } from "../../recipes/index.ts";
@@ -10,14 +10,14 @@ const shown = (resolver: Resolver): string =>
   resolver.endpoints.map(({ address, weight }) => `${address} x${weight}`).join(" ");
 
 eachTarget((world) => {
-  /** A process of its own, as far as the store can tell. */
+  /** Simulates a separate process with its own client. */
   const start = async (service: string, metadata?: string): Promise<{ client: Client; registration: Registration }> => {
     const client = await world.connect();
     const registry = new Registry(client, { session: { ttl: "60s" } });
     return { client, registration: await registry.register({ service, address: "10.0.0.7:80", metadata }) };
   };
 
-  test("workers of one address do not fight; it is listed once, as long as one of them lives", async () => {
+  test("workers at one address form one endpoint while any of them is alive", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     await using resolver = await new Registry(client).resolve(service);
@@ -36,7 +36,7 @@ eachTarget((world) => {
     const [endpoint] = resolver.endpoints;
     assert.deepEqual([endpoint?.key, endpoint?.id], [`${service}/10.0.0.7:80`, "10.0.0.7:80"]);
     assert(!seen.includes(""), "the address was there all the time");
-    // The newest of them stays: all that changes is the sum.
+    // The newest process stays, so only the total weight changes.
     await workers[2]!.update({ metadata: "newest" });
     await workers[1]!.drain();
     await waitFor("it is told", () => seen.at(-1) === "10.0.0.7:80 x2");
@@ -63,14 +63,14 @@ eachTarget((world) => {
     assert.equal(await count(), 0);
   });
 
-  test("who is started at the address of one that crashed takes its place, beside those who live", async () => {
+  test("a new process replaces a crashed one at its address and keeps the live ones", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const crashing = await start(service, "old");
     const living = await start(service, "old");
     await using resolver = await new Registry(client).resolve(service);
     await waitFor("both are counted", () => shown(resolver) === "10.0.0.7:80 x2");
-    // Nothing is given back: the lease runs for a minute.
+    // Close without revoking, so the lease outlives the client.
     await crashing.client.close({ release: false });
     const next = await start(service, "new");
     await waitFor("the dead one is not counted", async () => {
@@ -79,7 +79,7 @@ eachTarget((world) => {
     });
     await waitFor("that is shown", () => shown(resolver) === "10.0.0.7:80 x2");
     assert.equal(resolver.endpoints[0]?.metadata, "new");
-    // So whoever leaves now leaves nobody behind.
+    // No key of the crashed process remains after the others leave.
     await living.registration.close();
     await next.registration.close();
     await waitFor("nobody is left", () => shown(resolver) === "");

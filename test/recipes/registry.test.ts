@@ -1,4 +1,4 @@
-// Registrations: what they store, how they come back, what they never overwrite.
+// Tests of registrations: stored format, recovery and replacement.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -38,7 +38,7 @@ function statesOf(registration: Registration): RegistrationState[] {
   return states;
 }
 
-test("an address that nobody can connect to is refused, with what to write instead", async () => {
+test("an unreachable address is rejected with advice", async () => {
   await using client = await connect({ endpoints: "127.0.0.1:1", lazy: true });
   const registry = new Registry(client);
   const refusal = async (address: string, port?: number): Promise<string> => {
@@ -74,7 +74,7 @@ test("an address that nobody can connect to is refused, with what to write inste
 });
 
 eachTarget((world) => {
-  test("what is stored is what Go's naming/endpoints stores, under a lease", async () => {
+  test("the stored record matches Go's naming/endpoints and is leased", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}billing`;
     const session = await openSession(client, { ttl: "10s" });
@@ -143,7 +143,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("a key that another hand removes is made again, as a new incarnation under the same session", async () => {
+  test("an externally deleted key is recreated in a new epoch under the same session", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registration = await new Registry(client).register({ service, address: "a:1" });
@@ -176,7 +176,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("an outage that the server does not notice changes nothing that others can see", async () => {
+  test("a session lost only on the client does not interrupt the registration", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -184,7 +184,7 @@ eachTarget((world) => {
     const registration = await registry.register({ service, address: "a:1" });
     const { revision } = await direct.kv.list(registration.key);
     const lost = registration.session!;
-    // Lost here, by the margin, while the server's lease still runs.
+    // The client's margin expires while the server's lease is still valid.
     cut.proxy.blackhole();
     await waitFor("the session is lost", () => registration.state === "registering");
     cut.proxy.heal();
@@ -209,7 +209,7 @@ eachTarget((world) => {
     assert.equal((await client.kv.get(registration.key))?.value, "another's");
   });
 
-  test("the later registration of an id takes the place of the earlier, which does not fight for it", async () => {
+  test("a later registration with the same ID replaces the earlier one", async () => {
     const [one, other] = [await world.connect(), await world.connect()];
     const service = `${world.prefix()}s`;
     const first = await new Registry(one).register({ service, address: "a:1", id: "one" });
@@ -221,11 +221,11 @@ eachTarget((world) => {
     await sleep(100);
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
     assert.equal(second.state, "registered");
-    // The one that comes back after a crash takes its own place, while the old lease still runs.
+    // A restarted process takes over its ID while the old lease is still valid.
     await second.close();
   });
 
-  test("one process registers an id once", async () => {
+  test("a process cannot register the same ID twice", async () => {
     const client = await world.connect();
     const registry = new Registry(client);
     const service = `${world.prefix()}s`;
@@ -238,7 +238,7 @@ eachTarget((world) => {
     await again.close();
   });
 
-  test("draining takes it off the list while it lives; resuming puts it back; close after drain is fine", async () => {
+  test("drain() deregisters, resume() registers again, and close() works after drain()", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registration = await new Registry(client).register({ service, address: "a:1" });
@@ -254,7 +254,7 @@ eachTarget((world) => {
     assert.deepEqual(states, ["drained", "registering", "registered", "drained", "closed"]);
   });
 
-  test("a check decides whether it is listed", async () => {
+  test("the health check controls whether the instance is registered", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     let answer: () => unknown = () => false;
@@ -282,7 +282,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, `${service}/`), []);
   });
 
-  test("a write whose answer is lost is cleared up: one key, and no newer write undone", async () => {
+  test("a lost response causes no duplicate key and undoes no newer write", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -299,12 +299,12 @@ eachTarget((world) => {
     cut.proxy.cutNext("toClient");
     await registration.close();
     assert.equal(await direct.kv.get(registration.key), undefined);
-    // What was lost on the way and comes now is swept.
+    // A delayed write that recreates the key is cleaned up.
     await direct.kv.put(registration.key, "late", { leaseId: session.id });
     await waitFor("it is swept", async () => (await direct.kv.get(registration.key)) === undefined);
   });
 
-  test("an update that was held up on the way and comes late does not undo a newer one, nor a deregistration", async () => {
+  test("a delayed update undoes neither a newer update nor a deregistration", async () => {
     await using twoWays = await connectTwoWays(world);
     const { client, proxy } = twoWays;
     const direct = await world.connect();
@@ -333,7 +333,7 @@ eachTarget((world) => {
     assert.equal(await direct.kv.get(registration.key), undefined);
   });
 
-  test("a session that it was given and that is lost is the end of it", async () => {
+  test("a registration fails when its fixed session is lost", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const session = await openSession(client, { ttl: "60s" });
@@ -345,7 +345,7 @@ eachTarget((world) => {
     assert(error instanceof RecipeError && error.code === "SESSION_LOST");
   });
 
-  test("registering that is given up leaves nothing behind", async () => {
+  test("a canceled registration leaves no key", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;

@@ -1,4 +1,4 @@
-// What the store refuses, or what cannot be stored at all, changes nothing: whatever was there before stays and lives on.
+// A rejected or unserializable update must leave the previous content in place.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Group, Registry } from "../../recipes/index.ts";
@@ -16,14 +16,14 @@ function circular(): object {
   return data;
 }
 
-/** Has the server end the lease of a key, as after an outage. */
+/** Revokes a key's lease, as an outage would. */
 async function endLeaseOf(client: Client, key: string): Promise<void> {
   const found = await client.kv.get(key);
   await client.lease.revoke(found!.leaseId);
 }
 
 eachTarget((world) => {
-  test("a registration goes on with what was accepted, and later updates count", async () => {
+  test("a registration keeps its accepted content after a rejected update", async () => {
     const client = await world.connect();
     const registration = await new Registry(client, { session: { ttl: "60s" } }).register({
       service: `${world.prefix()}s`,
@@ -36,7 +36,7 @@ eachTarget((world) => {
       assert.deepEqual([registration.state, registration.metadata], ["registered", { version: 1 }]);
       assert.deepEqual(await told(), { version: 1 });
     }
-    // They travel together, and the one that is refused must not take the other along.
+    // Concurrent updates: the rejected one must not fail the other.
     const [good, bad] = await Promise.allSettled([
       registration.update({ metadata: { version: 2 } }),
       registration.update({ metadata: tooLarge }),
@@ -54,7 +54,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("what is refused while it is off the list does not keep it from coming back", async () => {
+  test("an update rejected while drained does not prevent resuming", async () => {
     const client = await world.connect();
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
     await registration.drain();
@@ -66,7 +66,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("closing answers an update that waits for the cluster", async () => {
+  test("close() settles a pending update", async () => {
     await using cut = await connectThroughProxy(world);
     const registration = await new Registry(cut.client).register({ service: `${world.prefix()}s`, address: "a:1" });
     await cut.proxy.refuse();
@@ -77,7 +77,7 @@ eachTarget((world) => {
     await closing;
   });
 
-  test("a change that nobody waits for any more does not take the next one along when it is refused", async () => {
+  test("a rejected update whose caller gave up does not fail the next one", async () => {
     const client = await world.connect();
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
     const impatient = rejection(registration.update({ metadata: tooLarge }, { signal: AbortSignal.timeout(1) }));
@@ -87,7 +87,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("a member stays one, and says farewell without its data", async () => {
+  test("a member survives a rejected update and leaves without rewriting its data", async () => {
     const client = await world.connect();
     const group = new Group(client, `${world.prefix()}g`);
     const membership = await group.join({ data: "x".repeat(1000) });
@@ -110,7 +110,7 @@ eachTarget((world) => {
 });
 
 eachTarget((world) => {
-  test("what is said after the end, and between off and on, is answered", async () => {
+  test("calls after close(), and concurrent drain() and resume(), all settle", async () => {
     const client = await world.connect();
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
     const [drained] = await Promise.all([registration.drain(), registration.resume()]);
@@ -125,9 +125,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: its accounts count for everybody.
+// Uses a dedicated server, because auth affects all clients.
 eachTarget((world) => {
-  test("an update that comes while writing is not allowed is refused, and the instance stays listed", async () => {
+  test("an update without write permission is rejected, and the instance stays registered", async () => {
     const root = await world.connect();
     const { users, roles } = root.auth;
     await users.add("root", "root");

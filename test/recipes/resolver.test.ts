@@ -1,4 +1,4 @@
-// Resolvers: what they show, what they keep showing when the cluster is away, how they choose.
+// Tests of resolvers: updates, outages and load balancing.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -34,7 +34,7 @@ eachTarget((world) => {
     return Promise.all(where.map((address) => registry.register({ service, address })));
   };
 
-  test("it starts with the state and follows it: registered by us or by Go, updated, gone", async () => {
+  test("a resolver lists instances and tracks changes, including Go's records", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const [one] = await register(client, service, "10.0.0.1:80");
@@ -61,7 +61,7 @@ eachTarget((world) => {
     await four!.close();
   });
 
-  test("a service does not have the instances of one whose name goes on after its own, whoever registered them", async () => {
+  test("a service excludes the instances of nested services", async () => {
     const client = await world.connect();
     const user = `${world.prefix()}user`;
     const registry = new Registry(client);
@@ -115,7 +115,7 @@ eachTarget((world) => {
     await Promise.all(registrations.map((registration) => registration.close()));
   });
 
-  test("what is no endpoint is passed over and told; an instance keeps its last good description", async () => {
+  test("an invalid record emits invalid, and the instance keeps its last valid version", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     await client.kv.put(`${service}/good`, goValue("a:1", { zone: "x" }));
@@ -135,7 +135,7 @@ eachTarget((world) => {
     assert.equal(resolver.endpoints[0]?.metadata.zone, "x");
   });
 
-  test("a lost connection never empties the list: it stays, and its age is told", async () => {
+  test("a lost connection keeps the list and reports its age", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -162,7 +162,7 @@ eachTarget((world) => {
     await one!.close();
   });
 
-  test("instances that all went without a word are shown for a while; then it is believed", async () => {
+  test("instances that all expired are kept for keepLast", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const silently = async (): Promise<Registration> => {
@@ -173,7 +173,7 @@ eachTarget((world) => {
     await using patient = await new Registry(client).resolve(service, { whenEmpty: { keepLast: "4s" } });
     await using trusting = await new Registry(client).resolve(service, { whenEmpty: "empty" });
     await using strict = await new Registry(client).resolve(service, { whenEmpty: "error" });
-    // As its lease ends when a process dies.
+    // Simulate the lease expiry after a crash.
     await client.lease.revoke(one.session!.id);
     await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && patient.staleForMs() > 0);
     assert.equal(addresses(patient.endpoints), "a:1");
@@ -187,7 +187,7 @@ eachTarget((world) => {
         return isNobody(error);
       }
     });
-    // Back before it was believed: nothing had happened.
+    // It returns within keepLast, so the list is never empty.
     const seen = record(patient);
     const again = await silently();
     await waitFor("it is true again", () => patient.staleForMs() === 0);
@@ -198,7 +198,7 @@ eachTarget((world) => {
     assert.equal(patient.staleForMs(), 0);
   });
 
-  test("who says farewell is believed at once, also by those who hear of it late", async () => {
+  test("a graceful deregistration takes effect immediately, also after a reconnect", async () => {
     await using cut = await connectThroughProxy(world);
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -228,7 +228,7 @@ eachTarget((world) => {
     await drained!.close();
   });
 
-  test("a call goes to somebody who is not failing; a new incarnation starts with a clean slate", async () => {
+  test("pick() skips failing endpoints until they register again", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const [a, b] = await register(client, service, "a:1", "b:1");
@@ -255,7 +255,7 @@ eachTarget((world) => {
     await Promise.all([a!.close(), b!.close()]);
   });
 
-  test("strategies see weights and calls under way; a changed description does not lose count", async () => {
+  test("strategies see weights and in-flight calls, which survive updates", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
@@ -293,7 +293,7 @@ eachTarget((world) => {
     await Promise.all([one, two, three].map((registration) => registration!.close()));
   });
 
-  test("resolving waits for the cluster, or for as long as the caller does", async () => {
+  test("resolve() waits for the cluster until it is canceled", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -320,9 +320,9 @@ eachTarget((world) => {
   });
 });
 
-// On a server of its own: what is forgotten would be missed by those who begin to watch beside it.
+// Uses a dedicated server, because compaction would break the watches of concurrent tests.
 eachTarget((world) => {
-  test("a compaction during an outage becomes one change to what is true now", async () => {
+  test("a compaction during an outage results in a single change", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
@@ -342,7 +342,7 @@ eachTarget((world) => {
     assert.deepEqual(seen, ["a:1 b:1", "b:2 c:1"]);
   });
 
-  test("a farewell that was compacted is not known: then the silence may be an outage", async () => {
+  test("a compacted graceful deregistration is treated as an expiry", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;

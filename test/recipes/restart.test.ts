@@ -1,5 +1,4 @@
-// What happens to locks, leaders and registrations when the member they talk to is killed and comes back, or stands
-// still. The server is stopped here, so the tests run one by one.
+// Locks and elections while the member is killed or paused. These tests stop the server, so they run serially.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
@@ -48,7 +47,7 @@ eachTarget(
       await leadership.resign();
     });
 
-    test("a member that stands still costs nobody a lock that it gives to somebody else", async () => {
+    test("a paused member does not cause two holders of a lock", async () => {
       // Both notice that it is silent, and try to reach it anew.
       const options = { liveness: { probeAfter: "1250ms", deadAfter: "2500ms" }, connectTimeout: "20s" } as const;
       const [one, other] = [await world.connect(options), await world.connect(options)];

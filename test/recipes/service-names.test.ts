@@ -1,4 +1,4 @@
-// Which service a stored instance belongs to: whoever asks by the key and whoever asks by the service hear the same.
+// Deriving the service from a key must agree with resolving the service.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";

@@ -1,4 +1,4 @@
-// Sessions: when they are lost, how they say so, and that nothing revives them.
+// Tests of session states and loss detection.
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
@@ -26,7 +26,7 @@ eachTarget((world) => {
     assert.notEqual((await sharedSession(other)).id, second.id);
   });
 
-  test("a session that the server does not know any more is lost for good, told once, with the cause", async () => {
+  test("a revoked session is lost permanently and emits lost once", async () => {
     const client = await world.connect();
     const session = await openSession(client, { ttl: "12s" });
     const states: SessionState[] = [];
@@ -49,7 +49,7 @@ eachTarget((world) => {
     assert.deepEqual([states.filter((state) => state === "lost"), losses.length], [["lost"], 1]);
   });
 
-  test("cut off, it is suspended first and lost before the server can let go; healed in time, it is held again", async () => {
+  test("a partitioned session is suspended, then lost before the server expires it, or recovers in time", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const session = await openSession(cut.client, { ttl: "16s" });
@@ -64,9 +64,9 @@ eachTarget((world) => {
     await waitFor("it is held again", () => session.state === "held");
     cut.proxy.blackhole();
     await new Promise((resolve) => session.signal.addEventListener("abort", resolve, { once: true }));
-    // The server still has the key: whoever stops at the signal stops before anybody else can take over.
+    // The key still exists, so the signal aborts before another holder can take over.
     assert.equal((await direct.kv.get(key))?.value, "x");
-    // In good weather exactly these; a machine under load may be suspended once more in between.
+    // Under load, the session may be suspended once more.
     assert.match(states.join(" "), /^suspended held( suspended held)* (suspended )?lost$/);
     assert.equal(session.lost?.reason, "deadline");
     cut.proxy.heal();
@@ -74,7 +74,7 @@ eachTarget((world) => {
     assert.equal(session.state, "lost");
   });
 
-  test("answers that come late do not prolong it: what counts is when the keepalive was sent", async () => {
+  test("the deadline counts from when a keepalive was sent, not from its response", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const delayMs = 400;
     cut.proxy.delay(delayMs, "toClient");
@@ -98,11 +98,11 @@ eachTarget((world) => {
     }
   });
 
-  test("a grant that is answered late counts from when it was asked for", async () => {
+  test("the deadline of a slow grant counts from when it was sent", async () => {
     await using cut = await connectThroughProxy(world, patient);
     const direct = await world.connect();
     const key = `${world.prefix()}here`;
-    // More than the margin: whoever counted from the answer would believe in it for too long.
+    // The delay exceeds the margin, so counting from the response would overestimate the validity.
     cut.proxy.delay(6000, "toClient");
     const session = await openSession(cut.client, { ttl: "16s" });
     cut.proxy.blackhole();
@@ -111,7 +111,7 @@ eachTarget((world) => {
     assert.equal((await direct.kv.get(key))?.value, "x", "the server let go before the session knew");
   });
 
-  test("closing ends it at once, with the reason `released`; a recipe that was given it gets no other", async () => {
+  test("close() ends the session with reason released, and recipes do not replace it", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}here`;
     const session = await openSession(client, { ttl: "60s", margin: "24s" });
@@ -123,7 +123,7 @@ eachTarget((world) => {
     assert.equal(await client.kv.get(key), undefined);
   });
 
-  test("many who need a session at once get the same one; whoever stops waiting does not take it from the others", async () => {
+  test("concurrent callers share one session, and canceling one does not affect the others", async () => {
     const client = await world.connect();
     const source = new SessionSource(client, { ttl: "20s" });
     const impatient = new AbortController();
@@ -135,7 +135,7 @@ eachTarget((world) => {
     assert.equal(source.current, first.value);
   });
 
-  test("a TTL that one election could outlast is refused", async () => {
+  test("a TTL too short to survive an election is rejected", async () => {
     const client = await world.connect({ electionTimeout: 1000 });
     assert((await rejection(openSession(client, { ttl: "3s" }))) instanceof InvalidArgumentError);
   });

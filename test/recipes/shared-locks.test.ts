@@ -1,4 +1,4 @@
-// Locks that more than one may hold, and several locks as one: semaphores, read-write locks, acquireAll.
+// Tests of Semaphore, ReadWriteLock and acquireAll.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -30,7 +30,7 @@ async function begin(client: Client, lock: Lockable, prefix: string): Promise<{ 
 }
 
 eachTarget((world) => {
-  test("a semaphore lets so many in, then one for each that leaves, in the order in which they came", async () => {
+  test("a semaphore admits up to permits holders in FIFO order", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
     const by = async () => {
@@ -65,7 +65,7 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, holders), []);
   });
 
-  test("many who wait in one process take no more places than there are permits, and all get their turn", async () => {
+  test("one session has at most permits keys, and all local waiters are served", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
     const semaphore = new Semaphore(client, name, { permits: 3 });
@@ -92,7 +92,7 @@ eachTarget((world) => {
     await (await semaphore.tryAcquire())?.release();
   });
 
-  test("all users of a semaphore have to say the same number, and are told which it is", async () => {
+  test("a different permit count is rejected with the stored one", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
     await (await new Semaphore(client, name, { permits: 2 }).acquire()).release();
@@ -124,7 +124,7 @@ eachTarget((world) => {
     await next.release();
   });
 
-  test("giving up leaves no place behind, in a semaphore as in a lock", async () => {
+  test("a canceled semaphore acquisition leaves no key", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
     const semaphore = new Semaphore(client, name, { permits: 1 });
@@ -138,7 +138,7 @@ eachTarget((world) => {
     await held.release();
   });
 
-  test("when the answer to asking for a permit is lost, there is still only one key", async () => {
+  test("a lost response does not create a second semaphore key", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}exports`;
@@ -198,7 +198,7 @@ eachTarget((world) => {
     await reader.release();
   });
 
-  test("several locks are taken in one order by everybody, all or none", async () => {
+  test("acquireAll takes all locks in a global order, or none", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const prefix = world.prefix();
     const names = ["a", "b", "c"];
@@ -223,7 +223,7 @@ eachTarget((world) => {
       work(mine, ["b", "c"]),
       work(other, ["c", "a"]),
     ]);
-    // One of them is not to be had: nothing is held in the end.
+    // One lock is unavailable, so none stays held.
     const taken = await new Mutex(other, `${prefix}b`).acquire();
     const locks = new Locks(mine, { prefix });
     assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof WaitTimeoutError);
@@ -233,7 +233,7 @@ eachTarget((world) => {
     await assert.rejects(acquireAll([]), RecipeError);
   });
 
-  test("when one of several locks is lost, they are all lost, and nothing is written with them", async () => {
+  test("losing one of several locks loses the set and rejects its writes", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const held = await new Locks(client, { prefix }).acquireAll(["a", "b"]);

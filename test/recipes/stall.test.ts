@@ -1,5 +1,5 @@
-// What happens when the event loop stands still for longer than a session may: whoever runs next must find the truth,
-// whichever timer is due first. Each test stops everything in this process, so they run one by one.
+// After an event loop stall longer than the TTL, the loss must be visible whichever timer runs first. These tests block
+// the process, so they run serially.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, type SessionState } from "../../recipes/index.ts";

@@ -1,4 +1,4 @@
-// What the recipes' tests share: servers, clients behind a proxy, a loop that stands still, counting of calls.
+// Helpers for the recipe tests: target servers, proxied clients, event loop stalls and call counting.
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe } from "node:test";
 import { type CallDiagnostics, type Client, type ClientOptions, connect } from "../../sdk/index.ts";
@@ -6,9 +6,8 @@ import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 
 /**
- * Runs `define` once per server there is. The tests of a file run beside one another, since most of them wait for time
- * to pass; so a test must not stop the server or the event loop, unless it says `isAlone`. It must not compact either:
- * who begins to watch beside it would miss what is forgotten.
+ * Runs `define` once per target server. Tests in a file run concurrently, so they must not stop the server, block the
+ * event loop or compact unless `isAlone` is set.
  */
 export function eachTarget(define: (world: World) => void, { isAlone = false } = {}): void {
   describe("recipes", { concurrency: !isAlone }, () => eachServer(define, { isConcurrent: !isAlone }));
@@ -22,14 +21,14 @@ export interface ProxiedClient extends AsyncDisposable {
 
 export { patient } from "../sdk/harness.ts";
 
-/** Connects through a proxy. Silence is noticed fast, so that tests of broken networks need not wait. */
+/** Connects through a proxy, with short liveness timeouts so that partitions are detected quickly. */
 export async function connectThroughProxy(world: World, options: Partial<ClientOptions> = {}): Promise<ProxiedClient> {
   const proxy = await TcpProxy.start(world.server.endpoint);
   const client = await world.connect({
     endpoints: proxy.endpoint,
     liveness: { probeAfter: 200, deadAfter: 400 },
     connectTimeout: "10s",
-    // A machine under load may take longer over the first connection than a test wants to wait for later ones.
+    // Under load, the first connection may exceed the short connect timeout.
     lazy: true,
     ...options,
   });
@@ -47,8 +46,8 @@ export async function connectThroughProxy(world: World, options: Partial<ClientO
 }
 
 /**
- * A client that reaches the server in two ways: first through the proxy, which can hold back what passes, and directly.
- * What the proxy holds when the client turns to the other way arrives late, as a delayed packet does.
+ * Connects with two endpoints: the proxy first, then the server. Requests that the proxy holds during a failover arrive
+ * late.
  */
 export const connectTwoWays = async (world: World): Promise<ProxiedClient> => {
   const proxied = await connectThroughProxy(world);
@@ -66,7 +65,7 @@ export async function passes(proxy: TcpProxy): Promise<boolean> {
   }
 }
 
-/** Holds the event loop up, as a long computation or a garbage collection does, but leaves the processor to others. */
+/** Blocks the event loop without using CPU. */
 export function stall(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }

@@ -1,4 +1,4 @@
-// Metrics and spans of what clients and recipes really do, in the real prom-client and the real OpenTelemetry SDK.
+// Tests of metrics and spans with the real prom-client and OpenTelemetry SDK.
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { readFileSync } from "node:fs";
@@ -126,7 +126,7 @@ eachTarget(
       assert.equal(await value('quorate_lock_held_seconds_count{kind="lock"}'), 2);
       assert.equal(await value('quorate_registrations{state="registered"}'), 0);
       for (const open of ["connections", "watches", "leases"]) assert.equal(await value(`quorate_${open}`), 0, open);
-      // An orderly end is no loss.
+      // A graceful close is not counted as a loss.
       assert.equal(await value('quorate_leases_lost_total{reason="deadline"}'), 0);
       const text = await registry.metrics();
       assert(!text.includes(prefix), "names of keys, locks and services are in no label");
@@ -135,7 +135,7 @@ eachTarget(
       assert.equal(await registry.metrics(), "\n");
     });
 
-    test("a lease that somebody else ended is a loss, with its reason", async () => {
+    test("an externally revoked lease is counted as lost, with its reason", async () => {
       const registry = new prometheus.Registry();
       const stop = collectMetrics(prometheus, { registry });
       await using client = await connect(world.server.endpoint);
@@ -146,7 +146,7 @@ eachTarget(
       stop();
     });
 
-    test("locks are told apart in groups that the program names", async () => {
+    test("groupOf adds a name label to lock metrics", async () => {
       const registry = new prometheus.Registry();
       const stop = collectMetrics(prometheus, { registry, prefix: "shop_", groupOf: () => "orders" });
       await using client = await connect(world.server.endpoint);
@@ -155,7 +155,7 @@ eachTarget(
       stop();
     });
 
-    test("spans of calls and locks belong to the span in which they were asked for", async () => {
+    test("call and lock spans are children of the caller's span", async () => {
       exporter.reset();
       const stop = traceSpans(openTelemetry, { requireParentSpan: true });
       await using client = await connect(world.server.endpoint);

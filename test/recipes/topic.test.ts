@@ -1,4 +1,4 @@
-// Topics: everybody gets everything, in one order, also those who were away.
+// Tests of topic ordering, named readers and retention.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -37,7 +37,7 @@ eachTarget((world) => {
     await Promise.all(readers.map((reader) => reader.close()));
   });
 
-  test("a reader with a name goes on where it was; one without begins with what is new", async () => {
+  test("a named reader resumes from its position, and an unnamed one starts with new messages", async () => {
     const client = await world.connect();
     const topic = new Topic(client, `${world.prefix()}prices`);
     await topic.publish("too early");
@@ -51,7 +51,7 @@ eachTarget((world) => {
     assert.deepEqual(await take(first, 1), ["b"]);
     await first.close();
     await topic.publish("d");
-    // What it had in hand when it ended comes again.
+    // The last unacknowledged message is redelivered.
     const second = topic.read({ name: "index" });
     assert.deepEqual(await take(second, 1), ["b"]);
     assert.deepEqual(await take(second, 2), ["c", "d"]);
@@ -63,7 +63,7 @@ eachTarget((world) => {
     assert.equal((await next).done, true);
   });
 
-  test("broken connections hide and double nothing", async () => {
+  test("broken connections neither drop nor duplicate messages", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}prices`;
@@ -86,7 +86,7 @@ eachTarget((world) => {
     await reader.close();
   });
 
-  test("messages go when their time is over; what cannot be read is told and passed over", async () => {
+  test("messages expire, and undecodable ones are reported and skipped", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}prices`;
     const topic = new Topic(client, name, { codec: json(z.object({ article: z.number() })), retention: "10s" });
@@ -97,7 +97,7 @@ eachTarget((world) => {
     assert.equal(lease?.grantedTtlMs, 13_000);
     await client.lease.revoke(message!.leaseId);
     assert.deepEqual(await keysBelow(client, `${name}/messages/`), []);
-    // The lease that it published under is gone: it takes another.
+    // A message that the codec cannot decode.
     await client.kv.put(`${name}/messages/odd`, "not json");
     await topic.publish({ article: 2 });
     const invalid: bigint[] = [];
@@ -109,7 +109,7 @@ eachTarget((world) => {
     assert.throws(() => new Topic(client, name, { retention: "1s" }), RangeError);
   });
 
-  test("a reading begins with the call, not with the first message that is asked for", async () => {
+  test("reading starts at read(), not at the first next()", async () => {
     const client = await world.connect();
     const topic = new Topic(client, `${world.prefix()}prices`);
     await using reader = topic.read();

@@ -1,4 +1,4 @@
-// Counters and shared values: every change counts once, whatever becomes of its answer.
+// Tests of exactly-once updates of counters and shared values.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -11,7 +11,7 @@ import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, passes } fr
 const schema = z.object({ megabytes: z.number() });
 
 eachTarget((world) => {
-  test("many who count at the same time each get a number of their own, and none is left out", async () => {
+  test("concurrent additions return distinct, consecutive values", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}orders`;
     const numbers = await Promise.all(
@@ -31,7 +31,7 @@ eachTarget((world) => {
     assert.equal((await clients[0]!.kv.get(name))?.value, "100");
   });
 
-  test("an addition whose answer is lost counts once", async () => {
+  test("an addition whose response is lost is applied once", async () => {
     await using cut = await connectThroughProxy(world);
     const counter = new Counter(cut.client, `${world.prefix()}orders`, { session: { ttl: "60s" } });
     await counter.add();
@@ -42,7 +42,7 @@ eachTarget((world) => {
     }
   });
 
-  test("an addition that is held up on its way, and was made again, is not carried out late", async () => {
+  test("a delayed addition is not applied after its retry", async () => {
     await using twoWays = await connectTwoWays(world);
     const { client, proxy } = twoWays;
     const direct = await world.connect();
@@ -58,7 +58,7 @@ eachTarget((world) => {
     assert.equal(await counter.add(), 3n);
   });
 
-  test("what is no number is not counted on; receipts go with their session", async () => {
+  test("a non-numeric value is rejected, and idempotency keys expire with their session", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await client.kv.put(`${prefix}a`, "many");
@@ -69,11 +69,11 @@ eachTarget((world) => {
     const [receipt] = (await client.kv.list({ prefix: `${prefix}b/` })).items;
     await client.lease.revoke(receipt!.leaseId);
     assert.deepEqual(await keysBelow(client, `${prefix}b/`), []);
-    // The next one leaves its trace under a session that lives.
+    // The next addition uses a live session.
     assert.equal(await new Counter(other, `${prefix}b`).add(), 2n);
   });
 
-  test("a shared value is replaced by whoever knows what is there, and followed by everybody", async () => {
+  test("SharedValue supports compare-and-set and reports changes", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const name = `${world.prefix()}limit`;
     const limit = new SharedValue(mine, name, { codec: json(schema) });
@@ -87,7 +87,7 @@ eachTarget((world) => {
     const first = await limit.set({ megabytes: 10 });
     assert.deepEqual(await theirs.get(), first);
     await theirs.set({ megabytes: 20 });
-    // What was read is not there any more, though this side has not heard of it.
+    // The version is outdated, although this object has not seen the change.
     assert.equal(await limit.compareAndSet(first.version, { megabytes: 11 }), undefined);
     const { value, version } = await limit.get();
     assert.notEqual(await limit.compareAndSet(version, { megabytes: value!.megabytes + 1 }), undefined);
@@ -105,7 +105,7 @@ eachTarget((world) => {
     assert.equal(seen[0], undefined);
   });
 
-  test("time that runs out while the cluster is away is told as such, also behind another change", async () => {
+  test("a write times out during an outage, even while queued behind another", async () => {
     await using cut = await connectThroughProxy(world, { connectTimeout: 300 });
     const value = new SharedValue(cut.client, `${world.prefix()}limit`);
     await value.set("a");
@@ -122,7 +122,7 @@ eachTarget((world) => {
     assert.equal((await changes.next()).done, true);
   });
 
-  test("a change in place counts, and what is stored already is not written again", async () => {
+  test("update() detects in-place mutation and skips unchanged values", async () => {
     const client = await world.connect();
     const list = new SharedValue(client, `${world.prefix()}list`, { codec: json(z.array(z.string())) });
     const push = (names: string[] = []): string[] => {

@@ -1,4 +1,4 @@
-// Which instances a call may go to: those that a filter lets pass, and first those of the caller's own zone.
+// Tests of endpoint filters and zone preference.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
@@ -70,7 +70,7 @@ function call(client: grpc.Client): Promise<string> {
 let schemes = 0;
 
 eachTarget((world) => {
-  test("a zone is part of the metadata, stays when those change, and is known where a schema leaves it out", async () => {
+  test("the zone is stored in metadata, survives updates and is independent of the schema", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
@@ -121,7 +121,7 @@ eachTarget((world) => {
     await Promise.all([old.close(), young.close()]);
   });
 
-  test("calls stay in the zone while somebody is left there who has not failed, and come back", async () => {
+  test("calls stay in the zone while it has a usable instance, and return to it", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const registry = new Registry(client);
@@ -150,7 +150,7 @@ eachTarget((world) => {
     assert.equal(picked(resolver), "c:1", "the next nearest");
     await fail("c:1");
     assert.equal(picked(resolver), "d:1", "anybody");
-    // A new incarnation starts with a clean slate.
+    // Registering again resets the failure history.
     await b.drain();
     await b.resume();
     await waitFor("the zone is served again", () => picked(resolver) === "b:1");
@@ -159,7 +159,7 @@ eachTarget((world) => {
     await Promise.all([a, b, c, d].map((registration) => registration.close()));
   });
 
-  test("a gRPC channel stays in its zone while somebody is listed there; with pick_first it leaves one that fails", async () => {
+  test("a gRPC channel stays in its zone while it has instances, and pick_first fails over", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     const registry = new Registry(client);

@@ -125,7 +125,10 @@ function commandsOn(target: Target): void {
     for (const [args, expected] of [
       [["run", "s", ...program], /run quorate service run NAME --address HOST:PORT -- PROGRAM/],
       [["run", "s", "--address=a:1"], /and a program after --: run quorate service run/],
-      [["run", "s", "--address=0.0.0.0:80", ...program], /address: "0\.0\.0\.0:80" .*use an address that clients can/],
+      [
+        ["run", "s", "--address=0.0.0.0:80", ...program],
+        /invalid address "0\.0\.0\.0:80": .*use an address that clients can/,
+      ],
       [["run", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
       [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /--metadata: expected a JSON object/],
       [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a non-negative number/],

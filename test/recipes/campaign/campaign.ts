@@ -1,5 +1,5 @@
-// A campaign: workers that fight over a few locks while everything is done to them and to the server, and a referee who
-// counts what was lost. Faults are drawn from a seed; what they meet is not, so a seed repeats the weather, not the run.
+// A stress test: workers contend for locks under injected faults while a checker counts lost updates. The seed
+// determines the faults, but not the interleaving.
 import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -32,7 +32,7 @@ export interface CampaignOptions {
   readonly workers?: number;
   readonly loops?: number;
   readonly names?: number;
-  /** Time between two faults, on average. Default 450 ms: hardly a moment of peace. */
+  /** Mean time between faults. Default: 450 ms. */
   readonly faultPauseMs?: number;
   /** What may happen. Default: {@link allFaults}. */
   readonly faults?: readonly Fault[];
@@ -61,7 +61,7 @@ const ttlSeconds = 1;
 const electionTimeoutMs = 100;
 const serverArgs = ["--heartbeat-interval", "10", "--election-timeout", String(electionTimeoutMs)];
 const endName = "end";
-/** A holder that is stopped in the middle is what locks are feared for, so it happens more often. */
+/** Pausing a holder is the most dangerous fault, so it has a higher weight. */
 export const allFaults = [
   ...(["stop-holder", "stop-holder", "stop", "kill", "stall", "jump"] as const),
   ...(["cut", "blackhole", "deaf", "slow", "server-stop", "server-kill"] as const),
@@ -94,7 +94,7 @@ class Worker {
   }
 
   send(message: ToWorker): void {
-    // One that has just been killed hears nothing, and that is as it should be.
+    // A worker that was just killed misses the message.
     if (this.#process?.child.connected) this.#process.child.send(message, () => undefined);
   }
 
@@ -112,7 +112,7 @@ class Worker {
     await this.#process?.kill();
   }
 
-  /** Has it end; by force if it takes too long. */
+  /** Stops the worker, and kills it after a timeout. */
   async end(): Promise<void> {
     this.continue();
     this.proxy.heal();
@@ -146,7 +146,7 @@ class Referee {
     return this.violations + this.store.lostUpdates + ofShelf;
   }
 
-  /** There was something to judge of everything. */
+  /** Whether every recipe was exercised. */
   get hasSeenAll(): boolean {
     return !isShelf(this.#mode) || this.shelf.hasSeenAll;
   }
@@ -175,7 +175,7 @@ class Referee {
     }
   }
 
-  /** A worker was killed or stopped: what it held will have to change hands. */
+  /** Records that a killed or paused worker's locks must fail over. */
   noteGone(worker: Worker): void {
     for (const [name, holder] of this.holders) if (holder === worker) this.#gone.set(name, performance.now());
   }
@@ -211,7 +211,7 @@ class Referee {
     }
   }
 
-  /** Each update must be made from the one before: anything else has overwritten what it had not seen. */
+  /** Each update must be based on the previous one; otherwise an update was lost. */
   #judgeCount(values: Map<string, number>, key: string, value: number): void {
     if (value !== (values.get(key) ?? 0) + 1) this.violations += 1;
     values.set(key, value);
@@ -229,7 +229,7 @@ class Referee {
   }
 }
 
-/** Does one thing after the other to workers, network and server. */
+/** Injects faults into the workers, the network and the server. */
 class Weather {
   readonly #random: Random;
   readonly #workers: readonly Worker[];
@@ -275,7 +275,7 @@ class Weather {
   #pickWorker(isHolder: boolean): Worker | undefined {
     const holders = [...this.#referee.holders.values()];
     const choice = (isHolder && holders.length > 0 ? holders : this.#workers).filter(({ isStopped }) => !isStopped);
-    // Somebody must go on: a cluster without customers shows nothing.
+    // Keep at least one worker running.
     if (this.#workers.filter(({ isStopped }) => !isStopped).length < 2) return undefined;
     return choice[this.#random.below(Math.max(1, choice.length))];
   }
@@ -287,7 +287,7 @@ class Weather {
       case "stop-holder":
         this.#referee.noteGone(worker);
         worker.stop();
-        // Long enough for others to take over while it believes to be inside.
+        // Long enough for another worker to take over the lock.
         return this.#later(ttlMs * 1.5 + this.#random.below(ttlMs * 1.5), () => worker.continue());
       case "stop":
         this.#referee.noteGone(worker);
@@ -367,7 +367,7 @@ export async function runCampaign(target: Target, options: CampaignOptions): Pro
     ending.abort();
     await striking;
     await Promise.all(workers.map((worker) => worker.end()));
-    // What was written inside is judged to the end.
+    // Write an end marker, so that the checker sees all earlier writes.
     await client.kv.put(targetKey(endName), "end");
     await waitFor("the referee has seen everything", () => referee.isAtEnd);
     if (isShelf(mode)) await referee.shelf.finish(client);

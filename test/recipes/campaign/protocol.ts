@@ -1,4 +1,4 @@
-// What the referee of a campaign and its workers say to one another, and what a campaign is made of.
+// Modes of the stress test, and the messages between its checker and workers.
 
 /**
  * - `outside`: sections that change a store outside, which refuses smaller fencing tokens than it has seen;
@@ -17,7 +17,7 @@ export type Mode = (typeof modes)[number];
 
 export const isShelf = (mode: Mode): boolean => mode === "shelf" || mode === "shelf-unguarded";
 
-/** Modes that are expected to go wrong: they show that the campaign can see what it looks for. */
+/** Modes that must lose updates, which validates the checker. */
 export const isExpectedToFail = (mode: Mode): boolean => mode === "outside-unfenced" || mode.endsWith("-unguarded");
 
 /** Recipes of a shelf campaign. */

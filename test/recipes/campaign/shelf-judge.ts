@@ -1,5 +1,5 @@
-// Judges what the workers of a shelf campaign leave in the store, in the order of the store, one recipe at a time. What a recipe
-// promises is counted here from its keys and from marks that its users write while they hold something.
+// Checks each recipe's guarantees against the store's events: its own keys, and markers that workers write while
+// holding it.
 import { Queue } from "../../../recipes/index.ts";
 import { type Client, op, type WatchEvent } from "../../../sdk/index.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -18,9 +18,9 @@ type Counts = { [R in ShelfRecipe]: number };
 const noCounts = (): Counts => Object.fromEntries(shelfRecipes.map((recipe) => [recipe, 0])) as Counts;
 
 export class ShelfJudge {
-  /** Promises that were broken, by recipe. */
+  /** Violations by recipe. */
   readonly violations = noCounts();
-  /** How often each was seen at work: a recipe that nobody used was not judged. */
+  /** Uses by recipe. An unused recipe was not checked. */
   readonly uses = noCounts();
   /** Keys that stand for somebody who holds or waits, as they are in the store. */
   readonly #queued = new Set<string>();
@@ -34,7 +34,7 @@ export class ShelfJudge {
     counter: [],
     topic: [],
   };
-  /** Additions of which nobody knows whether they count. */
+  /** Additions with an unknown outcome. */
   #openAdditions = 0;
   #lastSlot = 0;
   readonly #arrived = new Set<string>();
@@ -102,7 +102,7 @@ export class ShelfJudge {
         this.#judgeInside(recipe, name, value);
         return;
       case "locks":
-        // Made from the one before, or something was overwritten unseen.
+        // Each value must be based on the previous one.
         if (Number(value) !== (this.#counts.get(key) ?? 0) + 1) this.#blame(recipe);
         this.#counts.set(key, Number(value));
         return;
@@ -129,7 +129,7 @@ export class ShelfJudge {
     const place = `${recipe}/${name}`;
     const inside = this.#inside.get(place) ?? new Map<string, string>();
     this.#inside.set(place, inside);
-    // Whoever writes without standing in the queue any more was overtaken.
+    // A marker whose holder key is gone comes from a holder that lost the lock.
     if (this.#queued.has(holder)) inside.set(holder, side);
     else this.#blame(recipe);
     const writers = [...inside.values()].filter((other) => other === "write").length;
@@ -151,7 +151,7 @@ export class ShelfJudge {
     this.violations[recipe] += 1;
   }
 
-  /** When nobody works any more: what was confirmed is there. */
+  /** After all workers have stopped, checks that every confirmed write exists. */
   async finish(client: Client): Promise<void> {
     await using queue = new Queue(client, shelfName("queue", 0));
     const consumer = queue.consume(async (item) => {

@@ -1,5 +1,5 @@
-// What one loop of a shelf campaign does: picks a recipe, uses it once, and leaves marks for the judge. `isGuarded: false` is the
-// program that believes what it was told some time ago.
+// One worker loop of the all-recipes mode: uses a random recipe and writes markers for the checker. With `isGuarded:
+// false` it writes without checking ownership.
 import { randomUUID } from "node:crypto";
 import {
   acquireAll,
@@ -137,7 +137,7 @@ const uses: readonly Use[] = [
   },
 ];
 
-/** Uses one recipe, whichever the dice say. */
+/** Uses a random recipe. */
 export const useShelf: Use = (user, random) => uses[random.below(uses.length)]!(user, random);
 
 /** What runs all the time, on one of the workers: returns how to end it. */
@@ -166,7 +166,7 @@ export function startJobs(user: ShelfUser): () => Promise<void> {
     },
     { session, restartDelay: 10 },
   );
-  // Weather ends them again and again, and that is no news here.
+  // Injected faults make the jobs fail regularly.
   log.on("failure", () => undefined);
   ticking.on("failure", () => undefined);
   return async () => {

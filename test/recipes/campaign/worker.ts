@@ -1,6 +1,5 @@
-// One worker of a campaign, a process of its own: several loops that acquire, work, release, over and over. It never
-// looks at the lock's signal before it writes, as a program that trusts its lock does not: what protects is what the
-// stores do.
+// A worker process of the stress test: loops that acquire, write and release. It never checks the lock's signal, so
+// only guards and fencing protect the data.
 import {
   Election,
   type HeldLock,
@@ -127,7 +126,7 @@ async function loop(client: Client, sessions: SessionSource, random: Random): Pr
     try {
       say({ kind: "section", name, outcome: await section(client, sessions, name, random) });
     } catch {
-      // It was not acquired: out of time, session lost, cluster away. That is weather here.
+      // Timeouts, lost sessions and outages are expected here.
       if (!ending.signal.aborted) await sleep(5);
     }
   }

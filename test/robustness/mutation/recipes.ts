@@ -50,7 +50,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     line: 'if (reason === "deadline") void this.#leaveNothing();',
     broken: "",
     isSlow: true,
-    killedBy: ["neighbours", "a session that is lost here is ended on the server"],
+    killedBy: ["neighbours", "a locally lost session is revoked"],
   },
   {
     name: "recipes/one-permit-too-many",
@@ -58,7 +58,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/lock/semaphore.ts",
     line: "capacity: permits,",
     broken: "capacity: permits + 1,",
-    killedBy: ["shared-locks", "a semaphore lets so many in"],
+    killedBy: ["shared-locks", "a semaphore admits up to"],
   },
   {
     name: "recipes/readers-ignore-writers",
@@ -74,7 +74,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/lock/multi-lock.ts",
     line: "await Promise.allSettled(held.reverse().map((lock) => lock.release()));",
     broken: "",
-    killedBy: ["shared-locks", "several locks are taken in one order"],
+    killedBy: ["shared-locks", "acquireAll takes all locks"],
   },
   {
     name: "recipes/barrier-forgets-its-closer",
@@ -82,7 +82,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/barrier/barrier.ts",
     line: "return result.succeeded || result.responses[0]?.value === mark;",
     broken: "return result.succeeded;",
-    killedBy: ["barrier", "closing a barrier whose answer is lost"],
+    killedBy: ["barrier", "hold returns true after a lost response"],
   },
   {
     name: "recipes/old-round-counts",
@@ -90,7 +90,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/barrier/double-barrier.ts",
     line: "if (readyRevision > entry.token) return readyRevision;",
     broken: "if (readyRevision > 0n) return readyRevision;",
-    killedBy: ["barrier", "one too many is refused"],
+    killedBy: ["barrier", "an extra participant is rejected"],
   },
   {
     name: "recipes/late-write-not-barred",
@@ -98,7 +98,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/values/idempotent-writer.ts",
     line: '...wanted.conditions, compare(key).modRevision("==", receipts.revision))',
     broken: "...wanted.conditions)",
-    killedBy: ["queue", "an item that is held up on its way"],
+    killedBy: ["queue", "a delayed add does not duplicate"],
   },
   {
     name: "recipes/late-write-finds-no-receipt",
@@ -106,7 +106,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/values/idempotency-keys.ts",
     line: 'unanswered === "none" ? setTimeout',
     broken: 'unanswered !== "unknown" ? setTimeout',
-    killedBy: ["made-per-use", "but where a request may still come late"],
+    killedBy: ["made-per-use", "an idempotency key is kept"],
   },
   {
     name: "recipes/late-worker-is-believed",
@@ -114,7 +114,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/queue/item.ts",
     line: "const settling = txn.if(this.ifOwner()).then(",
     broken: "const settling = txn.then(",
-    killedBy: ["queue", "the items of a consumer that is cut off"],
+    killedBy: ["queue", "a partitioned consumer's items"],
   },
   {
     name: "recipes/dead-worker-keeps-items",
@@ -123,7 +123,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     line: "if (owned.has(text) || record === undefined) continue;",
     broken: "if (record !== undefined) continue;",
     isSlow: true,
-    killedBy: ["queue", "the items of a consumer that is cut off"],
+    killedBy: ["queue", "a partitioned consumer's items"],
   },
   {
     name: "recipes/message-read-before-its-time",
@@ -131,7 +131,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/topic/topic-reader.ts",
     line: "this.#position = kv.createRevision;",
     broken: "this.#position = kv.createRevision; this.#read = kv.createRevision;",
-    killedBy: ["topic", "a reader with a name goes on where it was"],
+    killedBy: ["topic", "a named reader resumes"],
   },
   {
     name: "recipes/singleton-runs-everywhere",
@@ -155,7 +155,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/jobs/once.ts",
     line: ".if(lock.ifOwner(), compare(name).missing())",
     broken: ".if(compare(name).missing())",
-    killedBy: ["jobs", "once: what fails is tried by the next"],
+    killedBy: ["jobs", "once: a failed task is retried"],
   },
   {
     name: "recipes/wishes-unheard",
@@ -163,7 +163,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/registry/registration.ts",
     line: "onExternalWrite: (value) => this.#follow(readEndpoint(value)?.instance?.ask),",
     broken: "",
-    killedBy: ["drain", "an instance that somebody else drains"],
+    killedBy: ["drain", "a remotely drained instance"],
   },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above
