@@ -227,6 +227,7 @@ export class Elections {
   readonly #options: ElectionOptions & { readonly prefix?: string };
 
   constructor(client: Client, options: ElectionOptions & { readonly prefix?: string } = {}) {
+    checkOptions(options, ["prefix", "session"], "Elections");
     this.#client = client;
     this.#options = options;
   }

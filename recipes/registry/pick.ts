@@ -2,6 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 
 /** The properties of an endpoint that a {@link PickStrategy} can use. */
 export interface Candidate {
@@ -119,7 +120,9 @@ export class FailureTracker {
   readonly #maxMs: number;
   readonly #failures = new Map<string, { count: number; untilMs: number }>();
 
-  constructor({ initialMs = 500, maxMs = 30_000 }: FailureBackoff = {}) {
+  constructor(backoff: FailureBackoff = {}) {
+    checkOptions(backoff, ["initialMs", "maxMs"], "backoff");
+    const { initialMs = 500, maxMs = 30_000 } = backoff;
     this.#initialMs = initialMs;
     this.#maxMs = maxMs;
   }

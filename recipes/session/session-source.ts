@@ -3,6 +3,7 @@
 
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
@@ -89,6 +90,7 @@ export class SessionSource implements Sessions {
 const sharedSources = new WeakMap<Client, Map<string, SessionSource>>();
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
+  checkOptions(options, ["ttl", "margin"], "session");
   const { ttl = ttlDefault, margin } = options;
   const wanted = `${ttlToMs(ttl)}/${margin === undefined ? "" : toMs(margin, "margin")}`;
   const sources = sharedSources.get(client) ?? new Map<string, SessionSource>();

@@ -132,7 +132,7 @@ eachTarget((world) => {
       register("c:1", "eu-2"),
       register("d:1", "us-1"),
     ]);
-    const backoff = { firstMs: 1e7, maxMs: 1e7 };
+    const backoff = { initialMs: 1e7, maxMs: 1e7 };
     await using resolver = await registry.resolve(service, { near: { zone: ["eu-1", "eu-2"] }, backoff });
     await using stranger = await registry.resolve(service, { near: { zone: "asia-1" } });
     assert.equal(resolver.endpoints.length, 4);
