@@ -21,10 +21,10 @@ const pages: Elsewhere = {
 
 export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   L7: lessor("a former leader neither revokes"),
-  L11: lessor("a new leader gives every lease its full time"),
+  L11: lessor("a new leader extends every lease"),
   L12: lessor("checkpoints keep leader changes"),
   X4: learner,
-  X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader, a read waits, up to its time" },
+  X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader, a read waits until its timeout" },
   X9: { file: "test/server/replica/admission.test.ts", test: "proposals are rejected when more than 5000" },
   X10: cluster("a partitioned leader serves no reads"),
   X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },
