@@ -19,7 +19,10 @@ const logProbes: readonly (readonly [beginning: string, probe: Probe])[] = [
   ["finished peer corruption check", "members compared"],
   ["finished compaction hash check", "compactions compared"],
   ["finished scrubbing the store", "store looked through"],
-  ["the disk is full", "disk was full"],
+  ["failed to flush the store: the disk is full", "disk was full"],
+  ["failed to install snapshot: the disk is full", "disk was full"],
+  ["failed to preallocate the next WAL segment", "disk was full"],
+  ["WAL write blocked", "disk was full"],
   ["process was paused", "process stood still"],
   ["membership changed", "membership changed"],
 ];
