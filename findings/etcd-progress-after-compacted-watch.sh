@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# etcd: a watch that is ended by a compaction silences progress for all others on its stream, until the client cancels the dead one.
+# etcd: a watch canceled by compaction blocks progress responses on its stream until the client also cancels it.
 #
-# Package:   go.etcd.io/etcd/server/v3 3.6.5 (Go module), asked over gRPC with its own messages
-# Behaviour: a watch is answered when it asks how far the server has come (WatchProgressRequest). Then a second watch on the stream
-#            asks for a revision that was compacted. The server tells it `canceled` and the compacted revision. From then on no
-#            progress is answered on this stream, for any watch.
-# Expected:  what the server has canceled is over, and the others hear as before.
+# Package:   go.etcd.io/etcd/server/v3 3.6.5 (Go module), called over gRPC with its own message types
+# Behaviour: a WatchProgressRequest on a stream with one watch gets a response. A second watch on the stream then starts
+#            at a compacted revision, and the server responds with `canceled` and the compact revision. After that,
+#            progress requests on the stream get no response for any watch.
+# Expected:  a watch that the server has canceled does not affect the other watches.
 # Seen:      before the second watch: answered
 #            after it was canceled by the server: silence
 #            after the client has canceled it, too: answered
-# Remedy:    send a WatchCancelRequest for every watch that the server ends with a compacted revision.
+# Remedy:    send a WatchCancelRequest for every watch that the server cancels because of compaction.
 #
-# Needs Go. Ends with status 0 while this is so, with 1 once etcd does something else.
+# Needs Go. Exits with status 0 if the behaviour reproduces, and 1 otherwise.
 set -euo pipefail
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

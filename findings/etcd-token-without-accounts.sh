@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# A client that still has the token of its login goes on reading after accounts were switched off.
+# A client keeps sending its auth token with reads after auth is disabled.
 #
-# Guess: a cluster without accounts does not look at tokens.
+# Guess: tokens are ignored while auth is disabled.
 # Seen:  that holds from etcd 3.5.10 on. 3.5.9 answers "etcdserver: invalid auth token", and serves the same request without one.
 #
 #   3.5.9: 401 with the token, 200 without
 #   3.5.10: 200 with the token, 200 without
 #
-# Needs Go and curl. Fails when something else is seen.
+# Needs Go and curl. Fails if the output changes.
 set -euo pipefail
 folder=$(mktemp -d)
 pid=

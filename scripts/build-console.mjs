@@ -1,4 +1,4 @@
-// Makes the console's pages: one script, one style sheet, named by what they contain, and compressed beside themselves.
+// Bundles the console into one script and one style sheet, with content-hashed names and Brotli-compressed copies.
 import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, extname, join } from "node:path";

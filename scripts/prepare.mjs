@@ -1,5 +1,5 @@
-// Brings a checkout to the point where dist/ can run: dependencies as the lockfile says, TypeScript compiled.
-// Needs only Node and npm. Does nothing where both are current, so that a second `npm start` is quick.
+// Installs the dependencies from the lockfile and builds dist/. Requires only Node.js and npm.
+// Skips steps that are up to date, so that a second `npm start` is fast.
 // --force-build compiles even when nothing changed.
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -8,19 +8,19 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const sourceFolders = ["server", "sdk", "recipes", "proto/gen", "test"];
+const sourceDirs = ["server", "sdk", "recipes", "proto/gen", "test"];
 
 function run(what, command, args) {
   process.stderr.write(`quorate: ${what}\n`);
-  // npm's own output goes to standard error: standard output belongs to the program that runs next.
+  // Redirect to stderr: stdout is reserved for the program that runs next.
   const result = spawnSync(command, args, {
     cwd: root,
     stdio: ["ignore", process.stderr, process.stderr],
     shell: process.platform === "win32",
   });
   if (result.error !== undefined || result.status !== 0) {
-    const why = result.error?.message ?? `exit status ${result.status}`;
-    process.stderr.write(`quorate: ${what} failed (${why}): ${command} ${args.join(" ")}\n`);
+    const cause = result.error?.message ?? `exit status ${result.status}`;
+    process.stderr.write(`quorate: ${what} failed (${cause}): ${command} ${args.join(" ")}\n`);
     process.exit(1);
   }
 }
@@ -29,8 +29,8 @@ function isCurrent(stampFile, digest) {
   return existsSync(stampFile) && readFileSync(stampFile, "utf8") === digest;
 }
 
-function filesBelow(folder) {
-  return readdirSync(folder, { withFileTypes: true, recursive: true })
+function filesBelow(dir) {
+  return readdirSync(dir, { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name))
     .sort();
@@ -48,7 +48,7 @@ function install() {
 
 async function build(force) {
   const hash = createHash("sha256");
-  const files = sourceFolders.flatMap((folder) => filesBelow(join(root, folder)));
+  const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
     ...filesBelow(join(root, "scripts")),
@@ -61,22 +61,22 @@ async function build(force) {
   const digest = hash.digest("hex");
   const stampFile = join(root, "dist", ".build");
   if (!force && isCurrent(stampFile, digest)) return;
-  // An output whose source is gone must not linger: the test runner would still find it.
+  // Remove stale output, or the test runner would run tests whose source was deleted.
   rmSync(join(root, "dist"), { recursive: true, force: true });
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   run("compiling", process.execPath, [compiler, "-p", root]);
-  run("checking the console's pages", process.execPath, [compiler, "-p", join(root, "server", "console", "app")]);
-  // Not before: the bundler is one of the dependencies that were just installed.
+  run("type-checking the console", process.execPath, [compiler, "-p", join(root, "server", "console", "app")]);
+  // Imported lazily: the bundler may have only just been installed.
   const { buildCommonjs } = await import("./build-commonjs.mjs");
   await buildCommonjs();
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
-  // npm makes a linked program executable once, and this is a new file.
+  // npm sets the executable bit only when it links the binary, and the build has replaced the file.
   chmodSync(join(root, "dist", "server", "cli", "main.js"), 0o755);
   writeFileSync(stampFile, digest);
 }
 
-/** Not part of the build's digest: a commit alone needs no recompilation. Read by server/version.ts. */
+/** Records the commit for server/version.ts. Not part of the build digest, so a commit does not force a rebuild. */
 function recordCommit() {
   if (!existsSync(join(root, ".git"))) return;
   const { status, stdout } = spawnSync("git", ["describe", "--always", "--dirty", "--exclude=*"], { cwd: root });

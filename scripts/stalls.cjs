@@ -1,17 +1,17 @@
-// Loaded into every Node process of `npm test -- --stalls`: each stands still now and then, as on a machine that is shared.
-// A busy loop beside the tests slows all processes alike. What breaks a test by chance is that one stops while the others go on,
-// and then finds its timers due before it has read what came meanwhile.
+// Preloaded into every Node.js process by `npm test -- --stalls`. Pauses the process at random, as on a shared machine.
+// Background CPU load would slow all processes equally. Flaky tests usually fail when one process pauses while the
+// others continue, so that its timers fire before it reads pending I/O.
 const { setTimeout } = require("node:timers");
 
-const stallMsMax = 400;
-const runMsMax = 1_500;
+const maxStallMs = 400;
+const maxRunMs = 1_500;
 const never = new Int32Array(new SharedArrayBuffer(4));
 
 function stallLater() {
   setTimeout(() => {
-    Atomics.wait(never, 0, 0, Math.random() * stallMsMax);
+    Atomics.wait(never, 0, 0, Math.random() * maxStallMs);
     stallLater();
-  }, Math.random() * runMsMax).unref();
+  }, Math.random() * maxRunMs).unref();
 }
 
 stallLater();

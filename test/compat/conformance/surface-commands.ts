@@ -89,57 +89,61 @@ function words(text: string): readonly string[] {
   return text.split(/\s+/).filter((word) => word !== "");
 }
 
-const sameAnswers = inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl");
+const sameOutput = inFile("e2e/cli/etcdctl-same")("output matches etcdctl");
 const client = inFile("e2e/cli/client");
-const tutorial = inFile("e2e/cli/tutorial/tutorial")("a tutorial's session reads as on etcd");
+const tutorial = inFile("e2e/cli/tutorial/tutorial")("the tutorial's output matches etcd");
 const text = inFile("e2e/cli/text");
-const operators = inFile("e2e/cli/operators")("a snapshot has its member's hash");
+const operators = inFile("e2e/cli/operators")("a snapshot's hash matches the member's");
 
 export const commandRows: readonly Row[] = [
-  row("CT1", "get", sameAnswers, otherwise("no --stream")),
-  row("CT2", "put", sameAnswers, client("values come from standard input byte for byte")),
-  row("CT3", "del", sameAnswers),
-  row("CT4", "txn", sameAnswers, tutorial),
-  row("CT5", "compaction", sameAnswers),
+  row("CT1", "get", sameOutput, otherwise("no --stream")),
+  row("CT2", "put", sameOutput, client("binary values round-trip through stdin and stdout")),
+  row("CT3", "del", sameOutput),
+  row("CT4", "txn", sameOutput, tutorial),
+  row("CT5", "compaction", sameOutput),
   row(
     "CT6",
     "watch",
     client("watch prints events until it is interrupted"),
     client("watch runs a command for each event"),
   ),
-  row("CT7", "lease", sameAnswers, client("a lease is kept alive until it is gone")),
-  row("CT8", "member", sameAnswers, tutorial),
-  row("CT9", "endpoint", sameAnswers),
-  row("CT10", "alarm", sameAnswers),
-  row("CT11", "defrag", sameAnswers, client("endpoints that cannot be reached: status 2")),
+  row("CT7", "lease", sameOutput, client("lease keep-alive runs until the lease is revoked")),
+  row("CT8", "member", sameOutput, tutorial),
+  row("CT9", "endpoint", sameOutput),
+  row("CT10", "alarm", sameOutput),
+  row("CT11", "defrag", sameOutput, client("unreachable endpoints exit with status 2")),
   row("CT12", "snapshot", tutorial),
   row("CT13", "move-leader", tutorial),
-  row("CT14", "downgrade", inFile("e2e/cli/operators")("a downgrade is asked about, begun and called off")),
+  row("CT14", "downgrade", inFile("e2e/cli/operators")("downgrade validate, enable and cancel")),
   row(
     "CT15",
     "lock and elect",
-    client("lock holds while a command runs"),
-    client("elect leads until it is interrupted"),
+    client("lock is held while a command runs"),
+    client("elect holds leadership until it is interrupted"),
   ),
-  row("CT16", "auth", sameAnswers, tutorial),
-  row("CT17", "user", sameAnswers),
-  row("CT18", "role", sameAnswers),
-  row("CT19", "make-mirror", inFile("e2e/cli/mirror")("a mirror copies, follows, and survives lost connections")),
+  row("CT16", "auth", sameOutput, tutorial),
+  row("CT17", "user", sameOutput),
+  row("CT18", "role", sameOutput),
+  row(
+    "CT19",
+    "make-mirror",
+    inFile("e2e/cli/mirror")("make-mirror copies keys and changes despite disconnects and compactions"),
+  ),
   row("CT20", "check perf", inFile("e2e/cli/check")("check reports a verdict and deletes its keys"), tutorial),
   row("CT21", "check datascale", inFile("e2e/cli/check")("check reports a verdict and deletes its keys"), tutorial),
   row(
     "CT22",
     "completion, version, help, options",
-    text("every command has help that names its flags, and completion knows it"),
-    inFile("e2e/cli/check")("every shell gets a script"),
+    text("every command has help that lists its flags"),
+    inFile("e2e/cli/check")("completion prints a script for each shell and suggests the next words"),
   ),
   row(
     "CT23",
     "flags of all commands, variables for them, and how commands end",
-    sameAnswers,
+    sameOutput,
     text("flags come from the command line, then QUORATECTL_"),
-    text("commands are found by their words, shortened"),
-    client("endpoints that cannot be reached: status 2"),
+    text("commands can be abbreviated to a unique prefix"),
+    client("unreachable endpoints exit with status 2"),
   ),
   row(
     "UT1",
@@ -160,5 +164,9 @@ export const commandRows: readonly Row[] = [
   row("UT5", "migrate", otherwise("one moves to another etcd by a snapshot")),
   row("UT6", "bbolt", otherwise("the store is no bbolt file")),
   row("UT7", "backup, check v2store", otherwise("of etcd's first store, which is not here")),
-  row("UT8", "completion, version", inFile("e2e/cli/check")("every shell gets a script")),
+  row(
+    "UT8",
+    "completion, version",
+    inFile("e2e/cli/check")("completion prints a script for each shell and suggests the next words"),
+  ),
 ];

@@ -12,24 +12,24 @@ const keepalive = inFile("server/transport/lifecycle");
 export const shownFlags: readonly (readonly [names: string, ...shown: readonly Shown[]])[] = [
   [
     `name data-dir config-file listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls`,
-    serve("settings come from a file and from variables, too"),
+    serve("settings are read from a config file and the environment"),
   ],
   [
     "initial-cluster initial-cluster-state initial-cluster-token",
-    inFile("e2e/cli/tutorial/tutorial")("a tutorial's session reads as on etcd"),
-    flags("the first cluster follows the name"),
+    inFile("e2e/cli/tutorial/tutorial")("the tutorial's output matches etcd"),
+    flags("--initial-cluster defaults to the name and peer URLs"),
   ],
-  ["version", serve("wrong flags end with status 2")],
+  ["version", serve("invalid flags are all reported with status 2")],
   [
     "wal-dir",
     inFile("robustness/crash/wal-dir")("a separate WAL directory survives a crash, and a foreign one is rejected"),
   ],
   [
     "snapshot-catchup-entries",
-    flags("defaults are etcd's"),
+    flags("defaults match etcd's"),
     inFile("server/replica/cluster")("a follower that fell behind the log gets a snapshot"),
   ],
-  ["heartbeat-interval election-timeout", flags("timing follows etcd's bounds")],
+  ["heartbeat-interval election-timeout", flags("heartbeat and election timeouts have etcd's limits")],
   [
     "listen-client-http-urls listen-metrics-urls enable-pprof log-level",
     inFile("server/services/http-endpoints")("HTTP endpoints respond like etcd's, on the client and metrics ports"),
@@ -53,13 +53,17 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ],
   [
     "max-concurrent-streams",
-    flags("defaults are etcd's"),
+    flags("defaults match etcd's"),
     inFile("server/transport/protocol")("protocol: streams over the limit are refused"),
   ],
-  ["grpc-keepalive-min-time", flags("defaults are etcd's"), keepalive("keepalive: pings no closer than five seconds")],
+  [
+    "grpc-keepalive-min-time",
+    flags("defaults match etcd's"),
+    keepalive("keepalive: pings no closer than five seconds"),
+  ],
   [
     "grpc-keepalive-interval grpc-keepalive-timeout",
-    flags("defaults are etcd's"),
+    flags("defaults match etcd's"),
     keepalive("keepalive: an idle client is pinged, and closed if it does not respond"),
   ],
   ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
@@ -82,28 +86,28 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
       "a learner serves only status, serializable reads and snapshots until it is promoted",
     ),
   ],
-  ["discovery-srv discovery-srv-name", inFile("e2e/cli/discovery")("SRV records name the members")],
+  ["discovery-srv discovery-srv-name", inFile("e2e/cli/discovery")("SRV discovery uses etcd's record names")],
   [
     "discovery-endpoints discovery-token",
-    inFile("e2e/cli/discovery")("members meet in the keys of a cluster that runs"),
+    inFile("e2e/cli/discovery")("members discover each other through an existing Quorate or etcd cluster"),
   ],
   [
     `discovery-dial-timeout discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout discovery-insecure-transport
      discovery-insecure-skip-tls-verify discovery-cert discovery-key discovery-cacert discovery-user discovery-password`,
-    flags("a file's TLS, discovery and socket maps"),
+    flags("nested TLS, discovery and socket settings map to the same flags as in etcd"),
     notShown("a registry behind TLS or with accounts: they become options of the client, which is shown with both"),
   ],
   [
     "auto-compaction-mode auto-compaction-retention",
-    flags("auto-compaction keeps hours, a time, or revisions"),
+    flags("auto-compaction retention accepts hours, a duration or revisions"),
     inFile("server/replica/auto-compactor")("periodic: first compacts"),
   ],
   [
     "corrupt-check-time compact-hash-check-time",
-    flags("older spellings do what the newer ones do"),
+    flags("deprecated aliases set their replacement flag"),
     inFile("server/replica/corruption-checks")("a member with another value gets the alarm"),
   ],
-  ["feature-gates", flags("feature gates are taken and checked")],
+  ["feature-gates", flags("feature gates are parsed and validated")],
   ["cert-file key-file trusted-ca-file client-cert-auth client-crl-file client-cert-allowed-hostname", outsiders],
   [
     "peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth peer-crl-file peer-cert-allowed-cn",
@@ -127,15 +131,18 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ],
   ["auth-token-ttl", inFile("sdk/auth")("manages users, roles and permissions")],
   ["bcrypt-cost", inFile("server/services/auth/secrets")("no password and no token is in any file")],
-  ["logger log-format", serve("the log is JSON on standard error"), serve("the log goes where it is told to")],
-  ["log-outputs", serve("the log goes where it is told to")],
-  ["enable-log-rotation log-rotation-config-json", serve("rotation puts full files aside")],
+  ["logger log-format", serve("logs are JSON on stderr"), serve("logs are written to the configured outputs")],
+  ["log-outputs", serve("logs are written to the configured outputs")],
+  [
+    "enable-log-rotation log-rotation-config-json",
+    serve("log rotation renames full files and limits the number of backups"),
+  ],
   [
     "warning-unary-request-duration warning-apply-duration",
     inFile("e2e/cli/log-lines")("listeners, slow requests, slow commands and compactions"),
   ],
   [
     "console console-addr console-write registry-dns-addr registry-http-addr registry-domain",
-    inFile("e2e/cli/sidecars")("what was asked for runs beside the member, and is gone when that was killed"),
+    inFile("e2e/cli/sidecars")("requested sidecars start with the member and exit when it is killed"),
   ],
 ];

@@ -6,8 +6,8 @@ const access = inFile("server/services/auth/matrix")(
 );
 const client = inFile("e2e/cli/client");
 const flags = inFile("e2e/cli/flags");
-const sameCommands = inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl");
-const tutorial = inFile("e2e/cli/tutorial/tutorial")("a tutorial's session reads as on etcd");
+const sameCommands = inFile("e2e/cli/etcdctl-same")("output matches etcdctl");
+const tutorial = inFile("e2e/cli/tutorial/tutorial")("the tutorial's output matches etcd");
 
 export const observedRows: readonly Row[] = [
   row(
@@ -118,7 +118,7 @@ export const observedRows: readonly Row[] = [
     "O18",
     "endpoints are defragmented one by one, whichever of them fails",
     sameCommands,
-    client("endpoints that cannot be reached: status 2"),
+    client("unreachable endpoints exit with status 2"),
   ),
   row(
     "O19",
@@ -187,8 +187,8 @@ export const observedRows: readonly Row[] = [
   row(
     "O31",
     "what a command under a lock is told, and how an election is followed",
-    client("lock holds while a command runs"),
-    client("elect leads until it is interrupted, and -l shows who does"),
+    client("lock is held while a command runs"),
+    client("elect holds leadership until it is interrupted"),
     otherwise("ETCD_LOCK_REV is the revision of the lock's own key, which serves as a fencing token"),
   ),
   row(
@@ -208,17 +208,21 @@ export const observedRows: readonly Row[] = [
     inFile("server/services/metrics")("all metrics that external tools require are exported"),
     inFile("server/peers/round-trip")("the round-trip time is measured"),
   ),
-  row("O35", "systemd is told once, when the member serves", inFile("e2e/cli/serve")("systemd is told when")),
+  row(
+    "O35",
+    "systemd is told once, when the member serves",
+    inFile("e2e/cli/serve")("systemd is notified when the member is ready"),
+  ),
   row(
     "O36",
     "settings of a file, the command line and variables, all at once",
-    flags("the command line wins over QUORATE_"),
+    flags("precedence is command line, QUORATE_, ETCD_, config file, default"),
     otherwise("they add up, the nearest winning, where etcd ignores all but the file or refuses a setting given twice"),
   ),
   row(
     "O37",
     "flags that later versions dropped",
-    flags("older spellings do what the newer ones do"),
+    flags("deprecated aliases set their replacement flag"),
     flags("ineffective flags produce warnings"),
     otherwise("all are taken, so that an old start script works"),
   ),

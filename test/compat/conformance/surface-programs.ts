@@ -3,8 +3,8 @@ import { cases, inFile, otherwise, type Row, row } from "./surface-row.ts";
 
 const flags = inFile("e2e/cli/flags");
 const serve = inFile("e2e/cli/serve");
-const file = flags("a file has etcd's keys");
-const maps = flags("a file's TLS, discovery and socket maps");
+const file = flags("the config file uses etcd's format");
+const maps = flags("nested TLS, discovery and socket settings map to the same flags as in etcd");
 const ownPeers = otherwise(
   "members speak a protocol of their own; a cluster moves by its snapshot, not member by member",
 );
@@ -27,44 +27,48 @@ export const commandLineRows: readonly Row[] = [
   row(
     "F1",
     "flags in Go's forms, and what is wrong with them",
-    flags("flags are read in each of Go's forms"),
-    serve("wrong flags end with status 2"),
+    flags("all Go flag syntaxes are accepted"),
+    serve("invalid flags are all reported with status 2"),
     otherwise("a word that is no flag ends with status 2 as well, and all problems are told at once"),
   ),
   row(
     "F2",
     "the version in four lines",
-    serve("wrong flags end with status 2"),
+    serve("invalid flags are all reported with status 2"),
     otherwise("the lines name Quorate and Node.js; the second one is etcd's"),
   ),
-  row("F3", "addresses to listen at need one to be told of", flags("listen URLs need an address")),
+  row(
+    "F3",
+    "addresses to listen at need one to be told of",
+    flags("listen URLs are validated, together with their advertise flags"),
+  ),
   row(
     "F4",
     "what an address to listen at may be",
-    flags("listen URLs need an address"),
+    flags("listen URLs are validated, together with their advertise flags"),
     inFile("server/transport/connection-mux")("listen URLs are read as etcd writes them"),
   ),
   row(
     "F5",
     "one way to find the first members",
-    inFile("e2e/cli/discovery")("there is one way to find the first members"),
+    inFile("e2e/cli/discovery")("bootstrap methods are mutually exclusive"),
   ),
-  row("F6", "bounds of heartbeats and elections", flags("timing follows etcd's bounds")),
-  row("F7", "the first cluster goes by the name", flags("the first cluster follows the name")),
+  row("F6", "bounds of heartbeats and elections", flags("heartbeat and election timeouts have etcd's limits")),
+  row("F7", "the first cluster goes by the name", flags("--initial-cluster defaults to the name and peer URLs")),
   row(
     "F8",
     "how signals end it",
-    serve("SIGTERM and SIGINT stop it in order"),
-    serve("a second signal ends it at once"),
+    serve("SIGTERM and SIGINT shut down gracefully and are re-raised"),
+    serve("a second signal exits immediately"),
   ),
-  row("F9", "systemd is told", serve("systemd is told when")),
+  row("F9", "systemd is told", serve("systemd is notified when the member is ready")),
   row(
     "F10",
     "variables stand for flags",
-    flags("the command line wins over QUORATE_"),
+    flags("precedence is command line, QUORATE_, ETCD_, config file, default"),
     flags("unknown environment variables produce a warning"),
   ),
-  row("F11", "features that are switched", flags("feature gates are taken and checked")),
+  row("F11", "features that are switched", flags("feature gates are parsed and validated")),
   row(
     "F12",
     "a proxy for TCP, and one for gRPC",
@@ -79,16 +83,16 @@ export const commandLineRows: readonly Row[] = [
   row(
     "Y6",
     "flags without a key",
-    inFile("e2e/cli/sample-file")("a file with every key of etcd's own sample"),
+    inFile("e2e/cli/sample-file")("a member starts with every key of etcd's sample configuration"),
     otherwise("a file may have a key for every flag but those that only make sense typed"),
   ),
   row(
     "Y7",
     "keys that nobody knows",
     file,
-    inFile("e2e/cli/sample-file")("a file with every key of etcd's own sample"),
+    inFile("e2e/cli/sample-file")("a member starts with every key of etcd's sample configuration"),
   ),
-  row("Y8", "keys of older versions", maps, flags("older spellings do what the newer ones do")),
+  row("Y8", "keys of older versions", maps, flags("deprecated aliases set their replacement flag")),
   row("P1", "messages between members", ownPeers),
   row("P2", "members and hashes for members", ownPeers),
   row("P3", "leases between members", ownPeers),
@@ -111,7 +115,7 @@ export const limitRows: readonly Row[] = [
     "operations of a txn",
     cases("small-limits: three operations and four", "kv-txn-check: the budget of nested txns"),
   ),
-  row("N4", "the quota", cases("small-quota: a full store"), flags("defaults are etcd's")),
+  row("N4", "the quota", cases("small-quota: a full store"), flags("defaults match etcd's")),
   row(
     "N5",
     "entries between snapshots",
@@ -120,10 +124,15 @@ export const limitRows: readonly Row[] = [
   row(
     "N6",
     "entries that are kept for who is behind",
-    flags("defaults are etcd's"),
+    flags("defaults match etcd's"),
     inFile("server/replica/cluster")("a follower that fell behind the log"),
   ),
-  row("N7", "heartbeats and elections", flags("defaults are etcd's"), flags("timing follows etcd's bounds")),
+  row(
+    "N7",
+    "heartbeats and elections",
+    flags("defaults match etcd's"),
+    flags("heartbeat and election timeouts have etcd's limits"),
+  ),
   row("N8", "the time of a request", inFile("server/replica/read-index")("without a leader, a read waits")),
   row(
     "N9",
@@ -175,7 +184,7 @@ export const limitRows: readonly Row[] = [
     "N17",
     "raft's messages, and elections that ask before",
     inFile("server/raft/mutations", "stress-test")("the rules hold without a mutant"),
-    flags("defaults are etcd's"),
+    flags("defaults match etcd's"),
   ),
   row(
     "N18",
@@ -183,12 +192,12 @@ export const limitRows: readonly Row[] = [
     inFile("server/wal/release")("concurrent releases leave no gap"),
     otherwise("files are given up by what members still need, and used again"),
   ),
-  row("N19", "simple tokens", cases("accounts: logins"), flags("defaults are etcd's")),
+  row("N19", "simple tokens", cases("accounts: logins"), flags("defaults match etcd's")),
   row(
     "N20",
     "leases that locks make themselves",
     inFile("server/services/concurrency")("a lock without a lease gets a 60-second lease that is not renewed"),
   ),
   row("N21", "what a Go client sends at most", otherwise("a limit of that client, not of the server")),
-  row("N22", "ids in hexadecimal", inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl")),
+  row("N22", "ids in hexadecimal", inFile("e2e/cli/etcdctl-same")("output matches etcdctl")),
 ];

@@ -49,7 +49,7 @@ test("the progress line shows the remaining time", () => {
   );
 });
 
-test("every shell gets a script, and the words that may follow", async () => {
+test("completion prints a script for each shell and suggests the next words", async () => {
   for (const shell of ["bash", "zsh", "fish", "powershell"]) {
     const { status, stdout } = await runInProcess(["completion", shell]);
     assert.deepEqual([status, stdout.includes("quorate completion words")], [0, true], shell);

@@ -11,13 +11,13 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { findEtcdctl35, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { cleanEnvironment, patience, runProgram, runQuorate } from "./run-program.ts";
+import { cleanEnvironment, longTimeouts, runProgram, runQuorate } from "./run-program.ts";
 
 const etcdctl = findEtcdctl35();
 
-for (const target of targets()) commandsOn(target);
+for (const target of targets()) defineTests(target);
 
-function commandsOn(target: Target): void {
+function defineTests(target: Target): void {
   let server: ServerUnderTest;
   let client: Client;
   before(async () => {
@@ -32,7 +32,7 @@ function commandsOn(target: Target): void {
   const run = (args: readonly string[], input: string | Uint8Array = "") =>
     runQuorate(["--endpoints", server.endpoint, ...args], { input });
 
-  on("values come from standard input byte for byte, and go out the same way", async () => {
+  on("binary values round-trip through stdin and stdout", async () => {
     const value = Buffer.from(Array.from({ length: 70_000 }, (_, index) => index % 256));
     assert.equal((await run(["put", "binary"], value)).status, 0);
     const { stdout } = await run(["get", "binary", "--print-value-only"]);
@@ -40,7 +40,7 @@ function commandsOn(target: Target): void {
     assert.deepEqual((await client.kv.get("binary", { codec: bytes }))?.value, new Uint8Array(value));
   });
 
-  on("keys and values on the command line are exact, also where they are no UTF-8", async () => {
+  on("keys and values in arguments are preserved, including invalid UTF-8", async () => {
     const program = `printf '\\377k' | xargs -0 -I{} "$0" "$1" --endpoints "$2" put {} {}`;
     const shell = await runProgram("sh", ["-c", program, process.execPath, quorateProgram, server.endpoint]);
     assert.equal(shell.status, 0, shell.stderr);
@@ -53,38 +53,38 @@ function commandsOn(target: Target): void {
     assert.equal((await client.kv.get("007"))?.value, "");
   });
 
-  on("a reader that goes away ends the command quietly", async () => {
+  on("the command exits silently when stdout is closed", async () => {
     await client.kv.put("large", "x".repeat(1_000_000));
     const program = `"$0" "$1" --endpoints "$2" get large | head -c 5`;
     const shell = await runProgram("sh", ["-c", program, process.execPath, quorateProgram, server.endpoint]);
     assert.deepEqual([shell.stdout.toString(), shell.stderr], ["large", ""]);
   });
 
-  on("endpoints that cannot be reached: status 2, and each is told by itself where all are asked", async () => {
+  on("unreachable endpoints exit with status 2; endpoint commands report each one", async () => {
     const [port] = await freePorts(1);
-    const nobody = `127.0.0.1:${port}`;
-    const lost = await runQuorate(["--endpoints", nobody, "--dial-timeout=1s", "get", "a"]);
+    const unreachable = `127.0.0.1:${port}`;
+    const lost = await runQuorate(["--endpoints", unreachable, "--dial-timeout=1s", "get", "a"]);
     assert.equal(lost.status, 2);
     assert.match(lost.stderr, /^Error: .*ECONNREFUSED/);
-    const found = await runQuorate(["--endpoints", `${nobody},${server.endpoint}`, "get", "nothing"]);
+    const found = await runQuorate(["--endpoints", `${unreachable},${server.endpoint}`, "get", "nothing"]);
     assert.deepEqual([found.status, found.stderr], [0, ""]);
     // The dial timeout also applies to the reachable member, so it must not be too short.
-    const both = ["--endpoints", `${nobody},${server.endpoint}`, "--dial-timeout=4s"];
+    const both = ["--endpoints", `${unreachable},${server.endpoint}`, "--dial-timeout=4s"];
     const [status, health, defragmented] = await Promise.all([
       runQuorate([...both, "endpoint", "status", "-w", "json"]),
       runQuorate([...both, "endpoint", "health"]),
       runQuorate([...both, "defrag"]),
     ]);
     assert.equal(status.status, 1);
-    assert.match(status.stderr, new RegExp(`^Failed to get the status of endpoint ${nobody} \\(`));
+    assert.match(status.stderr, new RegExp(`^Failed to get the status of endpoint ${unreachable} \\(`));
     assert.equal((JSON.parse(status.stdout.toString()) as unknown[]).length, 1);
     assert.deepEqual([health.status, health.stdout.toString().split("\n").length], [1, 2]);
-    assert.match(health.stderr, new RegExp(`^${nobody} is unhealthy: .*\nError: unhealthy cluster\n$`));
+    assert.match(health.stderr, new RegExp(`^${unreachable} is unhealthy: .*\nError: unhealthy cluster\n$`));
     assert.equal(defragmented.status, 1);
     assert.match(defragmented.stdout.toString(), /^Finished defragmenting .*\n$/);
   });
 
-  on("variables stand for flags, ours before etcdctl's", async () => {
+  on("environment variables set flags, and QUORATECTL_ overrides ETCDCTL_", async () => {
     const env = {
       QUORATECTL_ENDPOINTS: server.endpoint,
       ETCDCTL_ENDPOINTS: "127.0.0.1:1",
@@ -95,7 +95,7 @@ function commandsOn(target: Target): void {
     assert.match(stdout.toString(), /^"ClusterID" : \d+\n/);
   });
 
-  on("watch prints events until it is interrupted, and ends by the signal", async () => {
+  on("watch prints events until it is interrupted, then re-raises the signal", async () => {
     const watch = start(["watch", "w/", "--prefix", "--prev-kv"]);
     await settle(client, "w/", watch);
     await client.kv.put("w/a", "1");
@@ -122,7 +122,7 @@ function commandsOn(target: Target): void {
     assert.deepEqual([failing.status, failing.stderr], [1, 'command ["sh" "-c" "exit 3"] error (exit status 3)\n']);
   });
 
-  on("watch -i takes watches from standard input, and says what it does not understand", async () => {
+  on("watch -i reads requests from stdin and reports invalid ones", async () => {
     const { revision } = await client.kv.put("i/a", "1");
     await client.kv.put("j", "2");
     const watch = start(["watch", "-i"]);
@@ -136,7 +136,7 @@ function commandsOn(target: Target): void {
     assert.match(watch.stderr, /Error: error reading watch request line: EOF\n$/);
   });
 
-  on("a watch that the server ends has status 5", async () => {
+  on("a watch canceled by the server exits with status 5", async () => {
     await client.kv.put("c", "1");
     const { revision } = await client.kv.put("c", "2");
     await client.kv.compact(revision);
@@ -145,7 +145,7 @@ function commandsOn(target: Target): void {
     assert.deepEqual([status, stderr], [5, `${reason}\nError: watch is canceled by the server\n`]);
   });
 
-  on("a lease is kept alive until it is gone", async () => {
+  on("lease keep-alive runs until the lease is revoked", async () => {
     const { id } = await client.lease.grant({ ttl: "15s" });
     const hex = id.toString(16).padStart(16, "0");
     const kept = start(["lease", "keep-alive", hex]);
@@ -155,7 +155,7 @@ function commandsOn(target: Target): void {
     assert(kept.stdout.endsWith(`lease ${hex} expired or revoked.\n`), kept.stdout);
   });
 
-  on("lock holds while a command runs, hands over in order, and lets go when interrupted", async () => {
+  on("lock is held while a command runs, is granted in order, and is released on interrupt", async () => {
     const first = start(["lock", "l"]);
     await first.waitForOutput("\n");
     assert.match(first.stdout, /^l\/[0-9a-f]+\n/);
@@ -170,7 +170,7 @@ function commandsOn(target: Target): void {
     assert.equal(await client.kv.count({ prefix: "l/" }), 0);
   });
 
-  on("lock ends the command when the lock is lost, and gives up waiting when interrupted", async () => {
+  on("lock stops the command when the lock is lost, and stops waiting on interrupt", async () => {
     const holder = start(["lock", "m", "--", "sh", "-c", "echo running; exec sleep 1000"]);
     await holder.waitForOutput("running\n");
     const waiter = start(["lock", "m"]);
@@ -184,7 +184,7 @@ function commandsOn(target: Target): void {
     assert.match(holder.stderr, /Error: .*lost/);
   });
 
-  on("elect leads until it is interrupted, and -l shows who does", async () => {
+  on("elect holds leadership until it is interrupted, and -l prints the leader", async () => {
     const listener = start(["elect", "-l", "e"]);
     const leader = start(["elect", "e", "one"]);
     await leader.waitForOutput("one\n");
@@ -203,7 +203,7 @@ function commandsOn(target: Target): void {
     assert.match(listener.stdout, /^e\/[0-9a-f]+\none\ne\/[0-9a-f]+\ntwo\n$/);
   });
 
-  on("what a watch prints is what etcdctl prints, in every form", async () => {
+  on("watch output matches etcdctl in every format", async () => {
     if (etcdctl === undefined) {
       console.log("# no etcdctl 3.5: watches are not compared");
       return;
@@ -239,7 +239,7 @@ function commandsOn(target: Target): void {
   }
 
   function startProgram(program: string, args: readonly string[]): TestProcess {
-    const child = launch(program, args, { stdin: "pipe", env: { ...cleanEnvironment(), ...patience } });
+    const child = launch(program, args, { stdin: "pipe", env: { ...cleanEnvironment(), ...longTimeouts } });
     after(() => child.kill());
     return child;
   }
@@ -254,11 +254,11 @@ function commandsOn(target: Target): void {
   }
 }
 
-test("TLS: an endpoint without a scheme follows the flags, and certificates are checked", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
-  t.after(() => rmSync(folder, { recursive: true }));
+test("TLS flags apply to endpoints without a scheme, and certificates are verified", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
+  t.after(() => rmSync(dir, { recursive: true }));
   const made = await createSelfSigned({ hosts: ["127.0.0.1"], validYears: 1, nowMs: Date.now() });
-  const [certFile, keyFile] = [join(folder, "cert.pem"), join(folder, "key.pem")];
+  const [certFile, keyFile] = [join(dir, "cert.pem"), join(dir, "key.pem")];
   writeFileSync(certFile, made.certificatePem);
   writeFileSync(keyFile, made.keyPem);
   const [port] = await freePorts(1);

@@ -12,8 +12,8 @@ import type { MemberConfig } from "../../../server/config.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-const folder = join(repositoryRoot, "server", "deploy");
-const textOf = (name: string): string => readFileSync(join(folder, name), "utf8");
+const dir = join(repositoryRoot, "server", "deploy");
+const textOf = (name: string): string => readFileSync(join(dir, name), "utf8");
 
 async function memberOf(args: readonly string[], environment: Environment = {}): Promise<MemberConfig> {
   const resolved = await resolveConfig(args, environment);
@@ -40,7 +40,7 @@ function imageEnvironment(): Environment {
   return Object.fromEntries([...block.matchAll(/(QUORATE_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]));
 }
 
-test("the image starts a member by itself, and three of them are a cluster under compose", async () => {
+test("the image starts a single member by default, and the compose file forms a cluster of three", async () => {
   const image = imageEnvironment();
   assert.equal((await memberOf([], image)).dataDir, "/var/lib/quorate");
   const { services } = parse(textOf("compose.yaml"), { merge: true }) as {
@@ -82,13 +82,13 @@ test("the image does not serve plaintext on all interfaces for a side that has T
   }
 });
 
-test("the service's configuration file starts a member", async () => {
+test("the systemd service's configuration file is valid", async () => {
   const [, file] = /^ExecStart=\/\S+ serve --config-file (\S+)$/m.exec(textOf("quorate.service")) ?? [];
   assert.equal(file, "/etc/quorate/quorate.yml");
-  assert.equal((await memberOf(["--config-file", join(folder, "quorate.yml")])).name, "m1");
+  assert.equal((await memberOf(["--config-file", join(dir, "quorate.yml")])).name, "m1");
 });
 
-test("the pods of the StatefulSet are one cluster", async () => {
+test("the StatefulSet's pods form one cluster", async () => {
   const documents = parseAllDocuments(textOf(join("kubernetes", "quorate.yaml"))).map((document) => document.toJS());
   const { spec } = documents.find(({ kind }) => kind === "StatefulSet");
   const [{ args }] = spec.template.spec.containers as [{ readonly args: readonly string[] }];

@@ -35,7 +35,7 @@ const serviceOf = (
   },
 });
 
-test("there is one way to find the first members", async () => {
+test("bootstrap methods are mutually exclusive", async () => {
   const cluster = "--initial-cluster=default=http://localhost:2380";
   for (const other of [["--discovery-srv=example.com"], ["--discovery-endpoints=http://a:1", "--discovery-token=t"]]) {
     const resolved = await resolveConfig([cluster, ...other], {});
@@ -44,7 +44,7 @@ test("there is one way to find the first members", async () => {
   }
 });
 
-test("SRV records name the members, under etcd's names", async () => {
+test("SRV discovery uses etcd's record names", async () => {
   const hosts = { "a.example.com": "10.0.0.1", "b.example.com": "10.0.0.2" };
   const plain = {
     "_etcd-server._tcp.example.com": ["a.example.com.:2380", "b.example.com.:2380", "later.example.com:1"],
@@ -80,8 +80,8 @@ test("SRV records name the members, under etcd's names", async () => {
 });
 
 /** Three members discover each other by token, and a fourth is rejected. */
-async function meetAt(t: TestContext, endpoint: string, token: string): Promise<void> {
-  const folder = tempDir(t);
+async function discoverThrough(t: TestContext, endpoint: string, token: string): Promise<void> {
+  const dir = tempDir(t);
   const ports = await freePorts(4);
   const configs = await Promise.all(
     ports.map(async (port, index): Promise<ServeConfig> => {
@@ -89,7 +89,7 @@ async function meetAt(t: TestContext, endpoint: string, token: string): Promise<
       const client = "http://127.0.0.1:0";
       const resolved = await resolveConfig(
         [
-          ...[`--name=m${index}`, "--data-dir", join(folder, `${index}`), "--discovery-token", token],
+          ...[`--name=m${index}`, "--data-dir", join(dir, `${index}`), "--discovery-token", token],
           ...["--listen-client-urls", client, "--advertise-client-urls", client, "--discovery-endpoints", endpoint],
           ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
         ],
@@ -128,11 +128,11 @@ async function meetAt(t: TestContext, endpoint: string, token: string): Promise<
   }
 }
 
-test("members meet in the keys of a cluster that runs, Quorate's or etcd's", async (t) => {
+test("members discover each other through an existing Quorate or etcd cluster", async (t) => {
   await using own = await startLocalMember(tempDir(t));
-  await meetAt(t, own.clientUrls[0]!, "token-1");
+  await discoverThrough(t, own.clientUrls[0]!, "token-1");
   const etcd = targets().find(({ name }) => name === "etcd");
   if (etcd === undefined) return;
   await using registry = await etcd.start();
-  await meetAt(t, registry.endpoint, "token-2");
+  await discoverThrough(t, registry.endpoint, "token-2");
 });

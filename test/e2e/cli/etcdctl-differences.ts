@@ -1,44 +1,47 @@
 // Intended differences from etcdctl 3.5, with their reasons.
-import type { Answered } from "./etcdctl-rows.ts";
+import type { CommandResult } from "./etcdctl-rows.ts";
 
 interface Difference {
   readonly row: RegExp;
   readonly reason: string;
   /** Whether the two results differ only in the intended way. */
-  isMeant(ours: Answered, theirs: Answered): boolean;
+  matches(ours: CommandResult, theirs: CommandResult): boolean;
 }
 
 const differences: readonly Difference[] = [
   {
     row: /^-w fields endpoint status$/,
     reason: "repeats RaftTerm after RaftIndex, as 3.5.30 does; 3.5.37 prints it only in the header",
-    isMeant: (ours, theirs) =>
+    matches: (ours, theirs) =>
       ours.error === theirs.error &&
-      isAlikeButErrors(ours, { ...theirs, stdout: theirs.stdout.replace('"RaftIndex" : 0\n', '$&"RaftTerm" : 0\n') }),
+      differsOnlyInStderr(ours, {
+        ...theirs,
+        stdout: theirs.stdout.replace('"RaftIndex" : 0\n', '$&"RaftTerm" : 0\n'),
+      }),
   },
   {
     row: /txn <<< "(\\nlease|foo|mod)/,
-    reason: "says what is wrong with the line, where etcdctl repeats it or its usage",
-    isMeant: (ours, theirs) => isAlikeButErrors(ours, theirs) && ours.error.startsWith("Error: "),
+    reason: "explains the syntax error, whereas etcdctl prints the line or its usage",
+    matches: (ours, theirs) => differsOnlyInStderr(ours, theirs) && ours.error.startsWith("Error: "),
   },
   {
     row: /--cacert/,
-    reason: "says which file cannot be read in Node's words",
-    isMeant: (ours, theirs) => isAlikeButErrors(ours, theirs) && ours.error.includes("/nonexistent"),
+    reason: "reports the unreadable file with Node's error message",
+    matches: (ours, theirs) => differsOnlyInStderr(ours, theirs) && ours.error.includes("/nonexistent"),
   },
   {
     row: /./,
-    reason: "of an error that is none of etcd's own, etcdctl shows the gRPC status, too",
-    isMeant: (ours, theirs) => isAlikeButErrors(ours, theirs) && ours.error === theirs.error.replace(grpcStatus, ""),
+    reason: "etcdctl also prints the gRPC status for errors that etcd does not define",
+    matches: (ours, theirs) => differsOnlyInStderr(ours, theirs) && ours.error === theirs.error.replace(grpcStatus, ""),
   },
 ];
 
 /** Only stderr may differ; stdout and the exit status must match. */
-const isAlikeButErrors = (ours: Answered, theirs: Answered): boolean =>
+const differsOnlyInStderr = (ours: CommandResult, theirs: CommandResult): boolean =>
   ours.status === theirs.status && ours.stdout === theirs.stdout;
 
 const grpcStatus = /rpc error: code = \w+ desc = /g;
 
-export function allowed(row: string, ours: Answered, theirs: Answered): boolean {
-  return differences.some((difference) => difference.row.test(row) && difference.isMeant(ours, theirs));
+export function allowed(row: string, ours: CommandResult, theirs: CommandResult): boolean {
+  return differences.some((difference) => difference.row.test(row) && difference.matches(ours, theirs));
 }

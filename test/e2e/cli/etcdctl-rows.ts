@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { methods } from "../../../sdk/index.ts";
 import { splitWords } from "../../../server/cli/client/txn-words.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { type Ended, runInProcess, runProgram } from "./run-program.ts";
+import { type ProcessResult, runInProcess, runProgram } from "./run-program.ts";
 
 export interface Row {
   /** The line's source text. */
@@ -16,7 +16,7 @@ export interface Row {
   readonly message: string | undefined;
 }
 
-export interface Answered {
+export interface CommandResult {
   readonly status: number | null;
   readonly stdout: string;
   /** The error message on stderr, without log lines. */
@@ -41,13 +41,13 @@ export function readRows(): readonly Row[] {
 }
 
 /** Runs a row with `program`, or with Quorate's CLI if it is undefined. */
-export async function answer(program: string | undefined, endpoint: string, row: Row): Promise<Answered> {
+export async function runRow(program: string | undefined, endpoint: string, row: Row): Promise<CommandResult> {
   const args = ["--endpoints", endpoint.replace("http://", ""), ...row.args];
   const options = { input: bytesOf(row.input) };
-  if (program === undefined) return answeredBy(await runInProcess(args, options), row.message);
+  if (program === undefined) return normalizeResult(await runInProcess(args, options), row.message);
   const ended = await runProgram(program, args, options);
   const isAsciiTable = ended.stdout.toString().startsWith("+-");
-  return answeredBy(isAsciiTable ? { ...ended, stdout: withBoxBorders(ended.stdout) } : ended, row.message);
+  return normalizeResult(isAsciiTable ? { ...ended, stdout: withBoxBorders(ended.stdout) } : ended, row.message);
 }
 
 /** Upstream etcdctl 3.5 draws tables in ASCII. Our CLI uses box characters, as do 3.7 and Debian's build of 3.5. */
@@ -61,9 +61,12 @@ function withBoxBorders(table: Buffer): Buffer {
 }
 
 /** Extracts the comparable parts of a program's output. */
-export function answeredBy({ status, stdout, stderr }: Omit<Ended, "signal">, message?: string): Answered {
+export function normalizeResult(
+  { status, stdout, stderr }: Omit<ProcessResult, "signal">,
+  message?: string,
+): CommandResult {
   const shown = message === undefined ? stdout.toString() : decode(message, stdout);
-  return { status, stdout: normalise(helpCut(shown)), error: normalise(errorOf(stderr)) };
+  return { status, stdout: normalize(stripUsage(shown)), error: normalize(errorOf(stderr)) };
 }
 
 /** Non-UTF-8 input bytes are written as lone surrogates; see raw-text.ts. */
@@ -86,7 +89,7 @@ function decode(name: string, bytes: Uint8Array): string {
 }
 
 /** Drops the usage text that etcdctl prints for an invalid flag. */
-const helpCut = (stdout: string): string => (stdout.startsWith("NAME:\n") ? "" : stdout);
+const stripUsage = (stdout: string): string => (stdout.startsWith("NAME:\n") ? "" : stdout);
 
 /** Returns the first error line. etcdctl repeats some errors and adds suggestions. */
 const errorOf = (stderr: string): string =>
@@ -114,7 +117,7 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/, \d+(\.\d)? [kM]?B, /g, ", SIZE, "],
   [/ \d+(\.\d)? [kM]?B │/g, " SIZE │"],
   [/true, false, \d+, \d+, \d+, /g, "true, false, N, N, N, "],
-  // Term and indexes, behind "is learner". A snapshot's row has three numbers too, when its hash happens to have no letter.
+  // Term and indexes, after the "is learner" column. The lookbehind excludes snapshot rows with an all-digit hash.
   [/(?<=(?:true|false) +)│ +\d+ │ +\d+ │ +\d+ │/g, "│ N │ N │ N │"],
   [/PORT, \d+$/gm, "PORT, HASH"],
   [/│ +\d{5,} │/g, "│ HASH │"],
@@ -125,6 +128,6 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/"authRevision":\d+/g, '"authRevision":0'],
 ];
 
-function normalise(text: string): string {
+function normalize(text: string): string {
   return replacements.reduce((result, [pattern, replacement]) => result.replace(pattern, replacement), text);
 }

@@ -7,11 +7,11 @@ import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 import { findEtcdctl35, type Target, targets } from "../../support/server-under-test.ts";
 import { allowed } from "./etcdctl-differences.ts";
-import { type Answered, answer, type Row, readRows } from "./etcdctl-rows.ts";
+import { type CommandResult, type Row, readRows, runRow } from "./etcdctl-rows.ts";
 
 interface Recorded {
   readonly version: string;
-  readonly answers: { readonly [row: string]: readonly Answered[] };
+  readonly answers: { readonly [row: string]: readonly CommandResult[] };
 }
 
 const rows = readRows();
@@ -21,15 +21,16 @@ const recorded = JSON.parse(
 ) as Recorded;
 
 test("every row is recorded", () => {
-  for (const { text } of rows) assert(recorded.answers[text] !== undefined, `record anew: ${text}`);
+  for (const { text } of rows)
+    assert(recorded.answers[text] !== undefined, `missing from the recording; run record.js: ${text}`);
 });
 
 for (const target of targets()) {
   // Commands that never reach a server need only one target.
   const some = target.name === "quorate" ? rows : rows.filter(({ isLocal }) => !isLocal);
-  test(`quorate answers as etcdctl ${etcdctl === undefined ? `${recorded.version} did` : "does"}, on ${target.name}`, async (t) => {
-    const { differences, leftOut } = await compare(target, some);
-    if (leftOut.length > 0) t.diagnostic(`left out, since the member does not offer them: ${leftOut.join("; ")}`);
+  test(`output matches etcdctl${etcdctl === undefined ? ` ${recorded.version} (recorded)` : ""} on ${target.name}`, async (t) => {
+    const { differences, skipped } = await compare(target, some);
+    if (skipped.length > 0) t.diagnostic(`skipped unimplemented commands: ${skipped.join("; ")}`);
     assert.deepEqual(differences, []);
   });
 }
@@ -40,29 +41,29 @@ async function compare(target: Target, some: readonly Row[]) {
   await using ours = await target.start({ env });
   await using theirs = etcdctl === undefined ? undefined : await target.start({ env });
   const { etcdserver } = (await (await fetch(`${ours.endpoint}/version`)).json()) as { etcdserver: string };
-  const withServerVersion = (answered: Answered): Answered => ({
-    ...answered,
-    stdout: answered.stdout.replaceAll(recorded.version, etcdserver),
+  const withServerVersion = (result: CommandResult): CommandResult => ({
+    ...result,
+    stdout: result.stdout.replaceAll(recorded.version, etcdserver),
   });
   const differences: unknown[] = [];
-  const leftOut: string[] = [];
+  const skipped: string[] = [];
   const seen = new Map<string, number>();
   for (const row of some) {
     const nth = seen.get(row.text) ?? 0;
     seen.set(row.text, nth + 1);
     const [found, expected] = await Promise.all([
-      answer(undefined, ours.endpoint, row),
+      runRow(undefined, ours.endpoint, row),
       theirs === undefined || etcdctl === undefined
         ? withServerVersion(recorded.answers[row.text]![nth]!)
-        : answer(etcdctl, theirs.endpoint, row),
+        : runRow(etcdctl, theirs.endpoint, row),
     ]);
     if (isSame(found, expected) || allowed(row.text, found, expected)) continue;
     // The recording may use features that Quorate does not implement.
-    if (theirs === undefined && /not offered|not implemented/i.test(found.error)) leftOut.push(row.text);
+    if (theirs === undefined && /not offered|not implemented/i.test(found.error)) skipped.push(row.text);
     else differences.push({ row: row.text, found, expected });
   }
-  return { differences, leftOut };
+  return { differences, skipped };
 }
 
-const isSame = (a: Answered, b: Answered): boolean =>
+const isSame = (a: CommandResult, b: CommandResult): boolean =>
   a.status === b.status && a.stdout === b.stdout && a.error === b.error;

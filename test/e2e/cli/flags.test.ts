@@ -37,17 +37,17 @@ async function problemsOf(args: readonly string[], environment: Environment = {}
 
 /** Runs `body` with a configuration file of this content. */
 async function withFile<T>(content: string, body: (path: string) => Promise<T>): Promise<T> {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
+  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
   try {
-    const path = join(folder, "etcd.conf.yml");
+    const path = join(dir, "etcd.conf.yml");
     writeFileSync(path, content);
     return await body(path);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
-test("every flag and feature of etcd is known, and nothing twice", () => {
+test("every etcd flag and feature gate is defined exactly once", () => {
   const all = [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map(({ name }) => name);
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
@@ -56,7 +56,7 @@ test("every flag and feature of etcd is known, and nothing twice", () => {
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
 });
 
-test("every default is a value of its flag, and older spellings lead somewhere", () => {
+test("every default is valid, and every deprecated alias refers to an existing flag", () => {
   for (const flag of flagsByName.values()) {
     const { effect } = flag;
     if (effect.kind === "renamed") {
@@ -68,7 +68,7 @@ test("every default is a value of its flag, and older spellings lead somewhere",
   }
 });
 
-test("defaults are etcd's, with our folder", async () => {
+test("defaults match etcd's, except for the data directory", async () => {
   const { member, log, warnings } = await configOf([]);
   assert.deepEqual(member, {
     name: "default",
@@ -125,7 +125,7 @@ test("defaults are etcd's, with our folder", async () => {
   assert.deepEqual(warnings, []);
 });
 
-test("flags are read in each of Go's forms, and the last of a repeated one counts", async () => {
+test("all Go flag syntaxes are accepted, and the last occurrence wins", async () => {
   const both = (url: string) => ["--advertise-client-urls", url];
   for (const args of [["--name=a"], ["--name", "a"], ["-name=a"], ["-name", "a"], ["--name=b", "--name", "a"]]) {
     assert.equal((await configOf(args)).member.name, "a", args.join(" "));
@@ -139,7 +139,7 @@ test("flags are read in each of Go's forms, and the last of a repeated one count
   assert.equal((await problemsOf(["--pre-vote", "false"]))[0]?.type, "--pre-vote=false");
 });
 
-test("auto-compaction keeps hours, a time, or revisions", async () => {
+test("auto-compaction retention accepts hours, a duration or revisions", async () => {
   const autoCompactionOf = async (...args: string[]) =>
     (await configOf(args.map((arg) => `--auto-compaction-${arg}`))).member.autoCompaction;
   const hourMs = 3_600_000;
@@ -158,7 +158,7 @@ test("auto-compaction keeps hours, a time, or revisions", async () => {
   }
 });
 
-test("texts become values as in Go", () => {
+test("flag values are parsed as in Go", () => {
   for (const text of ["1", "t", "T", "true", "True", "TRUE"]) assert.equal(parseBoolean(text), true);
   for (const text of ["0", "f", "F", "false", "False", "FALSE"]) assert.equal(parseBoolean(text), false);
   for (const text of ["", "yes", "tRUE", "01"]) assert.equal(parseBoolean(text), undefined);
@@ -177,7 +177,7 @@ test("texts become values as in Go", () => {
   for (const text of ["", "5", "s", "5 s", "1d", "5sec"]) assert.equal(parseDurationMs(text), undefined, text);
 });
 
-test("the command line wins over QUORATE_, that over ETCD_, that over the file, that over the default", async () => {
+test("precedence is command line, QUORATE_, ETCD_, config file, default", async () => {
   const file =
     "name: from-file\ndata-dir: file-dir\nmax-txn-ops: 5\nheartbeat-interval: 50\ninitial-cluster-token: t\n";
   await withFile(file, async (path) => {
@@ -215,12 +215,12 @@ test("unknown environment variables produce a warning with a suggestion", async 
   ]);
 });
 
-test("the API version can be set for test suites, by a variable alone", async () => {
+test("the API version can be overridden only by an environment variable", async () => {
   assert.equal((await configOf([], { QUORATE_API_VERSION: "3.5.7" })).member.apiVersion, "3.5.7");
   assert.equal((await problemsOf([], { QUORATE_API_VERSION: "new" }))[0]?.label, "QUORATE_API_VERSION");
 });
 
-test("a file has etcd's keys: maps for TLS, lists or commas, nanoseconds; unknown keys are warned of", async () => {
+test("the config file uses etcd's format (TLS maps, lists, nanoseconds), and unknown keys produce warnings", async () => {
   const content = `
 name: 007
 data-dir:
@@ -259,7 +259,7 @@ nmae: x
   });
 });
 
-test("a file's TLS, discovery and socket maps mean the flags that they mean in etcd", () => {
+test("nested TLS, discovery and socket settings map to the same flags as in etcd", () => {
   const content = `
 client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca, client-cert-auth: true, auto-tls: true, allowed-hostname: [h1, h2]}
 peer-transport-security: {cert-file: pc, allowed-cn: [x], allowed-hostname: [y], skip-client-san-verification: true}
@@ -391,7 +391,7 @@ function otherThan(type: string): string {
   return type === "duration" ? "7s" : type === "integer" ? "7" : "x";
 }
 
-test("older spellings do what the newer ones do, and a newer one given later wins", async () => {
+test("deprecated aliases set their replacement flag, and a later flag overrides them", async () => {
   const old = "--experimental-watch-progress-notify-interval";
   assert.equal((await configOf([`${old}=2s`])).member.watchProgressIntervalMs, 2000);
   const { member } = await configOf([`${old}=2s`, "--watch-progress-notify-interval=3s"]);
@@ -402,7 +402,7 @@ test("older spellings do what the newer ones do, and a newer one given later win
   assert.equal((await configOf(["--experimental-enable-lease-checkpoint"])).warnings.length, 1);
 });
 
-test("feature gates are taken and checked", async () => {
+test("feature gates are parsed and validated", async () => {
   for (const flag of ["--feature-gates=InitialCorruptCheck=true", "--experimental-initial-corrupt-check=true"]) {
     const { member, warnings } = await configOf([flag]);
     assert.deepEqual({ compares: member.initialCorruptCheck, warnings }, { compares: true, warnings: [] });
@@ -412,7 +412,7 @@ test("feature gates are taken and checked", async () => {
   assert.equal((await problemsOf(["--feature-gates=LeaseCheckpoint"])).length, 1);
 });
 
-test("listen URLs need an address, and advertised ones come along", async () => {
+test("listen URLs are validated, together with their advertise flags", async () => {
   const bad = ["http://example.com:1", "http://127.0.0.1", "ftp://127.0.0.1:1", "127.0.0.1:1", "https://127.0.0.1:1"];
   for (const url of [...bad, "http://127.0.0.1:99999", "http://127.0.0.1:1/path"]) {
     const problems = await problemsOf([`--listen-client-urls=${url}`, "--advertise-client-urls=http://a:1"]);
@@ -435,7 +435,7 @@ test("listen URLs need an address, and advertised ones come along", async () => 
   assert.equal(missing[0]?.type, "--advertise-client-urls=http://127.0.0.1:1");
 });
 
-test("the first cluster follows the name and the peer URLs, and must agree with them when it is given", async () => {
+test("--initial-cluster defaults to the name and peer URLs, and must match them if set", async () => {
   assert.deepEqual((await configOf(["--name=a"])).member.initialCluster, [
     { name: "a", peerUrls: ["http://localhost:2380"] },
   ]);
@@ -450,7 +450,7 @@ test("the first cluster follows the name and the peer URLs, and must agree with 
   await configOf([peer, "--initial-cluster=default=http://127.0.0.1:5"]);
 });
 
-test("timing follows etcd's bounds", async () => {
+test("heartbeat and election timeouts have etcd's limits", async () => {
   await configOf(["--heartbeat-interval=200", "--election-timeout=1000"]);
   await configOf(["--heartbeat-interval=10000", "--election-timeout=50000"]);
   assert.equal((await problemsOf(["--heartbeat-interval=201"]))[0]?.label, "--election-timeout");
@@ -461,7 +461,7 @@ test("timing follows etcd's bounds", async () => {
   assert.equal((await configOf(["--quota-backend-bytes=5"])).member.quotaBytes, 5);
 });
 
-test("the log's flags: outputs, level, rotation", async () => {
+test("logging flags set outputs, level and rotation", async () => {
   const { log } = await configOf([
     "--log-outputs=a.log",
     "--log-level=debug",
@@ -483,7 +483,7 @@ test("the log's flags: outputs, level, rotation", async () => {
   }
 });
 
-test("help tells every flag, in groups, with defaults", async () => {
+test("help lists every flag by group, with its default", async () => {
   const text = await serveHelp(true);
   for (const [name, { effect }] of flagsByName) if (effect.kind !== "ignored") assert(text.includes(`--${name}`), name);
   for (const { title } of flagGroups.filter(({ flags }) => flags.some(({ effect }) => effect.kind === "used"))) {

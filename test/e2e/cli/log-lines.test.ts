@@ -9,7 +9,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openWire } from "../../support/wire.ts";
 
-test("listeners, slow requests, slow commands and compactions are logged in etcd's words", async (t) => {
+test("listeners, slow requests, slow commands and compactions are logged with etcd's messages", async (t) => {
   const logger = createMemoryLogger();
   const url = "http://127.0.0.1:0";
   const resolved = await resolveConfig(
@@ -34,7 +34,7 @@ test("listeners, slow requests, slow commands and compactions are logged in etcd
   const traffic = await fieldsOf("serving client traffic insecurely; this is strongly discouraged!");
   assert.deepEqual(traffic, { traffic: "grpc+http", address: member.clientUrls[0] });
   assert.match(String((await fieldsOf("serving peer traffic"))["address"]), /^http:\/\/127\.0\.0\.1:\d+$/);
-  await waitFor("each call is told", () =>
+  await waitFor("each request is logged", () =>
     logger.lines.some(
       ({ message, fields }) => message === "request stats" && fields["response type"] === "/etcdserverpb.KV/Put",
     ),

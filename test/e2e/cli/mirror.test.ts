@@ -38,7 +38,7 @@ async function contentOf(client: Client, prefix = ""): Promise<string> {
   return items.map(({ key, value }) => `${key.slice(prefix.length)}=${value}`).join(" ");
 }
 
-test("a mirror copies, follows, and survives lost connections and compactions on either side", async (t) => {
+test("make-mirror copies keys and changes despite disconnects and compactions", async (t) => {
   const [source, destination] = [await startSide(t), await startSide(t)];
   for (const key of ["a1", "a2", "a3", "b"]) await source.client.kv.put(key, "first");
   await destination.client.kv.put("m/2", "first");
@@ -66,7 +66,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   );
   assert.equal(mirror.written, 2, "what is there already is not written again");
 
-  await t.test("transactions, deletes and keys that change often arrive", async () => {
+  await t.test("transactions, deletes and frequent updates are mirrored", async () => {
     await source.client.kv.delete("a1");
     for (let version = 0; version < 50; version++) await source.client.kv.put("a2", String(version));
     await waitFor(
@@ -75,7 +75,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     );
   });
 
-  await t.test("a destination that goes away is waited for", async () => {
+  await t.test("writes are retried while the destination is unavailable", async () => {
     await destination.proxy.refuse();
     await source.client.kv.put("a4", "while away");
     await waitFor("the outage is reported", async () =>
@@ -89,7 +89,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     );
   });
 
-  await t.test("what was compacted while the source was away is made up for, deletes too", async () => {
+  await t.test("a compaction during a source outage triggers a resync, including deletes", async () => {
     await source.proxy.refuse();
     await source.client.kv.delete("a4");
     const { revision } = await source.client.kv.put("a5", "new");
@@ -104,7 +104,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   await assert.rejects(running);
   assert.equal(await contentOf(destination.client, "zz"), "=foreign");
 
-  await t.test("it goes on from a revision, deletes included", async () => {
+  await t.test("--rev resumes from a revision, including deletes", async () => {
     await source.client.kv.delete("a5");
     const again = new AbortController();
     const next = new Mirror({ ...options, startRevision: mirror.revision! + 1n, signal: again.signal });
@@ -117,7 +117,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     await assert.rejects(following);
   });
 
-  await t.test("with --delete, what only the destination has goes", async () => {
+  await t.test("--delete removes keys that exist only in the destination", async () => {
     const again = new AbortController();
     const cleaning = new Mirror({ ...options, deletesOthers: true, signal: again.signal }).run();
     await waitFor(
@@ -128,7 +128,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     await assert.rejects(cleaning);
   });
 
-  await t.test("a revision that is compacted is refused with what to do", async () => {
+  await t.test("a compacted start revision is rejected with a hint", async () => {
     const late = new Mirror({ ...options, startRevision: 2n, signal: new AbortController().signal }).run();
     await assert.rejects(late, /omit --rev to copy all keys again/);
   });

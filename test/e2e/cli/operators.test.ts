@@ -13,10 +13,10 @@ async function run(...args: readonly string[]): Promise<string> {
   return stdout.toString();
 }
 
-test("a snapshot has its member's hash, and what is restored may begin at a later revision", async (t) => {
-  const folder = tempDir(t);
-  const [file, dataDir] = [join(folder, "a.db"), join(folder, "b")];
-  await using member = await startLocalMember(join(folder, "a"));
+test("a snapshot's hash matches the member's, and restore can bump the revision", async (t) => {
+  const dir = tempDir(t);
+  const [file, dataDir] = [join(dir, "a.db"), join(dir, "b")];
+  await using member = await startLocalMember(join(dir, "a"));
   const endpoint = `--endpoints=${member.clientUrls[0]}`;
   for (const value of ["1", "2"]) await run("put", "k", value, endpoint);
   await run("snapshot", "save", file, endpoint);
@@ -33,7 +33,7 @@ test("a snapshot has its member's hash, and what is restored may begin at a late
   await assert.rejects(client.kv.get("k", { revision: 3n }), /compacted/);
 });
 
-test("a downgrade is asked about, begun and called off by command", async (t) => {
+test("downgrade validate, enable and cancel", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   const downgrade = (...args: readonly string[]): Promise<string> =>
     run("downgrade", ...args, `--endpoints=${member.clientUrls[0]}`);

@@ -4,16 +4,16 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { findEtcdctl35, targets } from "../../support/server-under-test.ts";
-import { type Answered, answer, readRows } from "./etcdctl-rows.ts";
+import { type CommandResult, readRows, runRow } from "./etcdctl-rows.ts";
 
 const etcdctl = findEtcdctl35();
 const etcd = targets().find(({ name }) => name === "etcd");
-if (etcdctl === undefined || etcd === undefined) throw new Error("etcd and etcdctl are needed");
+if (etcdctl === undefined || etcd === undefined) throw new Error("etcd and etcdctl are required");
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
-const answers: { [row: string]: Answered[] } = {};
+const answers: { [row: string]: CommandResult[] } = {};
 {
   await using server = await etcd.start();
-  for (const row of readRows()) (answers[row.text] ??= []).push(await answer(etcdctl, server.endpoint, row));
+  for (const row of readRows()) (answers[row.text] ??= []).push(await runRow(etcdctl, server.endpoint, row));
 }
 const path = join(repositoryRoot, "test/e2e/cli/etcdctl-3.5.recorded.json");
 writeFileSync(path, `${JSON.stringify({ version, answers }, undefined, 1)}\n`);

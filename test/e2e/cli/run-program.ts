@@ -4,7 +4,7 @@ import { runClient } from "../../../server/cli/client/run.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 
-export interface Ended {
+export interface ProcessResult {
   readonly status: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stdout: Buffer;
@@ -21,10 +21,10 @@ export interface RunOptions {
   readonly onStart?: (child: TestProcess) => void;
 }
 
-const timeoutMsDefault = 60_000;
+const defaultTimeoutMs = 60_000;
 
 /** Generous default timeouts, so that commands do not fail on a busy machine. */
-export const patience = { QUORATECTL_DIAL_TIMEOUT: "20s", QUORATECTL_COMMAND_TIMEOUT: "30s" };
+export const longTimeouts = { QUORATECTL_DIAL_TIMEOUT: "20s", QUORATECTL_COMMAND_TIMEOUT: "30s" };
 
 /** Returns the environment without Quorate's and etcd's variables. */
 export function cleanEnvironment(): { [name: string]: string | undefined } {
@@ -33,9 +33,18 @@ export function cleanEnvironment(): { [name: string]: string | undefined } {
   );
 }
 
-export async function runProgram(program: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
-  const { input = "", env = {}, cwd, timeoutMs = timeoutMsDefault, onStart } = options;
-  const child = launch(program, args, { input, cwd, timeoutMs, env: { ...cleanEnvironment(), ...patience, ...env } });
+export async function runProgram(
+  program: string,
+  args: readonly string[],
+  options: RunOptions = {},
+): Promise<ProcessResult> {
+  const { input = "", env = {}, cwd, timeoutMs = defaultTimeoutMs, onStart } = options;
+  const child = launch(program, args, {
+    input,
+    cwd,
+    timeoutMs,
+    env: { ...cleanEnvironment(), ...longTimeouts, ...env },
+  });
   onStart?.(child);
   const [status, signal] = await child.closed;
   if (child.spawnError !== undefined) throw child.spawnError;
@@ -46,7 +55,7 @@ export async function runProgram(program: string, args: readonly string[], optio
 export async function runInProcess(
   args: readonly string[],
   options: Pick<RunOptions, "input" | "env"> = {},
-): Promise<Ended> {
+): Promise<ProcessResult> {
   const [stdout, stderr]: [Buffer[], Buffer[]] = [[], []];
   const collect = (chunks: Buffer[]): Writable =>
     new Writable({
@@ -60,10 +69,10 @@ export async function runInProcess(
     input: Readable.from(input.length === 0 ? [] : [Buffer.from(input)]),
     output: collect(stdout),
     errors: collect(stderr),
-    environment: { ...patience, ...env },
+    environment: { ...longTimeouts, ...env },
   });
   return { status, signal: null, stdout: Buffer.concat(stdout), stderr: Buffer.concat(stderr).toString() };
 }
 
-export const runQuorate = (args: readonly string[], options: RunOptions = {}): Promise<Ended> =>
+export const runQuorate = (args: readonly string[], options: RunOptions = {}): Promise<ProcessResult> =>
   runProgram(process.execPath, [quorateProgram, ...args], options);

@@ -8,7 +8,7 @@ import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { everyKeyFile, sampleFile } from "./sample-file.ts";
 
-test("a file with every key of etcd's own sample starts a member", async (t) => {
+test("a member starts with every key of etcd's sample configuration", async (t) => {
   const path = join(tempDir(t), "etcd.conf.yml");
   for (const content of [sampleFile, everyKeyFile()]) {
     writeFileSync(path, content);

@@ -60,14 +60,14 @@ tls-max-version: 'TLS1.3'
 `;
 
 /** Flags that are nested in the file, or cannot be set in it. */
-const elsewhere =
+const notTopLevel =
   /^(config-file|.*-crl-file|raft-.*-timeout|(peer-)?(cert-file|key-file|client-.*|trusted-ca-file|auto-tls)|.*-allowed-.*|.*skip-client-san-verification|socket-.*|discovery-.*)$/;
 
 /** Returns a file with every top-level key set to its default. */
 export function everyKeyFile(): string {
   const flags = [...flagGroups.flatMap(({ flags: group }) => group), ...olderFlags];
   const lines = flags
-    .filter(({ name, isCommandLineOnly }) => isCommandLineOnly !== true && !elsewhere.test(name))
+    .filter(({ name, isCommandLineOnly }) => isCommandLineOnly !== true && !notTopLevel.test(name))
     .map((flag) => `${flag.name}: ${textOf(flag)}`);
   return `${lines.join("\n")}
 client-transport-security:

@@ -31,12 +31,12 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { cleanEnvironment, type Ended, runQuorate } from "./run-program.ts";
+import { cleanEnvironment, type ProcessResult, runQuorate } from "./run-program.ts";
 
 function scratch(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }
 
 /** Returns flags for a single member on free ports. */
@@ -57,7 +57,7 @@ interface Running {
   readonly flags: readonly string[];
   /** Everything on standard error so far. */
   log(): string;
-  ended: Promise<Ended>;
+  ended: Promise<ProcessResult>;
 }
 
 /** Starts a member and resolves once it logs that it is ready. */
@@ -103,7 +103,7 @@ const linesOf = (log: string): readonly Line[] =>
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line) as Line);
 
-test("the log is JSON on standard error, and one line says that it serves when it does", async (t) => {
+test("logs are JSON on stderr, and readiness is logged once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"), ["--name=a"]);
   await using client = await connect(member.url);
   await client.kv.put("k", "v");
@@ -123,7 +123,7 @@ test("the log is JSON on standard error, and one line says that it serves when i
   assert.deepEqual(ready[0]!["client-urls"], [member.url]);
 });
 
-test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t) => {
+test("SIGTERM and SIGINT shut down gracefully and are re-raised", async (t) => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     const member = await startMember(t, join(scratch(t), "d"));
     await using client = await connect({ endpoints: member.url, lazy: true });
@@ -134,7 +134,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
     const startMs = performance.now();
     member.child.signal(signal);
     const ended = await member.ended;
-    t.diagnostic(`${signal}: ended after ${Math.round(performance.now() - startMs)} ms`);
+    t.diagnostic(`${signal}: exited after ${Math.round(performance.now() - startMs)} ms`);
     assert.deepEqual([ended.status, ended.signal], [null, signal]);
     assert.deepEqual(
       linesOf(ended.stderr)
@@ -145,7 +145,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
   }
 });
 
-test("a second signal ends it at once", async (t) => {
+test("a second signal exits immediately", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"));
   // Suspend the process so that both signals are pending when it resumes.
   await member.child.suspend();
@@ -159,9 +159,9 @@ test("a second signal ends it at once", async (t) => {
   assert(!said.includes("stopped"), stderr);
 });
 
-test("a member that was killed starts again on its folder, with its data", async (t) => {
-  const folder = join(scratch(t), "d");
-  const first = await startMember(t, folder);
+test("a killed member restarts with its data", async (t) => {
+  const dir = join(scratch(t), "d");
+  const first = await startMember(t, dir);
   {
     await using client = await connect(first.url);
     await client.kv.put("k", "v");
@@ -173,14 +173,14 @@ test("a member that was killed starts again on its folder, with its data", async
   assert.equal((await client.kv.get("k"))?.value, "v");
 });
 
-test("settings come from a file and from variables, too", async (t) => {
-  const folder = scratch(t);
+test("settings are read from a config file and the environment", async (t) => {
+  const dir = scratch(t);
   const [clientPort, peerPort] = await freePorts(2);
   const url = `http://127.0.0.1:${clientPort}`;
-  const file = join(folder, "etcd.conf.yml");
+  const file = join(dir, "etcd.conf.yml");
   const content = {
     name: "from-file",
-    "data-dir": join(folder, "unused"),
+    "data-dir": join(dir, "unused"),
     "listen-client-urls": url,
     "advertise-client-urls": url,
     "listen-peer-urls": `http://127.0.0.1:${peerPort}`,
@@ -188,16 +188,19 @@ test("settings come from a file and from variables, too", async (t) => {
     "max-wals": 9,
   };
   writeFileSync(file, JSON.stringify(content));
-  const env = { ETCD_CONFIG_FILE: file, QUORATE_DATA_DIR: join(folder, "d"), QUORATE_API_VERSION: "3.5.9" };
+  const env = { ETCD_CONFIG_FILE: file, QUORATE_DATA_DIR: join(dir, "d"), QUORATE_API_VERSION: "3.5.9" };
   const member = await startWith(t, url, [], env);
-  assert(existsSync(join(folder, "d", "member")));
-  assert(!existsSync(join(folder, "unused")));
+  assert(existsSync(join(dir, "d", "member")));
+  assert(!existsSync(join(dir, "unused")));
   assert.match(member.log(), /max-wals in .*etcd\.conf\.yml=9 has no effect/);
-  const answer = (await (await fetch(`${url}/version`)).json()) as { readonly etcdserver: string };
-  assert.equal(answer.etcdserver, "3.5.9");
+  const response = (await (await fetch(`${url}/version`)).json()) as { readonly etcdserver: string };
+  assert.equal(response.etcdserver, "3.5.9");
 });
 
-async function refused(args: readonly string[], env: { readonly [name: string]: string } = {}): Promise<Line> {
+async function expectStartupFailure(
+  args: readonly string[],
+  env: { readonly [name: string]: string } = {},
+): Promise<Line> {
   const { status, stderr, stdout } = await runQuorate(args, { env });
   assert.equal(status, 1, stderr);
   assert.equal(stdout.length, 0);
@@ -207,16 +210,16 @@ async function refused(args: readonly string[], env: { readonly [name: string]: 
   return last;
 }
 
-test("a folder that is in use is refused, naming who uses it", async (t) => {
-  const folder = join(scratch(t), "d");
-  const member = await startMember(t, folder);
-  const { flags } = await memberFlags(folder);
-  const { msg, advice } = await refused(flags);
+test("a locked data directory is rejected, and the error names its owner", async (t) => {
+  const dir = join(scratch(t), "d");
+  const member = await startMember(t, dir);
+  const { flags } = await memberFlags(dir);
+  const { msg, advice } = await expectStartupFailure(flags);
   assert.match(msg, new RegExp(`is in use by process ${member.child.pid}`));
   assert.match(String(advice), /--data-dir/);
 });
 
-test("one that joins a cluster where nobody answers says so", async (t) => {
+test("joining an unreachable cluster is reported", async (t) => {
   const [port] = await freePorts(1);
   const { flags } = await memberFlags(scratch(t));
   const others = `default=${flags.at(-1)},gone=http://127.0.0.1:${port}`;
@@ -226,41 +229,41 @@ test("one that joins a cluster where nobody answers says so", async (t) => {
   assert.match(stderr, /failed to join the cluster: no member responded/);
 });
 
-test("a port that is taken is refused, saying which", async (t) => {
+test("an address in use is reported", async (t) => {
   const { flags, url } = await memberFlags(join(scratch(t), "d"));
   const port = Number(new URL(url).port);
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
   t.after(() => server.close());
-  const { msg, advice } = await refused(flags);
+  const { msg, advice } = await expectStartupFailure(flags);
   assert.match(msg, /address already in use/);
   assert.match(String(advice), new RegExp(`port ${port}.*--listen-client-urls`));
 });
 
-test("folders that cannot be used, or are etcd's, are refused", async (t) => {
-  const folder = scratch(t);
-  writeFileSync(join(folder, "file"), "");
-  const { flags } = await memberFlags(join(folder, "file"));
-  assert.match((await refused(flags)).msg, /failed to open the data directory/);
+test("unusable data directories and etcd data directories are rejected", async (t) => {
+  const dir = scratch(t);
+  writeFileSync(join(dir, "file"), "");
+  const { flags } = await memberFlags(join(dir, "file"));
+  assert.match((await expectStartupFailure(flags)).msg, /failed to open the data directory/);
 
-  mkdirSync(join(folder, "etcd", "member", "wal"), { recursive: true });
-  const etcds = await memberFlags(join(folder, "etcd"));
+  mkdirSync(join(dir, "etcd", "member", "wal"), { recursive: true });
+  const etcds = await memberFlags(join(dir, "etcd"));
   const { status, stderr } = await runQuorate(etcds.flags);
   assert.equal(status, 1);
   assert.match(stderr, /contains the data of an etcd member; choose another --data-dir/);
 
   // Permission checks do not apply to root.
-  if (process.getuid?.() === 0) t.diagnostic("run as root: the unreadable folder is left out");
+  if (process.getuid?.() === 0) t.diagnostic("running as root: skipped the unreadable directory");
   else {
-    mkdirSync(join(folder, "closed"));
-    chmodSync(join(folder, "closed"), 0);
-    assert.match((await refused((await memberFlags(join(folder, "closed"))).flags)).msg, /EACCES/);
+    mkdirSync(join(dir, "closed"));
+    chmodSync(join(dir, "closed"), 0);
+    assert.match((await expectStartupFailure((await memberFlags(join(dir, "closed"))).flags)).msg, /EACCES/);
   }
 });
 
-test("a damaged log is reported, not served", async (t) => {
-  const folder = join(scratch(t), "d");
-  const member = await startMember(t, folder);
+test("a corrupt WAL prevents startup", async (t) => {
+  const dir = join(scratch(t), "d");
+  const member = await startMember(t, dir);
   {
     await using client = await connect(member.url);
     for (let index = 0; index < 50; index++) await client.kv.put(`k${index}`, "x".repeat(100));
@@ -268,13 +271,13 @@ test("a damaged log is reported, not served", async (t) => {
   member.child.signal("SIGKILL");
   await member.ended;
   const path = join(
-    folder,
+    dir,
     "member",
     "log",
-    readdirSync(join(folder, "member", "log")).find((name) => name.endsWith(".log"))!,
+    readdirSync(join(dir, "member", "log")).find((name) => name.endsWith(".log"))!,
   );
   flipBit(path, readFileSync(path).indexOf("k25"));
-  const { msg, advice } = await refused(member.flags);
+  const { msg, advice } = await expectStartupFailure(member.flags);
   assert.match(msg, /the WAL in .* is corrupt/);
   assert.match(String(advice), /backup/);
 });
@@ -289,7 +292,7 @@ function flipBit(path: string, at: number): void {
   closeSync(file);
 }
 
-test("wrong flags end with status 2 and every problem, help and version with status 0", async () => {
+test("invalid flags are all reported with status 2; help and version exit with status 0", async () => {
   const wrong = await runQuorate(["--heartbeat-interval=x", "stray", "--nope"]);
   assert.deepEqual([wrong.status, wrong.stdout.length], [2, 0]);
   assert.match(wrong.stderr, /3 errors/);
@@ -306,10 +309,10 @@ test("wrong flags end with status 2 and every problem, help and version with sta
   );
 });
 
-test("the log goes where it is told to, and a file is changed when it is full", async (t) => {
-  const folder = scratch(t);
-  const path = join(folder, "quorate.log");
-  const { flags, url } = await memberFlags(join(folder, "d"));
+test("logs are written to the configured outputs", async (t) => {
+  const dir = scratch(t);
+  const path = join(dir, "quorate.log");
+  const { flags, url } = await memberFlags(join(dir, "d"));
   const outputs = [`--log-outputs=${path},stdout`, "--log-format=console"];
   const child = launchNode([quorateProgram, ...flags, ...outputs], { env: cleanEnvironment() });
   t.after(() => child.kill());
@@ -322,9 +325,9 @@ test("the log goes where it is told to, and a file is changed when it is full", 
   assert.match(second.stderr, /^quorate: .* is in use by process \d+\n/, "who typed it does not see the log");
 });
 
-test("rotation puts full files aside and keeps as many as asked for", async (t) => {
-  const folder = scratch(t);
-  const path = join(folder, "q.log");
+test("log rotation renames full files and limits the number of backups", async (t) => {
+  const dir = scratch(t);
+  const path = join(dir, "q.log");
   appendFileSync(path, "from before\n");
   const rotation = { sizeBytesMax: 100, ageDaysMax: 0, backupsMax: 2, isLocalTime: false, compresses: false };
   const write = openLogOutputs({ level: "info", format: "json", outputs: [path], rotation });
@@ -334,9 +337,9 @@ test("rotation puts full files aside and keeps as many as asked for", async (t) 
     const untilMs = Date.now() + 2;
     while (Date.now() < untilMs);
   }
-  const names = readdirSync(folder).sort();
+  const names = readdirSync(dir).sort();
   assert.equal(names.length, 3, names.join(" "));
-  for (const name of names) assert(statSync(join(folder, name)).size <= 100);
+  for (const name of names) assert(statSync(join(dir, name)).size <= 100);
   assert.match(readFileSync(path, "utf8"), /line 39/);
   assert.match(names[0]!, /^q-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log$/);
 
@@ -346,12 +349,12 @@ test("rotation puts full files aside and keeps as many as asked for", async (t) 
   });
   compressing(`${"y".repeat(99)}\n`);
   compressing("the newest\n");
-  const compressed = (): string | undefined => readdirSync(folder).find((name) => name.endsWith(".log.gz"));
-  await waitFor("the rotated file is compressed", () => compressed() !== undefined && readdirSync(folder).length <= 2);
-  assert.match(gunzipSync(readFileSync(join(folder, compressed()!))).toString(), /y{99}|line 39/);
+  const compressed = (): string | undefined => readdirSync(dir).find((name) => name.endsWith(".log.gz"));
+  await waitFor("the rotated file is compressed", () => compressed() !== undefined && readdirSync(dir).length <= 2);
+  assert.match(gunzipSync(readFileSync(join(dir, compressed()!))).toString(), /y{99}|line 39/);
 });
 
-test("npm start says where it listens and what to type next, wherever its output goes", async (t) => {
+test("npm start prints the listen address and next steps, even without a terminal", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"), [], { npm_lifecycle_event: "start" });
   member.child.signal("SIGTERM");
   const { stdout, stderr } = await member.ended;
@@ -360,7 +363,7 @@ test("npm start says where it listens and what to type next, wherever its output
   assert.equal(linesOf(stderr).filter(({ msg }) => msg === readyText).length, 1);
 });
 
-test("a person at a terminal is told what to do next; everything else gets JSON", () => {
+test("a terminal gets next steps, and other outputs get JSON", () => {
   const settings: LogSettings = { level: "info", format: undefined, outputs: ["stderr"], rotation: undefined };
   assert.equal(chooseFormat(settings, true), "friendly");
   assert.equal(chooseFormat(settings, false), "json");
@@ -382,7 +385,7 @@ test("a person at a terminal is told what to do next; everything else gets JSON"
   assert.match(other, /metrics {4}http:\/\/x:2/);
 });
 
-test("lines for people have no times; causes of errors are kept in the others", () => {
+test("human-readable logs omit timestamps, and structured logs include error causes", () => {
   const lines: string[] = [];
   const make = (format: "json" | "console" | "friendly") =>
     createSystemLogger({ level: "info", format, write: (line) => lines.push(line) }).child("a/b");
@@ -397,22 +400,22 @@ test("lines for people have no times; causes of errors are kept in the others", 
   assert.equal(lines.length, 0);
 });
 
-test("systemd is told when the member serves", async (t) => {
-  const folder = scratch(t);
-  const program = join(folder, "systemd-notify");
-  writeFileSync(program, `#!/bin/sh\necho "$@" "$NOTIFY_SOCKET" > ${join(folder, "told")}\n`, { mode: 0o755 });
-  const env = { NOTIFY_SOCKET: join(folder, "socket"), PATH: `${folder}${delimiter}${process.env["PATH"]}` };
-  const member = await startMember(t, join(folder, "d"), [], env);
+test("systemd is notified when the member is ready", async (t) => {
+  const dir = scratch(t);
+  const program = join(dir, "systemd-notify");
+  writeFileSync(program, `#!/bin/sh\necho "$@" "$NOTIFY_SOCKET" > ${join(dir, "notified")}\n`, { mode: 0o755 });
+  const env = { NOTIFY_SOCKET: join(dir, "socket"), PATH: `${dir}${delimiter}${process.env["PATH"]}` };
+  const member = await startMember(t, join(dir, "d"), [], env);
   await waitFor(
     "systemd is notified",
-    () => existsSync(join(folder, "told")) && readFileSync(join(folder, "told"), "utf8") !== "",
+    () => existsSync(join(dir, "notified")) && readFileSync(join(dir, "notified"), "utf8") !== "",
   );
-  assert.equal(readFileSync(join(folder, "told"), "utf8"), `--ready --pid=${member.child.pid} ${env.NOTIFY_SOCKET}\n`);
+  assert.equal(readFileSync(join(dir, "notified"), "utf8"), `--ready --pid=${member.child.pid} ${env.NOTIFY_SOCKET}\n`);
 });
 
-/** Runs the program with every module that it loads listed on standard error. */
-async function modulesOf(args: readonly string[], folder: string, until?: string): Promise<string> {
-  const [hooks, register] = [join(folder, "hooks.mjs"), join(folder, "register.mjs")];
+/** Runs the program and returns its stderr, which lists every loaded module. */
+async function modulesOf(args: readonly string[], dir: string, until?: string): Promise<string> {
+  const [hooks, register] = [join(dir, "hooks.mjs"), join(dir, "register.mjs")];
   const load =
     "export function load(url, context, next) { writeSync(2, 'loads ' + url + String.fromCharCode(10)); return next(url, context); }";
   writeFileSync(hooks, `import { writeSync } from "node:fs";\n${load}\n`);
@@ -433,13 +436,13 @@ async function modulesOf(args: readonly string[], folder: string, until?: string
   return stderr;
 }
 
-test("client commands load no server, and a member loads nothing that it does not need", async (t) => {
-  const folder = scratch(t);
-  const { flags, url } = await memberFlags(join(folder, "d"));
-  const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], folder);
+test("client commands load no server modules, and a member loads no unused modules", async (t) => {
+  const dir = scratch(t);
+  const { flags, url } = await memberFlags(join(dir, "d"));
+  const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
   const inServer = /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config)|\/dist\/recipes\/)/;
   assert.doesNotMatch(client, inServer);
-  const member = await modulesOf(flags, folder, readyText);
+  const member = await modulesOf(flags, dir, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   assert.doesNotMatch(
     member,

@@ -12,7 +12,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { isAlive, launchNode, type TestProcess } from "../../support/process.ts";
 import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { cleanEnvironment, patience, runInProcess } from "./run-program.ts";
+import { cleanEnvironment, longTimeouts, runInProcess } from "./run-program.ts";
 
 const scratch = mkdtempSync(join(tmpdir(), "quorate-service-"));
 after(() => rmSync(scratch, { recursive: true, force: true }));
@@ -31,9 +31,9 @@ for (const name of ["SIGTERM", "SIGHUP"]) process.on(name, () => say(name));
 process.on("SIGINT", () => process.exit(7));
 `;
 
-for (const target of targets()) commandsOn(target);
+for (const target of targets()) defineTests(target);
 
-function commandsOn(target: Target): void {
+function defineTests(target: Target): void {
   let server: ServerUnderTest;
   let client: Client;
   let registry: Registry;
@@ -50,7 +50,7 @@ function commandsOn(target: Target): void {
   const run = (...args: readonly string[]) => runInProcess(["--endpoints", server.endpoint, "service", ...args]);
 
   function start(...args: readonly string[]): TestProcess {
-    const env = { ...cleanEnvironment(), ...patience };
+    const env = { ...cleanEnvironment(), ...longTimeouts };
     const child = launchNode([quorateProgram, "--endpoints", server.endpoint, "service", ...args], {
       stdout: "ignore",
       env,
@@ -80,7 +80,7 @@ function commandsOn(target: Target): void {
   const isListed = (resolver: Resolver): boolean => resolver.list.length === 1;
   const resolve = (service: string): Promise<Resolver> => registry.resolve(service, { whenEmpty: "empty" });
 
-  on("list and show: JSON in a pipe, a table or names alone where asked for", async () => {
+  on("list and show print JSON to a pipe, and a table or names on request", async () => {
     const one = await registry.register({ service: "shop/a", address: "10.0.0.1:80", zone: "eu-1", weight: 2 });
     const two = await registry.register({ service: "shop/b", address: "10.0.0.2:80" });
     const list = await run("list", "shop/");
@@ -119,7 +119,7 @@ function commandsOn(target: Target): void {
     await Promise.all([one.close(), two.close()]);
   });
 
-  on("what cannot be registered is refused before anything is begun, with what to type", async () => {
+  on("invalid registrations are rejected with a hint before the program starts", async () => {
     const marker = join(scratch, "never");
     const program = ["--", "sh", "-c", `echo > ${marker}`];
     for (const [args, expected] of [
@@ -150,35 +150,35 @@ function commandsOn(target: Target): void {
     );
   });
 
-  on("register keeps an instance listed until it is interrupted", async () => {
+  on("register keeps an instance registered until it is interrupted", async () => {
     await using resolver = await resolve("registered");
     const running = start("register", "registered", "--address=10.0.0.1:80", "--zone=eu-1", '--metadata={"version":2}');
-    await waitFor("it is listed", () => isListed(resolver));
+    await waitFor("the instance is registered", () => isListed(resolver));
     assert.deepEqual(resolver.list[0]!.metadata, { version: 2, zone: "eu-1" });
     running.signal("SIGINT");
     assert.deepEqual(await running.exited, [0, null], running.stderr);
     assert.equal((await registry.inspect("registered")).length, 0);
   });
 
-  on("a program is listed while its check passes, and leaves the list before it hears of a signal", async () => {
+  on("a program is registered while healthy, and is deregistered before it receives SIGTERM", async () => {
     await using resolver = await resolve("web");
     const running = await startProgram("web", "--drain-delay=1h");
-    await waitFor("it is listed", () => isListed(resolver));
+    await waitFor("the instance is registered", () => isListed(resolver));
     assert.equal(resolver.list[0]!.address, running.address);
     running.setHealth(503);
-    await waitFor("it is off the list", () => !isListed(resolver));
-    await waitFor("it is told", () =>
+    await waitFor("the instance is deregistered", () => !isListed(resolver));
+    await waitFor("the failed check is logged", () =>
       /web at .* is deregistered: health check failed: .* returned HTTP status 503/.test(running.stderr),
     );
     running.setHealth(302);
-    await waitFor("it is back", () => isListed(resolver));
+    await waitFor("the instance is registered again", () => isListed(resolver));
     running.signal("SIGHUP");
-    await waitFor("the program hears of what is for it", () => running.lines().includes("SIGHUP"));
+    await waitFor("SIGHUP is forwarded", () => running.lines().includes("SIGHUP"));
     running.signal("SIGTERM");
-    await waitFor("it leaves the list", () => !isListed(resolver));
+    await waitFor("the instance is deregistered", () => !isListed(resolver));
     assert.equal(running.lines().includes("SIGTERM"), false, "clients have time to notice");
     running.signal("SIGTERM");
-    await waitFor("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
+    await waitFor("a second signal skips the drain delay", () => running.lines().includes("SIGTERM"));
     // The command waits for the program to exit.
     assert(isAlive(running.programPid()));
     running.signal("SIGINT");
@@ -186,23 +186,23 @@ function commandsOn(target: Target): void {
     assert.equal(isAlive(running.programPid()), false);
   });
 
-  on("a program that ends by itself is off the list at once; its status is passed on", async () => {
+  on("a program that exits is deregistered immediately, and its exit status is propagated", async () => {
     await using resolver = await resolve("short");
     const running = await startProgram("short", "--ttl=600");
-    await waitFor("it is listed", () => isListed(resolver));
+    await waitFor("the instance is registered", () => isListed(resolver));
     process.kill(running.programPid(), "SIGKILL");
     assert.deepEqual(await running.exited, [137, null], running.stderr);
-    await waitFor("it is off the list", () => !isListed(resolver));
+    await waitFor("the instance is deregistered", () => !isListed(resolver));
     const { status } = await run("run", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
     assert.equal(status, 3);
   });
 
-  on("when the command itself is killed nothing of the program stays", async () => {
+  on("killing the command also kills the program", async () => {
     await using resolver = await resolve("orphan");
     const log = join(mkdtempSync(join(scratch, "o-")), "log");
     const script = `sleep 1000 & echo "$$ $!" > ${log}; wait`;
     const running = start("run", "orphan", "--address=a:1", "--", "sh", "-c", script);
-    await waitFor("it is listed", () => isListed(resolver));
+    await waitFor("the instance is registered", () => isListed(resolver));
     await waitFor("the program runs", () => {
       try {
         return readFileSync(log, "utf8").endsWith("\n");
@@ -214,10 +214,10 @@ function commandsOn(target: Target): void {
     assert.deepEqual(pids.map(isAlive), [true, true]);
     running.signal("SIGKILL");
     await running.exited;
-    await waitFor("both are gone", () => !pids.some(isAlive));
+    await waitFor("both processes have exited", () => !pids.some(isAlive));
   });
 
-  on("who may not is told what to type, and a program that nobody could find is ended", async () => {
+  on("a permission error prints a hint and stops the unregistered program", async () => {
     await using guarded = await target.start();
     await using root = await connect(guarded.endpoint);
     await root.auth.users.add("root", "root");
@@ -239,9 +239,9 @@ function commandsOn(target: Target): void {
     }
   });
 
-  on("checks of each kind say yes, and why not", async () => {
+  on("each type of health check passes, or reports why it failed", async () => {
     const service = new grpc.Server();
-    let answer = 1;
+    let servingStatus = 1;
     const identity = (bytes: Buffer): Buffer => bytes;
     const check = { path: "/grpc.health.v1.Health/Check", requestStream: false, responseStream: false } as const;
     const coded = {
@@ -252,7 +252,7 @@ function commandsOn(target: Target): void {
     };
     const handler: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, callback) => {
       // Field 1: the name of the service.
-      if (request.subarray(2).toString() === "known") callback(null, Buffer.from([0x08, answer]));
+      if (request.subarray(2).toString() === "known") callback(null, Buffer.from([0x08, servingStatus]));
       else callback({ code: grpc.status.NOT_FOUND });
     };
     service.addService({ check: { ...check, ...coded } }, { check: handler });
@@ -287,10 +287,12 @@ function commandsOn(target: Target): void {
       await using resolver = await resolve("serving");
       const flags = ["--check-interval=50ms", "--check-timeout=20s", `--check-grpc=127.0.0.1:${port}/known`];
       const running = start("register", "serving", "--address=a:1", ...flags);
-      await waitFor("it serves", () => isListed(resolver));
-      answer = 2;
-      await waitFor("it does not", () => !isListed(resolver));
-      await waitFor("it is told", () => running.stderr.includes("health check failed: status is NOT_SERVING"));
+      await waitFor("the instance is registered", () => isListed(resolver));
+      servingStatus = 2;
+      await waitFor("the instance is deregistered", () => !isListed(resolver));
+      await waitFor("the failed check is logged", () =>
+        running.stderr.includes("health check failed: status is NOT_SERVING"),
+      );
       running.signal("SIGTERM");
       await running.exited;
     } finally {

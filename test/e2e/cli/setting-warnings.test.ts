@@ -10,7 +10,7 @@ async function warningsOf(line: string, environment: Environment = {}): Promise<
   return resolved.config.warnings.join("\n");
 }
 
-test("a setting that a higher source overrides with another value is named, without the values", async () => {
+test("an overridden setting produces a warning that omits the values", async () => {
   assert.equal(
     await warningsOf("", { QUORATE_CLIENT_CERT_AUTH: "false", ETCD_CLIENT_CERT_AUTH: "true" }),
     "ETCD_CLIENT_CERT_AUTH is ignored: QUORATE_CLIENT_CERT_AUTH overrides it with a different value",

@@ -8,7 +8,7 @@ import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 
-test("what was asked for runs beside the member, and is gone when that was killed", async () => {
+test("requested sidecars start with the member and exit when it is killed", async () => {
   const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
   const quorate = targets().find(({ name }) => name === "quorate")!;
   const server = await quorate.start({
@@ -25,26 +25,26 @@ test("what was asked for runs beside the member, and is gone when that was kille
   });
   const resolver = new Resolver({ timeout: 500, tries: 1 });
   resolver.setServers([`127.0.0.1:${dnsPort}`]);
-  const isConsoleThere = async (): Promise<boolean> => {
+  const isConsoleUp = async (): Promise<boolean> => {
     const headers = { "quorate-console": "page" };
     const response = await fetch(`http://127.0.0.1:${consolePort}/ui/api/session`, { headers }).catch(() => undefined);
     // The connection may close mid-response.
     const state = (await response?.json().catch(() => undefined)) as SessionState | undefined;
     return response?.status === 200 && state?.mayWrite === true;
   };
-  const isDnsThere = async (): Promise<boolean> => {
+  const isDnsUp = async (): Promise<boolean> => {
     const soa = await resolver.resolveSoa("shop.example").catch(() => undefined);
     return soa?.nsname === "ns.shop.example";
   };
-  const isCatalogueThere = async (): Promise<boolean> =>
+  const isConsulUp = async (): Promise<boolean> =>
     (await fetch(`http://127.0.0.1:${httpPort}/v1/catalog/services`).catch(() => undefined))?.status === 200;
   try {
-    await waitFor("the console is there", isConsoleThere);
-    await waitFor("DNS is answered", isDnsThere);
-    await waitFor("Consul's clients are answered", isCatalogueThere);
+    await waitFor("the console responds", isConsoleUp);
+    await waitFor("the DNS server responds", isDnsUp);
+    await waitFor("the Consul API responds", isConsulUp);
     await server.kill("SIGKILL");
-    for (const isThere of [isConsoleThere, isDnsThere, isCatalogueThere]) {
-      await waitFor("it is gone", async () => !(await isThere()));
+    for (const isThere of [isConsoleUp, isDnsUp, isConsulUp]) {
+      await waitFor("the sidecars have stopped", async () => !(await isThere()));
     }
   } finally {
     await server.dispose();

@@ -11,7 +11,7 @@ import { cleanEnvironment, runQuorate } from "./run-program.ts";
 const rounds = Number(process.argv[2] ?? 7);
 
 /** Makes a process print its CPU time on exit. */
-const tellCost = `data:text/javascript,${encodeURIComponent(
+const cpuTimeReporter = `data:text/javascript,${encodeURIComponent(
   'process.on("exit", () => { const { user, system } = process.cpuUsage(); process.stderr.write("cpu " + (user + system)); });',
 )}`;
 
@@ -31,7 +31,7 @@ async function measure(dataDir: string): Promise<Cost> {
   const { user, system } = cpuTimeOf(child.pid);
   const startMs = (user + system) * 1000;
   const { stderr } = await runQuorate(["--endpoints", url, "get", "a"], {
-    env: { NODE_OPTIONS: `--import=${tellCost}` },
+    env: { NODE_OPTIONS: `--import=${cpuTimeReporter}` },
   });
   await child.kill();
   return { startMs, getMs: Number(/cpu (\d+)/.exec(stderr)?.[1]) / 1000 };
@@ -42,24 +42,24 @@ function line(name: string, values: readonly number[]): string {
   return `${name.padEnd(32)} median ${sorted[Math.floor(sorted.length / 2)]} ms, all ${sorted.join(" ")}`;
 }
 
-const folder = mkdtempSync(join(tmpdir(), "quorate-start-cost-"));
+const dir = mkdtempSync(join(tmpdir(), "quorate-start-cost-"));
 try {
   const fresh: Cost[] = [];
   const again: Cost[] = [];
   for (let round = 0; round < rounds; round++) {
-    fresh.push(await measure(join(folder, `d${round}`)));
-    again.push(await measure(join(folder, `d${round}`)));
+    fresh.push(await measure(join(dir, `d${round}`)));
+    again.push(await measure(join(dir, `d${round}`)));
   }
   console.log(`CPU time, user and system; Node.js ${process.version}, ${rounds} rounds`);
   console.log(
     line(
-      "member, empty folder",
+      "member, first start",
       fresh.map(({ startMs }) => startMs),
     ),
   );
   console.log(
     line(
-      "member, started before",
+      "member, restart",
       again.map(({ startMs }) => startMs),
     ),
   );
@@ -70,5 +70,5 @@ try {
     ),
   );
 } finally {
-  rmSync(folder, { recursive: true });
+  rmSync(dir, { recursive: true });
 }

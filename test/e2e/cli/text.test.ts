@@ -28,7 +28,7 @@ const given = (args: readonly string[]) => {
   return { values: Object.fromEntries(values), rest, dashAt };
 };
 
-test("flags and arguments come in any order, and arguments stay what was typed", () => {
+test("flags and arguments can be interleaved, and arguments are preserved", () => {
   assert.deepEqual(given(["a", "--rev=-1", "--prefix", "007", "true", '"q"', "--rev", "5"]), {
     values: { rev: ["-1", "5"], prefix: ["true"] },
     rest: ["a", "007", "true", '"q"'],
@@ -51,7 +51,7 @@ test("flags and arguments come in any order, and arguments stay what was typed",
   }
 });
 
-test("commands are found by their words, shortened as far as they are unique", async () => {
+test("commands can be abbreviated to a unique prefix", async () => {
   const name = async (...args: string[]) => {
     const parsed = await parseCommand(args, commandTable);
     return parsed.kind === "command"
@@ -72,7 +72,7 @@ test("commands are found by their words, shortened as far as they are unique", a
   }
 });
 
-test("a command word makes a client command only behind flags of clients", () => {
+test("a client command is recognized only if the preceding flags are client flags", () => {
   assert.equal(leadingWords(["get", "a"])[0], "get");
   assert.equal(leadingWords(["--endpoints=x", "get"])[0], "get");
   assert.equal(leadingWords(["--endpoints", "x", "-w", "json", "--hex", "get"])[0], "get");
@@ -99,7 +99,7 @@ test("flags come from the command line, then QUORATECTL_, then ETCDCTL_ variable
   assert.throws(() => values({}, { ETCDCTL_HEX: "maybe" }), CommandError);
 });
 
-test("bytes that are no UTF-8 survive as text", () => {
+test("invalid UTF-8 round-trips through strings", () => {
   const seed = seedFromEnvironment(7);
   let state = seed;
   const next = (below: number): number => {
@@ -116,7 +116,7 @@ test("bytes that are no UTF-8 survive as text", () => {
   assert.deepEqual(toBytes("k\udcff"), Buffer.from([0x6b, 0xff]));
 });
 
-test("text is quoted, and numbers are shown, as Go does", () => {
+test("strings and numbers are formatted as in Go", () => {
   const quoted: [string | Uint8Array, string][] = [
     ["", '""'],
     ['a "b" \\', '"a \\"b\\" \\\\"'],
@@ -156,7 +156,7 @@ test("text is quoted, and numbers are shown, as Go does", () => {
   for (const [ns, expected] of durations) assert.equal(goDuration(ns), expected);
 });
 
-test("words of a line: blanks, double quotes with escapes, single quotes without", () => {
+test("lines are split on whitespace, with escapes in double quotes only", () => {
   assert.deepEqual(splitWords('put  "a b" \'c "d\' e'), ["put", "a b", 'c "d', "e"]);
   assert.deepEqual(splitWords('put k "\\x41\\n\\"\\\\\\u00e4\\U0001f600\\101"'), ["put", "k", 'A\n"\\ä😀A']);
   assert.deepEqual(toBytes(splitWords('"\\xff"')[0]!), Buffer.from([0xff]));
@@ -170,7 +170,7 @@ test("words of a line: blanks, double quotes with escapes, single quotes without
     assert.throws(() => splitWords(bad), CommandError, bad);
 });
 
-test("comparisons of a txn", () => {
+test("txn comparisons are parsed", () => {
   const brief = (line: string) => {
     const { target, result, key, targetUnion } = parseCompare(line);
     return [Buffer.from(key).toString(), target, result, targetUnion?.$case, targetUnion?.value];
@@ -195,7 +195,7 @@ test("comparisons of a txn", () => {
   }
 });
 
-test("requests of a txn are commands", async () => {
+test("txn requests are parsed as commands", async () => {
   const put = await parseOperation('put "a b" c --prev-kv --lease=1f');
   assert(put.request?.$case === "requestPut");
   assert.deepEqual([Buffer.from(put.request.value.key).toString(), put.request.value.lease], ["a b", 31n]);
@@ -209,7 +209,7 @@ test("requests of a txn are commands", async () => {
   }
 });
 
-test("lines come one by one, whatever pieces they come in; one that is broken off is none", async () => {
+test("lines are reassembled from chunks, and an unterminated line is dropped", async () => {
   const lines = new LineReader(
     Readable.from([Buffer.from("a\nb"), Buffer.from([0xc3]), Buffer.from([0xa4, 0x0a, 0x0d, 0x0a]), "c\r\nd"]),
   );
@@ -222,7 +222,7 @@ test("lines come one by one, whatever pieces they come in; one that is broken of
   assert.equal(lines.brokenOff, "d");
 });
 
-test("every command has help that names its flags, and completion knows it", async () => {
+test("every command has help that lists its flags, and has completions", async () => {
   for (const { name, usage, flags: own } of commands) {
     const help = await helpText(name.split(" "));
     assert(help.includes(`quorate ${name}`) && help.includes(usage), name);
@@ -244,7 +244,7 @@ test("every command has help that names its flags, and completion knows it", asy
   assert.deepEqual(await completions(["get", "k"], commandTable), []);
 });
 
-test("no two commands begin with the whole name of a third", () => {
+test("no two commands start with the full name of a third", () => {
   const names: readonly Command["name"][] = commands.map(({ name }) => name);
   for (const name of names) assert(!names.some((other) => other.startsWith(`${name} `)), name);
 });

@@ -1,5 +1,5 @@
-// Every example in the documentation of the SDK and the recipes compiles against the declarations that ship. An example
-// imports what is not ours, so that it works where it is copied to.
+// Compiles every docstring example of the SDK and recipes against the published declarations. Examples must import
+// third-party modules themselves, so that they work when copied.
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -10,8 +10,8 @@ import { examplesIn } from "../../support/examples.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { compile } from "./compile.ts";
 
-/** What examples take for granted beside what we export: a client, and things of the reader's own. */
-const grounds = {
+/** Declarations that examples may use in addition to the package's exports. */
+const declarationsByModule = {
   sdk: `
 declare const seen: bigint;
 declare const userSchema: z.ZodType<{ name: string }>;
@@ -35,8 +35,8 @@ import { z } from "zod";
 declare const client: sdk.Client;
 declare function work(options: { signal: AbortSignal }): Promise<void>;`;
 
-/** An example as a module: its imports on top, the rest in a function, where it may give names to things anew. */
-function moduleOf(ground: string, example: string): string {
+/** Wraps an example in a module. The body goes into a function so that it can shadow the predeclared names. */
+function moduleOf(declarations: string, example: string): string {
   const lines = example.split("\n");
   const imports = lines.filter((line) => line.startsWith("import "));
   const body = lines.filter((line) => !line.startsWith("import "));
@@ -45,24 +45,30 @@ function moduleOf(ground: string, example: string): string {
       .filter((name) => !imports.some((line) => line.split(/\W+/).includes(name)))
       .join(", ");
   const given = `const { ${namesOf(sdk)} } = sdk;\nconst { ${namesOf(recipes)} } = recipes;`;
-  return [...imports, preamble, given, ground, "export async function example(): Promise<void> {", ...body, "}"].join(
-    "\n",
-  );
+  return [
+    ...imports,
+    preamble,
+    given,
+    declarations,
+    "export async function example(): Promise<void> {",
+    ...body,
+    "}",
+  ].join("\n");
 }
 
-test("the examples in the documentation compile", () => {
+test("docstring examples compile", () => {
   const sources = new Map<string, string>();
-  for (const [room, ground] of Object.entries(grounds)) {
-    const folder = join(repositoryRoot, room);
-    const names = readdirSync(folder, { encoding: "utf8", recursive: true }).filter(
+  for (const [moduleName, declarations] of Object.entries(declarationsByModule)) {
+    const dir = join(repositoryRoot, moduleName);
+    const names = readdirSync(dir, { encoding: "utf8", recursive: true }).filter(
       (name) => name.endsWith(".ts") && !name.startsWith("examples"),
     );
     const examples = names.flatMap((name) =>
-      examplesIn(readFileSync(join(folder, name), "utf8")).map((code) => ({ name: basename(name, ".ts"), code })),
+      examplesIn(readFileSync(join(dir, name), "utf8")).map((code) => ({ name: basename(name, ".ts"), code })),
     );
-    assert(examples.length >= 10, `${examples.length} examples found in ${room}`);
+    assert(examples.length >= 10, `${examples.length} examples found in ${moduleName}`);
     for (const [index, { name, code }] of examples.entries()) {
-      sources.set(`${room}-${name}-${index}.ts`, moduleOf(ground, code));
+      sources.set(`${moduleName}-${name}-${index}.ts`, moduleOf(declarations, code));
     }
   }
   using compiled = compile(sources, { noUnusedLocals: false, noUnusedParameters: false });

@@ -1,5 +1,5 @@
-// The pages of the guide are true: every program on them compiles and does what the page says, every command works, and every
-// link leads to something that readers have.
+// Checks the guide: programs compile and print the documented output, commands succeed, and links point to published
+// files.
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,10 +10,10 @@ import { isLongRun } from "../../support/iterations.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { type Compiled, compile } from "./compile.ts";
-import { followPage } from "./follow-page.ts";
 import { authPage, frontPage, guideFolder, guidePages, linksOf, sourceName, sourceOf } from "./pages.ts";
+import { runPage } from "./run-page.ts";
 
-/** Whether an entry of `files` in package.json, a file, a folder or a pattern, has a file in it. */
+/** Whether an entry of `files` in package.json (a file, directory or glob) includes `path`. */
 function covers(shipped: string, path: string): boolean {
   const pattern = shipped
     .split("**/")
@@ -26,13 +26,13 @@ const guide = guidePages();
 const pages = [frontPage(), authPage(), ...guide];
 
 const etcd = isLongRun ? targets().find(({ name }) => name === "etcd") : undefined;
-/** What pages are tried on. Pages must not meet in the store: each has a server to itself, as its reader has. */
-const grounds: readonly { readonly name: string; readonly start: () => Promise<TestServer | ServerUnderTest> }[] = [
+/** Servers to run the pages against. Each page gets its own server, so that keys do not collide. */
+const servers: readonly { readonly name: string; readonly start: () => Promise<TestServer | ServerUnderTest> }[] = [
   { name: "quorate", start: () => startTestServer() },
   ...(etcd === undefined ? [] : [{ name: "etcd", start: () => etcd.start() }]),
 ];
 
-describe("the programs of the guide", { concurrency: 4 }, () => {
+describe("guide examples", { concurrency: 4 }, () => {
   let compiled: Compiled | undefined;
   let scratch = "";
   before(() => {
@@ -51,19 +51,19 @@ describe("the programs of the guide", { concurrency: 4 }, () => {
 
   test("compile", () => assert.equal(compiled?.errors, ""));
 
-  for (const { name, start } of grounds) {
+  for (const { name, start } of servers) {
     for (const page of pages) {
-      test(`do what ${page.path} says, on ${name}`, async () => {
+      test(`${page.path} runs as documented on ${name}`, async () => {
         await using server = await start();
-        const folder = mkdtempSync(join(scratch, "page-"));
-        const faults = await followPage(page, { endpoint: server.endpoint, programs: compiled!.folder, folder });
-        assert.equal(faults.join("\n"), "");
+        const dir = mkdtempSync(join(scratch, "page-"));
+        const failures = await runPage(page, { endpoint: server.endpoint, programs: compiled!.dir, dir });
+        assert.equal(failures.join("\n"), "");
       });
     }
   }
 });
 
-test("links lead to what is in the package, and every page can be found", () => {
+test("links point to published files, and the index links to every page", () => {
   const { files } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8")) as { files: string[] };
   const isShipped = (path: string): boolean => path === "README.md" || files.some((shipped) => covers(shipped, path));
   const links = guide.flatMap((page) => linksOf(page).map((target) => ({ from: page.path, target })));
@@ -72,6 +72,6 @@ test("links lead to what is in the package, and every page can be found", () => 
   const index = guide.find(({ path }) => path === `${guideFolder}/README.md`);
   assert(index !== undefined);
   const linked = new Set([index.path, ...linksOf(index)]);
-  const lost = guide.map(({ path }) => path).filter((path) => !linked.has(path));
-  assert.deepEqual(lost, []);
+  const unlinked = guide.map(({ path }) => path).filter((path) => !linked.has(path));
+  assert.deepEqual(unlinked, []);
 });

@@ -1,4 +1,4 @@
-// The guide as data: what of its pages can be run, and where they lead.
+// Parses documentation pages into runnable code blocks and links.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -6,18 +6,18 @@ import { repositoryRoot } from "../../support/paths.ts";
 export const guideFolder = "docs/guide";
 const testedDirs = [guideFolder, "docs/migration"];
 
-/** `ts`: a program; `sh`: commands; `text`: what is seen of the programs above it. Blocks of other languages are for reading. */
+/** `ts` is a program, `sh` is shell commands, and `text` is expected output. Other languages are not run. */
 export type Language = "ts" | "sh" | "text";
 
 export interface Block {
-  /** Line of the page at which its code begins, from 1. */
+  /** 1-based line number of the first line of code. */
   readonly line: number;
   readonly language: Language;
   readonly code: string;
 }
 
 export interface Page {
-  /** From the top of the checkout, with slashes. */
+  /** Relative to the repository root, with forward slashes. */
   readonly path: string;
   readonly text: string;
   readonly blocks: readonly Block[];
@@ -43,19 +43,19 @@ export const guidePages = (): readonly Page[] =>
 /** The one operations page whose commands run against a single member. */
 export const authPage = (): Page => readPage("docs/operations/auth.md");
 
-/** The first page that anybody reads. Its commands start and change whole clusters; they are tested elsewhere. */
+/** The README without its shell blocks, which manage whole clusters and are tested elsewhere. */
 export function frontPage(): Page {
   const page = readPage("README.md");
   return { ...page, blocks: page.blocks.filter(({ language }) => language !== "sh") };
 }
 
-/** Where a page's links lead that stay within the package, from the top of the checkout. */
+/** Returns the targets of a page's relative links, as paths from the repository root. */
 export const linksOf = ({ path, text }: Page): readonly string[] =>
   [...text.matchAll(/\]\((?!https?:)([^)#]+)/g)].map(([, target = ""]) => join(path, "..", target));
 
-/** A file name for the program in a block, which leads back to it. */
+/** Returns a source file name that identifies the block's page and line. */
 export const sourceName = ({ path }: Page, { line }: Block): string =>
   `${path.replaceAll("/", "-").replace(/\.md$/, "")}-${line}.ts`;
 
-/** A block's program, with its code on the lines that it has on the page: the compiler's complaints then lead there. */
+/** Pads a block's code so that compiler errors have the page's line numbers. */
 export const sourceOf = ({ line, code }: Block): string => "\n".repeat(line - 1) + code;

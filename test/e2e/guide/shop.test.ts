@@ -1,4 +1,4 @@
-// The example system of the guide, as a user starts it: it sells, goes on without the processes that die, and ends in order.
+// Runs the guide's example shop as real processes.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ interface Instance {
   readonly pid: number;
 }
 
-test("the shop sells, survives the death of processes, follows its configuration, and ends in order", async () => {
+test("the shop takes orders, survives process crashes, reloads its configuration and shuts down gracefully", async () => {
   const main = launchNode([program], { stderr: "inherit", cleanupSignal: "SIGTERM" });
   const instances = (): readonly Instance[] =>
     [...main.output.matchAll(/(\w+) is listening on (\S+) \(process (\d+)\)/g)].map(
@@ -26,7 +26,7 @@ test("the shop sells, survives the death of processes, follows its configuration
       }),
     );
   try {
-    await waitFor("all services serve", () => instances().length === 4);
+    await waitFor("all services are listening", () => instances().length === 4);
     const shops = instances().filter(({ service }) => service === "shop");
     const order = async ({ url }: Instance): Promise<{ number: number; price: number }> => {
       const response = await fetch(`${url}/orders/apple`, { method: "POST" });
@@ -36,16 +36,16 @@ test("the shop sells, survives the death of processes, follows its configuration
     assert.deepEqual(await order(shops[0]!), { number: 1, price: 100 });
     assert.deepEqual(await order(shops[1]!), { number: 2, price: 101 });
 
-    const doomed = instances().find(({ service }) => service === "prices");
-    process.kill(doomed!.pid, "SIGKILL");
+    const victim = instances().find(({ service }) => service === "prices");
+    process.kill(victim!.pid, "SIGKILL");
     process.kill(shops[0]!.pid, "SIGKILL");
     assert.deepEqual(await order(shops[1]!), { number: 3, price: 102 });
     assert.deepEqual(await order(shops[1]!), { number: 4, price: 103 });
 
     await using client = await connect(/connecting to (\S+)/.exec(main.output)![1]!);
     await client.kv.put("config/shop/discountPercent", "50");
-    await waitFor("the discount is given", async () => (await order(shops[1]!)).price < 100);
-    await waitFor("everything sold is shipped and counted", async () => {
+    await waitFor("the discount is applied", async () => (await order(shops[1]!)).price < 100);
+    await waitFor("all orders are shipped and counted", async () => {
       const { shipped } = JSON.parse((await client.kv.get("shop/report"))?.value ?? "{}") as { shipped?: number };
       return shipped === Number((await client.kv.get("shop/numbers"))?.value);
     });

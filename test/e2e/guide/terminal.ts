@@ -1,10 +1,10 @@
-// A program as somebody sees it who started it in a terminal: all that it writes, in one stream, and how it ended.
+// A child process whose stdout and stderr are merged into one stream, as in a terminal.
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { launch, type TestProcess } from "../../support/process.ts";
 
 const stopTimeoutMs = 30_000;
 
-/** A pattern for text in which `…` stands for anything within a line. */
+/** Converts expected output to a regular expression. `…` matches any text within a line. */
 function patternOf(text: string): RegExp {
   const parts = text.trimEnd().split("…");
   return new RegExp(`^\\s*${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}[^\\S\\n]*\\n`);
@@ -13,14 +13,14 @@ function patternOf(text: string): RegExp {
 export class Terminal {
   readonly #output: string;
   readonly #child: TestProcess;
-  /** Characters of the output that have been accounted for. */
-  #seen = 0;
+  /** Number of output characters consumed by `consume`. */
+  #consumed = 0;
 
-  /** `output`: a file for what the program writes. Standard output and standard error keep their order there. */
+  /** `output` is the file that receives both stdout and stderr, which preserves their order. */
   constructor(output: string, command: string, args: readonly string[], env: NodeJS.ProcessEnv, cwd: string) {
     this.#output = output;
     const file = openSync(output, "w");
-    // A process group of its own, so that what a shell has started ends with it.
+    // Use a separate process group, so that stopping a shell also stops its children.
     this.#child = launch(command, args, { stdout: file, stderr: file, env, cwd, detached: true, stopTimeoutMs });
     closeSync(file);
   }
@@ -29,29 +29,29 @@ export class Terminal {
     return this.#child.isRunning;
   }
 
-  /** What it wrote and nobody has accounted for yet. */
+  /** The output that has not been consumed yet. */
   get rest(): string {
-    return readFileSync(this.#output, "utf8").slice(this.#seen);
+    return readFileSync(this.#output, "utf8").slice(this.#consumed);
   }
 
-  /** Whether any of it was. */
-  get isSeen(): boolean {
-    return this.#seen > 0;
+  /** Whether any output has been consumed. */
+  get hasConsumed(): boolean {
+    return this.#consumed > 0;
   }
 
-  /** Whether what it wrote next is `text`, in which `…` stands for anything within a line. If so, that is accounted for. */
-  shows(text: string): boolean {
+  /** Consumes `text` if it is the next output, and returns whether it was. `…` matches any text within a line. */
+  consume(text: string): boolean {
     const found = patternOf(text).exec(this.rest);
-    this.#seen += found?.[0].length ?? 0;
+    this.#consumed += found?.[0].length ?? 0;
     return found !== null;
   }
 
-  /** Ends it as a service manager does, unless it has ended. Resolves with what is wrong with its end, if something is. */
+  /** Sends SIGTERM if the process is still running. Resolves with an error message if it exited abnormally. */
   async stop(): Promise<string | undefined> {
-    const isAsked = this.isRunning;
+    const wasRunning = this.isRunning;
     const [exitCode, signalCode] = await this.#child.stop();
     if (this.#child.spawnError !== undefined) throw this.#child.spawnError;
-    if (exitCode === 0 || (isAsked && signalCode === "SIGTERM")) return undefined;
-    return `ended with ${signalCode ?? `status ${exitCode}`}`;
+    if (exitCode === 0 || (wasRunning && signalCode === "SIGTERM")) return undefined;
+    return `exited with ${signalCode ?? `status ${exitCode}`}`;
   }
 }

@@ -8,7 +8,7 @@ import { runClient } from "../../../server/cli/client/run.ts";
 import { findingsText } from "../../../server/cli/printers/findings.ts";
 import type { Finding } from "../../../server/diagnostics/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { patience, runInProcess } from "../../e2e/cli/run-program.ts";
+import { longTimeouts, runInProcess } from "../../e2e/cli/run-program.ts";
 
 test("doctor prints JSON in a pipe or text on request, and sets the exit status", async () => {
   await using server = await startTestServer();
@@ -43,7 +43,7 @@ test("explain repeats connection flags in its advice and uses color on a termina
   const onTerminal = async (environment: { readonly [name: string]: string }): Promise<string> => {
     const output = Object.assign(new PassThrough(), { isTTY: true });
     const io = { input: new PassThrough(), output, errors: new PassThrough() };
-    const variables = { ...patience, QUORATECTL_ENDPOINTS: server.endpoint, ...environment };
+    const variables = { ...longTimeouts, QUORATECTL_ENDPOINTS: server.endpoint, ...environment };
     assert.equal(await runClient(["explain", "lock", "orders/42"], { ...io, environment: variables }), 0);
     return String(output.read());
   };

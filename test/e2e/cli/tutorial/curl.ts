@@ -2,7 +2,7 @@
 import { request } from "node:http";
 
 /** Returns the response body, or only its first lines and then disconnects. */
-export function curl(baseUrl: string, words: readonly string[], linesMax = Number.POSITIVE_INFINITY): Promise<string> {
+export function curl(baseUrl: string, words: readonly string[], maxLines = Number.POSITIVE_INFINITY): Promise<string> {
   let method: string | undefined;
   let path = "";
   const data: string[] = [];
@@ -11,7 +11,7 @@ export function curl(baseUrl: string, words: readonly string[], linesMax = Numbe
     if (word === "-X") method = words[++at];
     else if (word === "-d") data.push(words[++at] ?? "");
     else if (word.startsWith("/")) path = word;
-    else if (word !== "-N") throw new Error(`curl: what is ${word}?`);
+    else if (word !== "-N") throw new Error(`curl: unsupported argument ${word}`);
   }
   const body = data.join("&");
   method ??= data.length > 0 ? "POST" : "GET";
@@ -25,14 +25,14 @@ export function curl(baseUrl: string, words: readonly string[], linesMax = Numbe
       let text = "";
       response.setEncoding("utf8").on("data", (chunk: string) => {
         text += chunk;
-        if (text.split("\n").length <= linesMax) return;
-        resolve(text.split("\n").slice(0, linesMax).join("\n"));
+        if (text.split("\n").length <= maxLines) return;
+        resolve(text.split("\n").slice(0, maxLines).join("\n"));
         call.destroy();
       });
       response.once("end", () => resolve(text));
       response.once("error", reject);
     });
-    call.setTimeout(60_000, () => call.destroy(new Error(`${method} ${path}: no answer`)));
+    call.setTimeout(60_000, () => call.destroy(new Error(`${method} ${path}: timed out`)));
     call.once("error", reject);
     call.end(body);
   });

@@ -1,36 +1,38 @@
 // Intended differences from etcd 3.5 in the tutorial, with their reasons.
-import type { Answered } from "../etcdctl-rows.ts";
+import type { CommandResult } from "../etcdctl-rows.ts";
 
 interface Difference {
   readonly step: RegExp;
   readonly reason: string;
   /** Removes this difference from Quorate's result. */
-  undone(ours: Answered): Answered;
+  normalize(ours: CommandResult): CommandResult;
 }
 
 const differences: readonly Difference[] = [
   {
     step: /curl \/version/,
-    reason: "a member also says which version its data has, as etcd does from 3.6 on",
-    undone: (ours) => ({ ...ours, stdout: ours.stdout.replace(/,"storage":"[\d.]+"/, "") }),
+    reason: "also reports the storage version, as etcd does since 3.6",
+    normalize: (ours) => ({ ...ours, stdout: ours.stdout.replace(/,"storage":"[\d.]+"/, "") }),
   },
   {
     step: /snapshot status/,
-    reason: "a file of ours has no rows that speak of the old cluster's members: a restore would drop them",
-    undone: (ours) => ({ ...ours, stdout: ours.stdout.replace(/23(, | │)28/, "23$134") }),
+    reason: "Quorate snapshots omit membership records, which a restore would discard",
+    normalize: (ours) => ({ ...ours, stdout: ours.stdout.replace(/23(, | │)28/, "23$134") }),
   },
   {
     step: /snapshot restore/,
-    reason: "says how to start the member, where etcdutl writes a log",
-    undone: (ours) => (ours.error.includes("\nStart the member with ") ? { ...ours, error: "" } : ours),
+    reason: "prints how to start the member, whereas etcdutl prints log lines",
+    normalize: (ours) => (ours.error.includes("\nStart the member with ") ? { ...ours, error: "" } : ours),
   },
   {
     step: /./,
-    reason: "says what to type when the cluster has accounts and nobody said who asks",
-    undone: (ours) => ({ ...ours, error: ours.error.replace(/\nAuthentication is enabled: .*/, "") }),
+    reason: "prints a hint when auth is enabled and no user is given",
+    normalize: (ours) => ({ ...ours, error: ours.error.replace(/\nAuthentication is enabled: .*/, "") }),
   },
 ];
 
 /** Removes all intended differences from Quorate's result. */
-export const withoutDifferences = (step: string, ours: Answered): Answered =>
-  differences.filter((difference) => difference.step.test(step)).reduce((answer, { undone }) => undone(answer), ours);
+export const withoutDifferences = (step: string, ours: CommandResult): CommandResult =>
+  differences
+    .filter((difference) => difference.step.test(step))
+    .reduce((result, { normalize }) => normalize(result), ours);

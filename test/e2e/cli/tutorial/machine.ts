@@ -16,7 +16,7 @@ export interface ServerProgram {
 
 export interface MachineOptions {
   readonly name: string;
-  readonly folder: string;
+  readonly workDir: string;
   readonly clientUrl: string;
   readonly peerUrl: string;
   readonly initialCluster: string;
@@ -36,13 +36,13 @@ export class Machine {
   constructor(program: ServerProgram, options: MachineOptions) {
     this.#program = program;
     this.options = options;
-    this.#logFile = join(options.folder, `${options.name}.log`);
+    this.#logFile = join(options.workDir, `${options.name}.log`);
   }
 
   /** Resolves when the member logs that it is ready. */
   async start(): Promise<void> {
-    const { folder, name } = this.options;
-    const file = join(folder, `${name}.yaml`);
+    const { workDir, name } = this.options;
+    const file = join(workDir, `${name}.yaml`);
     writeFileSync(file, this.#config());
     const { command, env } = this.#program;
     const args = [...command.slice(1), "--config-file", file];
@@ -67,10 +67,11 @@ export class Machine {
   }
 
   #config(): string {
-    const { name, folder, clientUrl, peerUrl, initialCluster, initialClusterState, initialClusterToken } = this.options;
+    const { name, workDir, clientUrl, peerUrl, initialCluster, initialClusterState, initialClusterToken } =
+      this.options;
     return `name: ${name}
-data-dir: ${join(folder, `${name}.data`)}
-wal-dir: ${join(folder, `${name}.wal`)}
+data-dir: ${join(workDir, `${name}.data`)}
+wal-dir: ${join(workDir, `${name}.wal`)}
 listen-peer-urls: ${peerUrl}
 listen-client-urls: ${clientUrl}
 initial-advertise-peer-urls: ${peerUrl}

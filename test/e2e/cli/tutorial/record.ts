@@ -12,7 +12,7 @@ import { readSteps, Session } from "./session.ts";
 const settleMs = 1500;
 
 const [etcd, etcdctl] = [findEtcd("etcd"), findEtcd("etcdctl")];
-if (etcd === undefined || etcdctl === undefined) throw new Error("etcd and etcdctl are needed");
+if (etcd === undefined || etcdctl === undefined) throw new Error("etcd and etcdctl are required");
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
 // etcd 3.5 serves the v2 API only if it is enabled.
 const server = { command: [etcd] as const, env: {}, moreConfig: "enable-v2: true\n" };

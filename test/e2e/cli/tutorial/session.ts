@@ -6,8 +6,15 @@ import { splitWords } from "../../../../server/cli/client/txn-words.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { launch, type TestProcess } from "../../../support/process.ts";
-import { type Answered, answeredBy } from "../etcdctl-rows.ts";
-import { cleanEnvironment, type Ended, patience, runInProcess, runProgram, runQuorate } from "../run-program.ts";
+import { type CommandResult, normalizeResult } from "../etcdctl-rows.ts";
+import {
+  cleanEnvironment,
+  longTimeouts,
+  type ProcessResult,
+  runInProcess,
+  runProgram,
+  runQuorate,
+} from "../run-program.ts";
 import { curl } from "./curl.ts";
 import { Machine, type ServerProgram } from "./machine.ts";
 
@@ -25,7 +32,7 @@ export interface Step {
   readonly command: string;
   readonly input: string;
   readonly isEventual: boolean;
-  readonly linesMax: number | undefined;
+  readonly maxLines: number | undefined;
   readonly isBackground: boolean;
   readonly ourFlags: string;
 }
@@ -39,14 +46,14 @@ export function readSteps(): readonly Step[] {
     .filter((line) => line !== "" && !line.startsWith("#"))
     .map((text) => {
       const found = lineForm.exec(text)?.groups;
-      if (found === undefined) throw new Error(`session.txt: what is this line? ${text}`);
+      if (found === undefined) throw new Error(`session.txt: invalid line: ${text}`);
       return {
         text,
         at: found["at"]!,
         command: found["command"]!,
         input: splitWords(found["input"] ?? "")[0] ?? "",
         isEventual: found["eventually"] !== undefined,
-        linesMax: found["lines"] === undefined ? undefined : Number(found["lines"]),
+        maxLines: found["lines"] === undefined ? undefined : Number(found["lines"]),
         isBackground: found["background"] !== undefined,
         ourFlags: found["ours"] ?? "",
       };
@@ -54,7 +61,7 @@ export function readSteps(): readonly Step[] {
 }
 
 /** Generous timeouts, so that a busy machine does not corrupt a recording. */
-const etcdPatience = { ETCDCTL_DIAL_TIMEOUT: "20s", ETCDCTL_COMMAND_TIMEOUT: "30s" };
+const etcdTimeouts = { ETCDCTL_DIAL_TIMEOUT: "20s", ETCDCTL_COMMAND_TIMEOUT: "30s" };
 
 /** `etcdctl check perf` takes a minute. */
 const commandTimeoutMs = 180_000;
@@ -73,13 +80,13 @@ export class Session implements AsyncDisposable {
   readonly #tools: Tools;
   readonly #machines = new Map<string, Machine>();
   readonly #variables = new Map<string, string>();
-  readonly #folder: string;
+  readonly #workDir: string;
   #background: Running | undefined;
 
-  private constructor(tools: Tools, folder: string) {
+  private constructor(tools: Tools, workDir: string) {
     this.#tools = tools;
-    this.#folder = folder;
-    this.#variables.set("dir", folder);
+    this.#workDir = workDir;
+    this.#variables.set("dir", workDir);
   }
 
   static async begin(tools: Tools): Promise<Session> {
@@ -91,7 +98,7 @@ export class Session implements AsyncDisposable {
       const clientUrl = `http://127.0.0.1:${ports[names.indexOf(name) * 2]}`;
       const machine = new Machine(tools.server, {
         name,
-        folder: session.#folder,
+        workDir: session.#workDir,
         clientUrl,
         peerUrl: peerUrl(name),
         initialCluster: clusters[name]!.map((each) => `${each}=${peerUrl(each)}`).join(),
@@ -104,37 +111,37 @@ export class Session implements AsyncDisposable {
     return session;
   }
 
-  async type(step: Step): Promise<Answered> {
+  async type(step: Step): Promise<CommandResult> {
     const words = splitWords(step.command).map((word) => this.#fill(word));
     const machines = (step.at === "all" ? founders : [step.at]).map((name) => this.#machines.get(name)!);
-    const done: Answered = { status: 0, stdout: "", error: "" };
+    const done: CommandResult = { status: 0, stdout: "", error: "" };
     if (words[0] === "start" || words[0] === "stop") {
       await Promise.all(machines.map((machine) => (words[0] === "start" ? machine.start() : machine.stop())));
       return done;
     }
     if (words[0] === "curl") {
-      const body = await curl(machines[0]!.options.clientUrl, words.slice(1), step.linesMax);
+      const body = await curl(machines[0]!.options.clientUrl, words.slice(1), step.maxLines);
       return this.#compared({ status: 0, stdout: Buffer.from(body), stderr: "" });
     }
     if (words[0] === "fg") {
       const running = this.#background!;
       this.#background = undefined;
-      return this.#compared(await running.lines(step.linesMax!));
+      return this.#compared(await running.lines(step.maxLines!));
     }
     if (this.#tools.etcd === undefined) words.push(...splitWords(step.ourFlags));
     const isFileCommand = words[0] === "snapshot" && words[1] !== "save";
     if (!isFileCommand) words.unshift(`--endpoints=${machines.map(({ options }) => options.clientUrl).join()}`);
     const program = this.#tools.etcd?.[isFileCommand ? "etcdutl" : "etcdctl"];
-    if (step.isBackground || step.linesMax !== undefined) {
+    if (step.isBackground || step.maxLines !== undefined) {
       const running = new Running(program === undefined ? [process.execPath, quorateProgram] : [program], words);
-      if (!step.isBackground) return this.#compared(await running.lines(step.linesMax!));
+      if (!step.isBackground) return this.#compared(await running.lines(step.maxLines!));
       this.#background = running;
       return done;
     }
     const { input } = step;
     if (program !== undefined) {
       return this.#compared(
-        await runProgram(program, words, { input, env: etcdPatience, timeoutMs: commandTimeoutMs }),
+        await runProgram(program, words, { input, env: etcdTimeouts, timeoutMs: commandTimeoutMs }),
       );
     }
     // The child of `lock` inherits stdout, so `lock` needs a real process.
@@ -143,14 +150,14 @@ export class Session implements AsyncDisposable {
   }
 
   /** Saves values that later commands refer to, and normalizes output that varies between runs. */
-  #compared(ended: Omit<Ended, "signal">): Answered {
+  #compared(ended: Omit<ProcessResult, "signal">): CommandResult {
     const text = ended.stdout.toString();
     for (const [, id, name] of text.matchAll(/^([0-9a-f]+), started, (\w+),/gm)) this.#variables.set(`${name}_id`, id!);
     const lease = /^lease ([0-9a-f]+) granted/m.exec(text)?.[1];
     if (lease !== undefined) this.#variables.set("lease", lease);
     const added = /^Member +([0-9a-f]+) added/m.exec(text)?.[1];
     if (added !== undefined) this.#variables.set("m4_id", added);
-    const { status, stdout, error } = answeredBy({ ...ended, stdout: Buffer.from(this.#nameless(text)) });
+    const { status, stdout, error } = normalizeResult({ ...ended, stdout: Buffer.from(this.#nameless(text)) });
     const shown = sameForm(stdout);
     // The exit status of `check perf` depends on the machine's speed.
     const isVerdict = /^VERDICT$/m.test(shown);
@@ -160,19 +167,19 @@ export class Session implements AsyncDisposable {
   #fill(word: string): string {
     return word.replace(/\$(\w+)/g, (_, name: string) => {
       const value = this.#variables.get(name);
-      if (value === undefined) throw new Error(`session.txt: nothing has said yet what $${name} is`);
+      if (value === undefined) throw new Error(`session.txt: $${name} is not set yet`);
       return value;
     });
   }
 
   #nameless(text: string): string {
-    return text.replaceAll(this.#folder, "DIR");
+    return text.replaceAll(this.#workDir, "DIR");
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#background?.child.kill();
     await Promise.all([...this.#machines.values()].map((machine) => machine.kill()));
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#workDir, { recursive: true, force: true });
   }
 }
 
@@ -181,11 +188,11 @@ class Running {
   readonly child: TestProcess;
 
   constructor([program, ...before]: readonly string[], args: readonly string[]) {
-    this.child = launch(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...patience } });
+    this.child = launch(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...longTimeouts } });
   }
 
   /** Interrupts the program after `count` lines of output, or after a minute. */
-  async lines(count: number): Promise<Omit<Ended, "signal">> {
+  async lines(count: number): Promise<Omit<ProcessResult, "signal">> {
     const { child } = this;
     // Missing lines are reported by the comparison of the output.
     await child.waitForOutput(() => child.stdout.split("\n").length > count).catch(() => undefined);

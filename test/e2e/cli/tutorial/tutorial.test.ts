@@ -6,13 +6,13 @@ import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { sleep } from "../../../support/wait.ts";
-import { type Answered, answeredBy } from "../etcdctl-rows.ts";
+import { type CommandResult, normalizeResult } from "../etcdctl-rows.ts";
 import { withoutDifferences } from "./differences.ts";
 import { readSteps, Session, type Step } from "./session.ts";
 
 interface Recorded {
   readonly version: string;
-  readonly answers: readonly ({ readonly step: string } & Answered)[];
+  readonly answers: readonly ({ readonly step: string } & CommandResult)[];
 }
 
 const recorded = JSON.parse(
@@ -20,14 +20,14 @@ const recorded = JSON.parse(
 ) as Recorded;
 
 /** Timeout for eventually consistent steps on a busy machine. */
-const patienceMs = 60_000;
+const retryTimeoutMs = 60_000;
 
-test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
+test(`the tutorial's output matches etcd ${recorded.version}`, async () => {
   const steps = readSteps();
   assert.deepEqual(
     recorded.answers.map(({ step }) => step),
     steps.map(({ text }) => text),
-    "session.txt has changed: record it anew",
+    "session.txt has changed; run record.js",
   );
   // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };
@@ -42,13 +42,13 @@ test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
   assert.deepEqual(differences, []);
 });
 
-test("a snapshot's revision and keys are compared also where its hash has digits alone", () => {
+test("a snapshot's revision and key count are compared even if its hash is all digits", () => {
   const stdout = Buffer.from("│ 12345678 │       23 │         28 │      20 kB │");
-  assert.equal(answeredBy({ status: 0, stdout, stderr: "" }).stdout, "│HASH │23 │28 │SIZE │");
+  assert.equal(normalizeResult({ status: 0, stdout, stderr: "" }).stdout, "│HASH │23 │28 │SIZE │");
 });
 
-async function answerOf(session: Session, step: Step, expected: Answered): Promise<Answered> {
-  const deadline = performance.now() + patienceMs;
+async function answerOf(session: Session, step: Step, expected: CommandResult): Promise<CommandResult> {
+  const deadline = performance.now() + retryTimeoutMs;
   for (;;) {
     const found = withoutDifferences(step.text, await session.type(step));
     if (!step.isEventual || isDeepStrictEqual(found, expected) || performance.now() > deadline) return found;
