@@ -216,7 +216,7 @@ export const electionRules: readonly Rule[] = [
     for (const host of group.hosts.values()) assert.equal(host.node.status().term, term);
   }),
 
-  rule("§9.6: without a majority of pre-votes nobody's term changes", () => {
+  rule("§9.6: no term changes without a majority of pre-votes", () => {
     const host = alone();
     host.node.campaign();
     host.settle();

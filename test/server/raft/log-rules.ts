@@ -101,7 +101,7 @@ export const logRules: readonly Rule[] = [
     },
   ),
 
-  rule("§5.4.2, figure 8: an old entry that a majority holds may still be lost, so nobody may have applied it", () => {
+  rule("§5.4.2, figure 8: an entry of an old term can be lost despite a majority, so it must not be applied", () => {
     // State after (a) and (b): 1 led term 2; 5 led term 3 and appended an entry.
     const group = groupWithLogs([[1, 2], [1, 2], [1], [1], [1, 3]], 3);
     group.isolate(5n);

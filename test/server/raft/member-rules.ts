@@ -155,7 +155,7 @@ export const memberRules: readonly Rule[] = [
     group.elect(1n);
     changeAndSettle(group, change(remove(1n)));
     assert.equal(group.host(1n).node.status().role, "follower");
-    assert.equal(group.leaders.length, 1, "nobody took over without an election timeout");
+    assert.equal(group.leaders.length, 1, "expected a new leader before the election timeout");
     assert.deepEqual(group.host(1n).applied.confState.voters, [2n, 3n]);
     const [leader] = group.leaders;
     group.host(1n).crash();

@@ -219,7 +219,7 @@ export class Simulation {
       const open = this.#reads.get(host) ?? [];
       const at = open.findIndex(({ id }) => id === state.id);
       const [read] = open.splice(at, 1);
-      assert(at !== -1 && read !== undefined, `member ${host.id} answers read ${state.id}, which nobody asked`);
+      assert(at !== -1 && read !== undefined, `member ${host.id} completed unknown read ${state.id}`);
       if (state.kind === "dropped") continue;
       this.counts.readsConfirmed++;
       this.#oracle.onRead(host, read.floor, state.index);

@@ -321,7 +321,7 @@ test("a renewal responds only after its checkpoint is applied", async () => {
 
 test("a renewal is synchronous unless it needs a checkpoint", async () => {
   const scene = new Scene();
-  assert.equal(scene.lessor.renewAtOnce(1n), 0, "nobody leads");
+  assert.equal(scene.lessor.renewAtOnce(1n), 0, "there is no leader");
   scene.lead(1);
   assert.equal(scene.lessor.renewAtOnce(1n), 0, "no such lease");
   scene.grant(1n, 1000);

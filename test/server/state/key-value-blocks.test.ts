@@ -117,7 +117,7 @@ test("the keys of a lease are listed as of one revision, whatever is applied mea
   assert.equal(machine.begin(machine.appliedIndex + 1, 1, txn), "stepping");
   const read = machine.readLeaseKeys(7n);
   read.pin();
-  assert.equal(read.step(100_000), undefined, "half a txn is nobody's business");
+  assert.equal(read.step(100_000), undefined, "a partially applied txn must not be visible");
   while (machine.step() === undefined);
   assert.equal(read.step(500), undefined);
   // Detach and attach keys both before and after the scan's position.

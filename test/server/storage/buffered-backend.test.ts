@@ -224,7 +224,7 @@ for (const kind of storeKinds) {
           }
           await sleep(1);
           // Block this thread, so that the writer thread may commit before its response is handled.
-          if (round % 4 === 0) standStill(20);
+          if (round % 4 === 0) blockEventLoop(20);
           assert.equal(countAll(), rows);
         }
         await flushing;
@@ -324,10 +324,10 @@ for (const kind of storeKinds) {
   });
 }
 
-const nobody = new Int32Array(new SharedArrayBuffer(4));
+const waitCell = new Int32Array(new SharedArrayBuffer(4));
 
-function standStill(forMs: number): void {
-  Atomics.wait(nobody, 0, 0, forMs);
+function blockEventLoop(forMs: number): void {
+  Atomics.wait(waitCell, 0, 0, forMs);
 }
 
 test("lmdb: abandoned scans do not pin old pages", async () => {

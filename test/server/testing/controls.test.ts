@@ -154,9 +154,9 @@ test("a registration is restored after a partition that outlasted its session", 
   await server.advance("1h");
   server.heal();
   // It is registered under the same name, with a new session.
-  const isAnew = ({ key, createRevision }: KeyInfo): boolean =>
+  const isRecreated = ({ key, createRevision }: KeyInfo): boolean =>
     key === before.key && createRevision > before.createRevision;
-  await waitFor("it is listed again", async () => (await list()).some(isAnew));
+  await waitFor("the instance is registered again", async () => (await list()).some(isRecreated));
 });
 
 test("a watch misses no events across restarts, crashes and compaction", async () => {

@@ -237,7 +237,7 @@ export class WatchChecker {
       return;
     }
     const watcher = client.watchers.get(message.watchId);
-    assert(watcher !== undefined, `canceled ${message.watchId}, which nobody asked for`);
+    assert(watcher !== undefined, `unexpected cancellation of watch ${message.watchId}`);
     if (message.compactRevision === 0) {
       assert(client.cancelling.delete(message.watchId), `watcher ${message.watchId} was cancelled for no reason`);
       client.watchers.delete(message.watchId);

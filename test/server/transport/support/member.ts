@@ -1,7 +1,7 @@
 // Starts member processes and CLI clients for transport tests.
 import { spawnSync } from "node:child_process";
 import type { TestContext } from "node:test";
-import { type Ended, runProgram, runQuorate } from "../../../e2e/cli/run-program.ts";
+import { type ProcessResult, runProgram, runQuorate } from "../../../e2e/cli/run-program.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
@@ -128,7 +128,7 @@ export function findProgram(t: TestContext, name: "etcdctl" | "curl"): string | 
 }
 
 /** Runs a CLI client and returns its result. */
-export type Command = (...args: readonly string[]) => Promise<Ended>;
+export type Command = (...args: readonly string[]) => Promise<ProcessResult>;
 
 export const quorate: Command = (...args) => runQuorate(args);
 
