@@ -1,5 +1,5 @@
-// Who is logged in. The browser holds a random name for its login and nothing else, in a cookie that scripts cannot read; the
-// client that acts for the person, and knows the password for as long as that takes, is here.
+// Login sessions. The browser holds only a random session ID, in an HttpOnly cookie. The user's client, which holds the
+// password in memory, stays on the server.
 import { randomBytes } from "node:crypto";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
@@ -16,15 +16,15 @@ interface Kept extends Login {
 }
 
 export interface LoginRules {
-  /** Nobody has touched the page for so long. */
+  /** A session expires after this long without user activity. */
   readonly idleMsMax: number;
-  /** However busy somebody is. */
+  /** A session expires this long after login, regardless of activity. */
   readonly ageMsMax: number;
 }
 
-/** More than a team; fewer than would matter to the cluster. */
+/** Large enough for a team, and small enough that the connections do not burden the cluster. */
 const loginsMax = 200;
-/** Of one account: whoever logs in again and again ends their own logins, and nobody else's. */
+/** Per-user limit, so that repeated logins evict only that user's own sessions. */
 const loginsOfUserMax = 20;
 const sweepMs = 30_000;
 const idBytes = 32;
@@ -57,7 +57,10 @@ export class Logins {
     return login;
   }
 
-  /** `isTouched`: the person did something, rather than the page by itself. */
+  /**
+   * Returns the session unless it has expired. `isUserActivity` resets the idle timeout; it is false for background
+   * polling.
+   */
   find(id: string | undefined, isTouched: boolean): Login | undefined {
     const login = id === undefined ? undefined : this.#logins.get(id);
     if (login === undefined) return undefined;
@@ -69,7 +72,7 @@ export class Logins {
     return login;
   }
 
-  /** Whatever its client was doing ends. */
+  /** Deletes the session and closes its client, which cancels its requests and watches. */
   end(id: string): void {
     const login = this.#logins.get(id);
     this.#logins.delete(id);

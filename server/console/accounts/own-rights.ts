@@ -1,4 +1,5 @@
-// Where somebody may read who may not read everything. Every account may ask for itself and for its own roles.
+// Computes the keys and prefixes that a non-root user can read. etcd lets every user query their own user record and
+// roles.
 import type { Client } from "../../../sdk/index.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import { keyOf } from "../keys/key-id.ts";
@@ -7,14 +8,17 @@ import { readAccounts } from "./read-accounts.ts";
 
 export interface Root {
   readonly key: ByteString;
-  /** All that begins with it; else it is one key. */
+  /** True if `key` is a prefix, false if it is a single key. */
   readonly isPrefix: boolean;
 }
 
 export const spanOfRoot = ({ key, isPrefix }: Root): KeySpan =>
   isPrefix ? spanOf(key) : { from: key, to: after(key) };
 
-/** In order, without those that lie in others. A stretch of keys that is no folder shows as the key where it begins. */
+/**
+ * Returns the user's readable keys and prefixes, sorted, omitting those covered by another prefix. A range that is not
+ * a prefix is represented by its start key.
+ */
 export async function readableRoots(client: Client, user: string, signal: AbortSignal): Promise<readonly Root[]> {
   const { roles } = await readAccounts(client, user, signal);
   const roots = roles

@@ -1,11 +1,11 @@
-// Who there is and what they may do; for those who may not ask, who they are themselves.
+// Lists users and roles. A non-root user gets only their own user record and roles.
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import { toApiError } from "../http/api-error.ts";
 import { named } from "../keys/key-id.ts";
 import type { Accounts, Permission, Role, User } from "../shared/accounts.ts";
 
-/** A page with more is of no use; the members are asked for each of them. */
+/** Limit on listed users, and on listed roles. Each one costs an RPC. */
 const listedMax = 500;
 const asksAtOnce = 16;
 

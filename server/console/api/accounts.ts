@@ -1,4 +1,4 @@
-// The page of accounts.
+// API routes for user, role and permission management.
 import { changeAccounts } from "../accounts/change-accounts.ts";
 import { readAccounts } from "../accounts/read-accounts.ts";
 import type { Route } from "../http/routes.ts";

@@ -1,4 +1,4 @@
-// Locks, elections, semaphores and queues: what there is, who holds it and who waits; and how to take it away from somebody.
+// API routes for locks, elections, semaphores and queues: listing holders and waiters, and forced release.
 import { type Client, compare, formatLeaseId, op } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -8,7 +8,7 @@ import { type OwnedView, takeOwnedView } from "../live/owned-view.ts";
 import type { Coordination, OwnedDetail, OwnedRow, Party, ReleaseRequest } from "../shared/coordination.ts";
 
 const rowsMax = 2_000;
-/** Holders in a row of the list. */
+/** Maximum number of holders included in a list row. */
 const holdersMax = 3;
 const longWaitMs = 60_000;
 const partiesMax = 300;
@@ -64,7 +64,7 @@ export const coordinationRoutes: readonly Route[] = [
   },
 ];
 
-/** What somebody has been waiting for too long comes first: it may be stuck. */
+/** Sorts entries with a long-blocked waiter first, because they may be stuck, and the rest by name. */
 const byUrgency = (a: OwnedRow, b: OwnedRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
 
 const stuckMs = ({ longestWaitMs = 0 }: OwnedRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
@@ -114,11 +114,11 @@ function toParty(view: OwnedView, name: string, contender: Contender, clock: Clo
   };
 }
 
-/** Only from whom the page has shown: somebody else may hold it by now. */
+/** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
 async function release(client: Client, { key, token, leaseId, scope }: ReleaseRequest): Promise<void> {
   const isStillHere = client.txn().if(compare(key).createRevision("==", BigInt(token)));
   const { succeeded } = await (scope === "key" ? isStillHere.then(op.delete(key)) : isStillHere).commit();
-  if (!succeeded) throw new ApiError("CHANGED", "it has been released meanwhile: nothing was done");
+  if (!succeeded) throw new ApiError("CHANGED", "failed to release: the holder has already released the key");
   if (scope === "lease") await client.lease.revoke(readLeaseId(leaseId));
 }
 

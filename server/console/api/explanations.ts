@@ -1,4 +1,4 @@
-// What stands under a name, as `quorate explain` tells it, with what the store still remembers.
+// API route that returns the output of `quorate explain`, including recent MVCC history.
 import { explain, translate } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";

@@ -1,4 +1,4 @@
-// All that pages can ask for.
+// The route table of the console API.
 import type { Route } from "../http/routes.ts";
 import { accountRoutes } from "./accounts.ts";
 import { coordinationRoutes } from "./coordination.ts";

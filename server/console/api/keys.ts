@@ -1,4 +1,4 @@
-// The page of keys: folders, searches, one key, and what can be done with them.
+// API routes for browsing, searching, watching and editing keys.
 
 import { readHistory } from "../../diagnostics/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
@@ -51,7 +51,7 @@ async function listFolder(visit: Visit): Promise<FolderPage> {
   const from = optionalIdIn(visit, "from");
   const read = async (): Promise<FolderPage> => {
     const { children, next } = await readChildren(client, folder, { from, limit: pageMax, signal });
-    // A key may be named as the folder that it lies in.
+    // A key that equals the listed prefix is shown as a key, not as a child prefix.
     const entries = children.map((key) => ({ ...named(key), isFolder: key.endsWith("/") && key !== folder }));
     return { entries, ...(next === undefined ? {} : { next: keyId(next) }) };
   };
@@ -61,7 +61,10 @@ async function listFolder(visit: Visit): Promise<FolderPage> {
   }));
 }
 
-/** Does something with all keys that begin so; where that is forbidden, with the places among them that may be read. */
+/**
+ * Calls `all`. If permission is denied, calls `within` with the keys and prefixes under `prefix` that the user can
+ * read.
+ */
 async function orWithin<T>(
   { client, user, signal }: Visit,
   prefix: ByteString,
@@ -105,7 +108,7 @@ async function measureFolder(visit: Visit): Promise<FolderSize> {
 
 function search(visit: Visit): AsyncIterable<SearchNews> {
   const text = visit.query.get("text") ?? "";
-  if (text === "") throw new ApiError("INVALID", "text: say what to look for");
+  if (text === "") throw new ApiError("INVALID", "invalid text: expected a non-empty search string");
   return searchIn(visit, textToKey(text), idIn(visit, "folder"));
 }
 
@@ -126,7 +129,7 @@ function follow(visit: Visit) {
 
 async function showKey(visit: Visit): Promise<StoredKey> {
   const key = await readStoredKey(visit.client, nonEmpty(idIn(visit, "key")), visit.signal);
-  if (key === undefined) throw new ApiError("NOT_FOUND", "there is no such key");
+  if (key === undefined) throw new ApiError("NOT_FOUND", "key not found");
   return key;
 }
 
@@ -159,7 +162,7 @@ async function removeSome({ client, body, signal }: Visit): Promise<DeleteSomeAn
   const folder = keyOf(id, "folder");
   const span = spanOf(folder);
   const start = from === undefined ? span.from : keyOf(from, "from");
-  if (!start.startsWith(folder)) throw new ApiError("INVALID", "from: expected a place in the folder");
+  if (!start.startsWith(folder)) throw new ApiError("INVALID", "invalid from: expected a key under the prefix");
   const { next, ...done } = await deleteSome(client, { ...span, from: start }, revisionOf(revision), signal);
   return { ...done, ...(next === undefined ? {} : { next: keyId(next) }) };
 }
@@ -167,7 +170,7 @@ async function removeSome({ client, body, signal }: Visit): Promise<DeleteSomeAn
 const fieldsOf = (body: unknown): { readonly [field: string]: unknown } => (body ?? {}) as { [field: string]: unknown };
 
 function nonEmpty(key: ByteString): ByteString {
-  if (key === "") throw new ApiError("INVALID", "key: expected at least one character");
+  if (key === "") throw new ApiError("INVALID", "invalid key: expected a non-empty string");
   return key;
 }
 

@@ -1,4 +1,4 @@
-// Leases: what lives for how long, and what goes with it.
+// API routes for listing, inspecting and revoking leases.
 import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -9,7 +9,7 @@ import type { LeasePage, LeaseView } from "../shared/leases.ts";
 const pageSize = 50;
 const keysInList = 3;
 const keysInDetail = 200;
-/** Keys that a search looks at. */
+/** Maximum number of keys that a prefix search scans. */
 const keysSearchedMax = 1_000;
 const findLengthMax = 1_000;
 
@@ -20,16 +20,16 @@ export const leaseRoutes: readonly Route[] = [
     async answer(visit): Promise<LeasePage> {
       const reader = readerOf(visit);
       const find = visit.query.get("find") ?? "";
-      if (find.length > findLengthMax) throw new ApiError("INVALID", `search for at most ${findLengthMax} characters`);
+      if (find.length > findLengthMax) throw new ApiError("INVALID", `invalid find: expected at most ${findLengthMax} characters, got ${find.length}`);
       const all = await listIfAllowed(reader);
       if (all === undefined && find === "") {
-        const way = "search for how a key begins that you may read";
-        throw new ApiError("FORBIDDEN", `only who may read all keys with a lease may list the leases: ${way}`);
+        const way = "search by key prefix instead";
+        throw new ApiError("FORBIDDEN", `permission denied: listing leases requires read access to all leased keys; ${way}`);
       }
       const { ids, keySearch } =
         find === "" ? ({ ids: all!, keySearch: "whole" } as const) : await search(visit, all ?? [], find);
       const wanted = Number(visit.query.get("page") ?? 0);
-      if (!Number.isSafeInteger(wanted) || wanted < 0) throw new ApiError("INVALID", "pages are counted from 0");
+      if (!Number.isSafeInteger(wanted) || wanted < 0) throw new ApiError("INVALID", `invalid page: expected a non-negative integer, got ${wanted}`);
       const page = Math.min(wanted, Math.max(0, Math.ceil(ids.length / pageSize) - 1));
       const shown = ids.slice(page * pageSize, (page + 1) * pageSize);
       const leases = await Promise.all(shown.map((id) => reader.read(id, keysInList)));
@@ -70,7 +70,7 @@ export const leaseRoutes: readonly Route[] = [
   },
 ];
 
-/** Pages with the same rights share what they ask for. */
+/** One reader per client, so that requests with the same permissions share a cache. */
 const readers = new WeakMap<Client, LeaseReader>();
 
 function readerOf({ client, clock }: Visit): LeaseReader {
@@ -88,7 +88,7 @@ function idOf({ params }: Visit): bigint {
 }
 
 const gone = ({ params }: Visit): ApiError =>
-  new ApiError("NOT_FOUND", `there is no lease ${params["id"]}: it ran out or was revoked`);
+  new ApiError("NOT_FOUND", `lease ${params["id"]} not found: it expired or was revoked`);
 
 async function listIfAllowed(reader: LeaseReader): Promise<readonly bigint[] | undefined> {
   try {
@@ -101,7 +101,7 @@ async function listIfAllowed(reader: LeaseReader): Promise<readonly bigint[] | u
 
 const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
 
-/** By a part of the id, or by how the keys begin that live under it. */
+/** Finds leases by a substring of the lease ID or by a prefix of an attached key. */
 async function search(
   { client, signal }: Visit,
   all: readonly bigint[],

@@ -1,5 +1,5 @@
-// How the cluster is. One watch serves all who look, with the rights of one of them; so each shows first that the cluster would
-// tell them the same.
+// API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
+// each user is authorized separately before seeing its data.
 import { type Client, ClientError } from "../../../sdk/index.ts";
 import { translate } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -22,7 +22,7 @@ export const overviewRoutes: readonly Route[] = [
   },
 ];
 
-/** For so long it is not asked again whether somebody may know. */
+/** How long a successful authorization is cached. */
 const provenMs = 30_000;
 const provenAtMs = new WeakMap<Client, number>();
 
@@ -34,9 +34,10 @@ async function prove(client: Client, nowMs: number, signal: AbortSignal): Promis
   } catch (error) {
     const code = error instanceof ClientError ? error.code : "";
     if (code === "PERMISSION_DENIED") {
-      throw new ApiError("FORBIDDEN", "this cluster tells only accounts with the role root how it is: log in as one");
+      throw new ApiError("FORBIDDEN", "permission denied: viewing cluster status requires the root role");
     }
-    // Whoever was allowed to know sees also that the cluster does not answer any more.
+    // A user who was authorized earlier keeps access while the cluster is unavailable, and can therefore see the
+    // outage.
     if (lastMs === undefined || (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED")) throw error;
   }
   provenAtMs.set(client, nowMs);

@@ -1,4 +1,4 @@
-// Which services there are, and who stands behind one: both live.
+// API routes that stream the service list and the instances of a service, and that drain and resume instances.
 import type { Endpoint, InstanceInspection, InstanceRef } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -19,19 +19,22 @@ import type {
   Share,
 } from "../shared/services.ts";
 
-/** Services of one page. Whoever has more says how their names begin. */
+/** Maximum number of services per stream. Clients narrow a longer list with the `prefix` parameter. */
 const servicesMax = 5_000;
 const instancesMax = 500;
 const sharesMax = 4;
 const metadataLengthMax = 32_768;
-/** Words that others have chosen and that stand in a table. */
+/** Versions, zones and tags are truncated to this length for display in tables. */
 const wordLengthMax = 80;
 const tagsMax = 12;
 
-/** A page gets no more news than eyes can follow. */
+/** Minimum interval between two updates on a stream. */
 const newsEveryMs = 300;
 const ageEveryMs = 5_000;
-/** Leases run down without a change in the store. Each is one question, so where there are many it is asked less often. */
+/**
+ * Remaining TTLs change without a watch event, so they are polled. Each lease costs an RPC, so the interval grows with
+ * the number of instances.
+ */
 const leasesEveryMs = 3_000;
 const leaseMs = 20;
 
@@ -80,7 +83,7 @@ export const serviceRoutes: readonly Route[] = [
   order("/service-orders/resume", "resume"),
 ];
 
-/** Carried out for the person who asks, and remembered for all who look with the same rights. */
+/** Builds a drain or resume route. The result is recorded in the view that all requests of the same client share. */
 function order(path: string, work: "drain" | "resume"): Route {
   return {
     method: "POST",
@@ -135,12 +138,12 @@ async function* followList(
     const line = news(false, names);
     for (const name of line.gone) shown.delete(name);
     yield line;
-    // What happens meanwhile is told together.
+    // Changes that arrive during the delay are batched into the next update.
     await sleep(clock, newsEveryMs, signal);
   }
 }
 
-/** Waits for a change of this service, or until its leases should be looked at again. */
+/** Waits until the service changes or `timeoutMs` elapses. */
 async function untilTouched(touched: Touched, name: string, patienceMs: number, waiting: Waiting): Promise<void> {
   const { clock, signal } = waiting;
   const endMs = clock.nowMs() + patienceMs;
@@ -172,7 +175,7 @@ function changeOf(view: ServiceView, name: string, endpoints: readonly Endpoint[
 }
 
 async function serviceNews(view: ServiceView, name: string, clock: Clock): Promise<ServiceNews> {
-  // First: whoever leaves while the leases are asked for would be both listed and gone.
+  // Read departures first. Otherwise an instance that is removed during `inspect` could appear in both lists.
   const departures = view.departures(name);
   const instances = await view.inspect(name);
   const nowMs = clock.nowMs();
@@ -209,7 +212,7 @@ function toInstanceRow(service: string, instance: InstanceInspection, wallMs: nu
     key,
     ...given("instanceId", instanceId),
     address,
-    // Processes that share an address have a few more characters behind it.
+    // Strip the suffix that distinguishes processes registered under the same address.
     id: key.slice(service.length + 1).replace(/#[0-9a-f]{8}$/, ""),
     health: healthOf(instance),
     ...given("ageMs", since === undefined ? undefined : Math.max(0, wallMs - since.getTime())),
@@ -267,9 +270,9 @@ function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
     .slice(0, sharesMax);
 }
 
-/** Whoever may not read everything is told what they may read. */
+/** Adds the user's readable prefixes to a permission error, so that the UI can link to them. */
 async function withPlaces(error: unknown, { client, user, signal }: Visit): Promise<unknown> {
   if (!isDenied(error) || user === undefined) return error;
   const prefixes = await readablePrefixes(client, user, signal);
-  return new ApiError("FORBIDDEN", "your account may not read all services", { prefixes });
+  return new ApiError("FORBIDDEN", "permission denied: listing all services requires read access to all keys", { prefixes });
 }

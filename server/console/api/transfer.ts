@@ -1,4 +1,4 @@
-// Keys as files, out and in.
+// API routes for exporting and importing keys.
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";
 import { keyOf } from "../keys/key-id.ts";

@@ -1,5 +1,5 @@
-// Watches how the cluster is, for all who look at it: members are asked every few seconds however many pages are open. It
-// begins with the first who looks and ends some minutes after the last, so whoever opens a page sees the last minutes at once.
+// Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
+// with the first request and continues for a while after the last one, so a reopened page has recent history.
 import type { Client, TlsSource } from "../../../sdk/index.ts";
 import {
   type ClusterReport,
@@ -21,7 +21,7 @@ import { HealthRecord } from "./record.ts";
 
 export interface HealthWatchOptions {
   readonly clock: Clock;
-  /** How members' pages are asked for. */
+  /** TLS settings for scraping the members' metrics endpoints. */
   readonly tls: TlsSource | undefined;
   readonly logger: Logger;
   readonly times?: Partial<HealthTimes> | undefined;
@@ -29,20 +29,20 @@ export interface HealthWatchOptions {
 
 export interface HealthTimes {
   readonly everyMs: number;
-  /** Rates need two looks: the second follows soon. */
+  /** Delay before the second poll. It is short because rates need two samples. */
   readonly secondMs: number;
-  /** How far back it remembers, and how long it goes on when nobody looks. */
+  /** How long history is retained, and how long polling continues after the last request. */
   readonly keepMs: number;
-  /** Most that each step with one member takes. */
+  /** Timeout of each request to a member. */
   readonly timeoutMs: number;
 }
 
 const surroundingsMs = 60_000;
 const timesDefault: HealthTimes = { everyMs: 5_000, secondMs: 1_000, keepMs: 10 * 60_000, timeoutMs: 2_000 };
 
-/** What is known of the cluster now. */
+/** A snapshot of cluster health, with untranslated findings. */
 export interface Health extends Omit<Overview, "findings"> {
-  /** The worst first. */
+  /** Sorted by severity, most severe first. */
   readonly findings: readonly Finding[];
 }
 
@@ -59,7 +59,7 @@ export class HealthWatch {
   readonly #times: HealthTimes;
   readonly #ending = new AbortController();
   #members: MemberClients | undefined;
-  /** Members answer, and tell nothing. */
+  /** True if members are reachable but all of them reject the status request. */
   #isRefused = false;
   #surroundings: (Surroundings & { readonly of: string; readonly atMs: number }) | undefined;
   #findings: readonly Finding[] = [];
@@ -73,10 +73,10 @@ export class HealthWatch {
     this.#times = { ...timesDefault, ...times };
   }
 
-  /** How the cluster is. The first who asks waits until the members have answered. */
+  /** Returns the current cluster health. The first call waits for the first poll. */
   async show(client: Client): Promise<Health> {
     this.#askedAtMs = this.#clock.nowMs();
-    // Who logs out takes their rights along, and they may be taken away: then those of whoever looks next are used.
+    // Switch to the caller's client if the previous one was closed by a logout or lost its permissions.
     const origin = this.#isRefused ? undefined : this.#members?.origin;
     if (this.#members === undefined || origin === undefined || origin.status === "closed") {
       void this.#members?.close();
@@ -111,8 +111,9 @@ export class HealthWatch {
         await sleep(this.#clock, everyMs, signal);
       }
     } catch (error) {
-      // No cluster in trouble does this, but certificates that cannot be read. Whoever asks next begins anew and is told.
-      if (!signal.aborted) this.#logger.log("warn", "the members cannot be asked how they are", { error });
+      // Cluster failures are part of the report and do not throw; local errors such as unreadable certificates do. The
+      // next request restarts polling and receives the error.
+      if (!signal.aborted) this.#logger.log("warn", "failed to poll cluster status", { error });
     } finally {
       const members = this.#members;
       this.#members = undefined;
@@ -132,12 +133,12 @@ export class HealthWatch {
     };
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
     const surroundings = await this.#lookAround(report, options);
-    // It ended under way: nobody fell silent.
+    // The client was closed during the poll. Discard the report: its failures are not member outages.
     if (members.origin.status === "closed" && record.report !== undefined) return;
     const answering = report.members.filter(({ endpoint }) => endpoint !== undefined);
     const telling = answering.filter(({ status }) => status !== undefined);
     members.keep(new Set(telling.map(({ endpoint }) => endpoint!)));
-    // Without a leader nobody else's login would do better.
+    // Without a leader, authentication fails for every user, so switching credentials would not help.
     const isLeaderMissed = report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
     this.#isRefused = telling.length === 0 && answering.length > 0 && !isLeaderMissed;
     const nowMs = this.#clock.nowMs();
@@ -146,7 +147,9 @@ export class HealthWatch {
     record.add(report, nowMs);
   }
 
-  /** Addresses and certificates: now and then, and when another member answers than before. */
+  /**
+   * Checks addresses and certificates. The result is cached until it expires or the set of reachable members changes.
+   */
   async #lookAround(report: ClusterReport, options: ReportOptions): Promise<Surroundings> {
     const of = report.members.map(({ id, endpoint }) => `${id} ${endpoint}`).join();
     const known = this.#surroundings;

@@ -1,5 +1,5 @@
-// When nobody answers, nobody tells who belongs to the cluster: those who did still do, and each of them is silent,
-// unless its metrics say that it runs and has no leader to grant a login.
+// Falls back to the previous member list when no member returns one. Each member is marked unreachable, unless its
+// metrics show that it is running without a leader and therefore cannot authenticate clients.
 import type { ClusterReport, MemberReport } from "../../diagnostics/index.ts";
 
 export function withKnownMembers(report: ClusterReport, before: ClusterReport | undefined): ClusterReport {

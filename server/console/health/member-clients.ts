@@ -1,9 +1,9 @@
-// A standing connection to each member, for as long as somebody looks: asking every few seconds costs no login and no
-// handshake, and the time of an answer is that of the answer alone.
+// Keeps one connection open per member while polling. This avoids a handshake and authentication on each poll, which
+// would also distort the measured response time.
 import type { Client } from "../../../sdk/index.ts";
 
 export class MemberClients {
-  /** Whose rights they have. */
+  /** The client whose credentials the per-member clients use. */
   readonly origin: Client;
   readonly #clients = new Map<string, Client>();
 
@@ -17,7 +17,9 @@ export class MemberClients {
     return client;
   }
 
-  /** Closes all others. One that failed is better made anew than waited for. */
+  /**
+   * Closes the clients of all other URLs. Recreating a failed client is faster than waiting for its reconnect backoff.
+   */
   keep(urls: ReadonlySet<string>): void {
     for (const [url, client] of this.#clients) {
       if (urls.has(url)) continue;

@@ -1,8 +1,8 @@
-// Members count since their start, so the doctor, who looks once, also tells of a disk that was slow a week ago. Whoever has
-// watched for a while knows how it is now, and a warning that never ends is soon read by nobody.
+// Member histograms are cumulative since process start, so `quorate doctor` also reports a disk that was slow a week
+// ago. The console has earlier samples and can drop warnings that no longer apply.
 import { type ClusterReport, type Finding, ratesBetween } from "../../diagnostics/index.ts";
 
-/** Leaves out what is over since `before`. */
+/** Removes findings whose condition has not occurred since the `before` report. */
 export function withoutThePast(
   findings: readonly Finding[],
   before: ClusterReport | undefined,
@@ -13,7 +13,7 @@ export function withoutThePast(
   const isOver = ({ code, values }: Finding): boolean => {
     if (code !== "disk.slow") return false;
     const rate = rates.get(now.members.find(({ id, name }) => (name || id) === values["member"])?.id ?? "");
-    // Where nothing was written, nobody waited for the disk.
+    // No fsync in the interval counts as healthy.
     return rate !== undefined && (rate.diskSyncSeconds?.p99 ?? 0) <= Number(values["limitSeconds"]);
   };
   return findings.filter((finding) => !isOver(finding));

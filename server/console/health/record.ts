@@ -1,5 +1,5 @@
-// What has been seen of a cluster while somebody looked: the last report whole, and of those before only what charts need.
-// Ages and differences are of the monotonic time that comes with each report.
+// Cluster health history: the latest report, one full report per minute, and the time series for the charts. Ages are
+// computed from the monotonic timestamp of each report.
 import { type ClusterReport, type MemberReport, ratesBetween } from "../../diagnostics/index.ts";
 import type { LeaderChange, Overview, OverviewMember, Timeline } from "../shared/overview.ts";
 
@@ -16,7 +16,7 @@ interface Change extends Omit<LeaderChange, "ageMs"> {
 }
 
 const changesMax = 20;
-/** Whole reports are kept this far apart. */
+/** Interval between retained full reports. */
 const reportEveryMs = 60_000;
 
 export class HealthRecord {
@@ -25,22 +25,22 @@ export class HealthRecord {
   #points: readonly Point[] = [];
   #changes: readonly Change[] = [];
   #reports: readonly { readonly report: ClusterReport; readonly atMs: number }[] = [];
-  /** When members were first found silent, by id. */
+  /** Time at which each unreachable member first failed to respond, by member ID. */
   #silentSince: ReadonlyMap<string, number> = new Map();
   #last: { readonly report: ClusterReport; readonly atMs: number } | undefined;
 
-  /** @param keepMs How far back the charts go. */
+  /** @param retentionMs How much history the charts retain. */
   constructor(nowMs: number, keepMs: number) {
     this.#startedAtMs = nowMs;
     this.#keepMs = keepMs;
   }
 
-  /** The last one. */
+  /** The latest report. */
   get report(): ClusterReport | undefined {
     return this.#last?.report;
   }
 
-  /** The oldest that is kept, if it is old enough to tell how things have been since. */
+  /** Returns the oldest retained report if it is old enough to serve as a baseline for rates. */
   reportBefore(nowMs: number): ClusterReport | undefined {
     const [oldest] = this.#reports;
     return oldest !== undefined && nowMs - oldest.atMs >= reportEveryMs ? oldest.report : undefined;
@@ -66,7 +66,7 @@ export class HealthRecord {
     this.#last = { report, atMs };
   }
 
-  /** Everything but the findings. There must have been a report. */
+  /** Returns the overview without findings. Requires at least one earlier call to `add`. */
   show(nowMs: number): Omit<Overview, "findings"> {
     const { report, atMs } = this.#last!;
     return {
@@ -149,5 +149,5 @@ function worst(values: readonly (number | undefined)[]): number | null {
 const worstMs = (seconds: readonly (number | undefined)[]): number | null =>
   worst(seconds.map((value) => (value === undefined ? undefined : value * 1000)));
 
-/** As exact as anybody reads it. */
+/** Rounds to three significant digits. */
 const round = (value: number): number => Number(value.toPrecision(3));

@@ -1,8 +1,8 @@
-// What a page is told when something could not be done: a status for its program, a sentence for its reader.
+// Errors of the console API: an HTTP status, a machine-readable code and a message.
 import { RecipeError } from "../../../recipes/index.ts";
 import { ClientError, type ClientErrorCode, CodecError } from "../../../sdk/index.ts";
 
-/** Stable words by which the page knows what to do; texts may change. */
+/** Stable codes that the UI branches on. Messages may change. */
 export type ApiErrorCode =
   | "LOGIN_NEEDED"
   | "LOGIN_FAILED"
@@ -31,7 +31,7 @@ const statuses: { readonly [Code in ApiErrorCode]: number } = {
 export class ApiError extends Error {
   override readonly name = "ApiError";
   readonly code: ApiErrorCode;
-  /** Anything that the page needs to go on, such as the value that somebody else has written meanwhile. */
+  /** Extra data for the UI, such as the current value of a key after a write conflict. */
   readonly details: unknown;
 
   constructor(code: ApiErrorCode, message: string, details?: unknown) {
@@ -66,7 +66,7 @@ const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
   UNAVAILABLE: "UNAVAILABLE",
 };
 
-/** What a failure is to somebody who looks at a page. `undefined`: a fault of ours. */
+/** Maps an SDK or recipe error to an API error. Returns `undefined` for an unexpected error, which indicates a bug. */
 export function toApiError(error: unknown): ApiError | undefined {
   if (error instanceof ApiError) return error;
   if (error instanceof CodecError || error instanceof ClientError) {

@@ -1,4 +1,4 @@
-// The page itself: files that the build has made, held in memory. Each is stored compressed beside itself.
+// Serves the built UI from memory, with precompressed Brotli variants.
 import { readdirSync, readFileSync } from "node:fs";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname, join } from "node:path";
@@ -29,13 +29,13 @@ export class Assets {
       const brotli = names.includes(`${name}.br`) ? readFileSync(join(folder, `${name}.br`)) : undefined;
       this.#assets.set(name, { type, plain: readFileSync(join(folder, name)), brotli });
     }
-    if (!this.#assets.has(start)) throw new Error(`the console's page is missing in ${folder}: type npm run build`);
+    if (!this.#assets.has(start)) throw new Error(`failed to load the console: ${start} not found in ${dir}; run npm run build`);
   }
 
-  /** Sends the file of that name; every other name is a place within the page, which finds its way itself. */
+  /** Serves the asset with this name. Any other path is a client-side route and gets `index.html`. */
   send(name: string, request: IncomingMessage, response: ServerResponse): void {
     const isKnown = this.#assets.has(name) && name !== start;
-    // All files lie side by side; further down are names of the cluster's, which may end like a file's.
+    // Assets are all at the top level. Deeper paths contain service or lock names, which may end in a file extension.
     if (!isKnown && !name.includes("/") && extname(name) in types) {
       response.writeHead(404).end();
       return;
@@ -47,7 +47,7 @@ export class Assets {
       "content-type": type,
       "content-length": bytes.length,
       vary: "accept-encoding",
-      // Their names change with their content; the page that names them is asked for each time.
+      // Asset names contain a content hash. `index.html` refers to them, so it must be revalidated.
       "cache-control": isKnown ? "public, max-age=31536000, immutable" : "no-cache",
       ...(isPacked ? { "content-encoding": "br" } : {}),
     });

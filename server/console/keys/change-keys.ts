@@ -1,4 +1,4 @@
-// Changes that a person makes. Each demands that what they saw is still so.
+// Writes and deletes with optimistic concurrency control: each one is conditional on the revision that the user saw.
 import { bytes, type Client, compare, op } from "../../../sdk/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -7,9 +7,9 @@ import { after, type KeySpan, rangeOf, readKeys } from "./key-span.ts";
 import { readStoredKey, storedKey } from "./stored-key.ts";
 
 /**
- * Writes a key if its revision is still this one; 0: if there is none. A lease that it hangs on stays.
+ * Puts a key if its mod revision equals `revision` (0 if the key must not exist). An attached lease is kept.
  *
- * @throws {ApiError} `CHANGED`, with the key as it is now.
+ * @throws {ApiError} `CONFLICT`, with the current key in `details`.
  */
 export async function putGuarded(
   client: Client,
@@ -29,12 +29,16 @@ export async function putGuarded(
   if (result.succeeded) return Number(result.revision);
   const [current] = result.responses;
   const details: Collision = { current: current === undefined ? null : storedKey(current) };
-  throw new ApiError("CHANGED", current === undefined ? "the key was deleted meanwhile" : changed, details);
+  throw new ApiError("CHANGED", current === undefined ? "write conflict: the key was deleted by another client" : changed, details);
 }
 
-const changed = "somebody else has written the key meanwhile";
+const changed = "write conflict: the key was modified by another client";
 
-/** @throws {ApiError} `CHANGED`, with the key as it is now. */
+/**
+ * Deletes a key if its mod revision equals `revision`.
+ *
+ * @throws {ApiError} `CONFLICT`, with the current key in `details`.
+ */
 export async function deleteGuarded(
   client: Client,
   key: ByteString,
@@ -49,19 +53,23 @@ export async function deleteGuarded(
     .commit({ signal });
   if (succeeded) return;
   const current = await readStoredKey(client, key, signal);
-  // It is gone, which is what was wanted.
+  // Already deleted; treat as success.
   if (current === undefined) return;
   const details: Collision = { current };
   throw new ApiError("CHANGED", changed, details);
 }
 
-/** Keys whose names are read at once. */
+/** Number of keys listed per call to `deleteBatch`. */
 const pageMax = 5_000;
-/** Keys that are deleted at once: no other client waits for long. A member reads their values to judge the condition. */
+/**
+ * Number of keys deleted per transaction. The server reads their values to evaluate the comparison, so a small batch
+ * avoids blocking other clients.
+ */
 const batchMax = 500;
 
 /**
- * Deletes the first keys of a span, but for those that somebody has written after `revision`. `next`: where to go on.
+ * Deletes the first page of keys in `span`, skipping keys modified after `revision`. `next` is the start of the next
+ * page.
  */
 export async function deleteSome(
   client: Client,
@@ -82,7 +90,7 @@ export async function deleteSome(
   return { deleted, kept, ...(keys.length < count ? { next: after(keys.at(-1)!) } : {}) };
 }
 
-/** Halves what has a newer key in it until that key stands alone. */
+/** Deletes a range. If it contains a modified key, bisects the range until that key is isolated. */
 async function deleteUnchanged(
   client: Client,
   span: KeySpan,

@@ -1,4 +1,4 @@
-// What happens to keys now, for somebody who looks: not every event where there are thousands, but always the newest.
+// Streams watch events to the UI. Under heavy write load, older events are dropped and the newest are kept.
 import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -8,7 +8,7 @@ import { named } from "./key-id.ts";
 import { rangeOf, spanOf } from "./key-span.ts";
 import { valueText } from "./stored-key.ts";
 
-/** More at once nobody reads. */
+/** Maximum number of events per update. */
 const changesMax = 100;
 const shownBytesMax = 200;
 const pauseMs = 250;
@@ -19,14 +19,14 @@ export async function* followChanges(
   clock: Clock,
   signal: AbortSignal,
 ): AsyncGenerator<ChangeNews> {
-  // Nothing is remembered of the keys: a member that has forgotten what was missed ends it, and the page begins anew.
+  // No key state is kept, so the watch cannot resync. Compaction ends the stream and the UI reconnects.
   await using watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytes, resync: "error", signal });
   await watch.ready;
   const untold = new Untold();
   const collected = untold.collect(watch);
-  // It is thrown below, unless the page has gone by then.
+  // The error is rethrown below, unless the client has disconnected by then.
   collected.catch(() => undefined);
-  // The first line tells the page that it is followed, though nothing happens.
+  // Starting with `false` forces a first update, which tells the UI that the watch is established.
   let wasLive = false;
   while (!watch.isEnded) {
     const news = { ...untold.take(), isLive: watch.staleForMs() === 0 };
@@ -37,7 +37,10 @@ export async function* followChanges(
   await collected;
 }
 
-/** Reads as fast as changes come, whatever the page does: left in the watch they would grow old, with their whole values. */
+/**
+ * Drains the watch regardless of how fast the browser reads. Otherwise events would queue up in the watch with their
+ * full values.
+ */
 class Untold {
   readonly #changes: KeyChange[] = [];
   #count = 0;
@@ -66,7 +69,7 @@ function toChange(event: WatchEvent<Uint8Array>): KeyChange {
   return { ...key, kind, value: startOf(value), bytes: value.length };
 }
 
-/** Cut between characters. */
+/** Returns a preview of the value, truncated at a UTF-8 character boundary, or in hex if the value is binary. */
 function startOf(value: Uint8Array): string {
   let end = Math.min(value.length, shownBytesMax);
   if (end < value.length) while (end > 0 && (value[end]! & 0xc0) === 0x80) end--;

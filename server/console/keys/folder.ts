@@ -1,14 +1,14 @@
-// What is in a folder, without reading what is in the folders in it: from one child the search goes on behind all that the child
-// has. A member counts to the end of the span for each question, which is slow where a million keys are still to come. So what
-// lies ahead is then cut into pieces by how its names begin, and only a piece that has something is asked for.
+// Lists the direct children of a prefix without reading the keys below them: after each child, the scan seeks past its
+// subtree. The server counts keys up to the end of the range on every Range request, which is slow with a million keys
+// remaining. A large remainder is therefore split into subranges, and only the non-empty ones are read.
 import { type Client, op } from "../../../sdk/index.ts";
 import { type ByteString, endOfPrefix } from "../../lib/byte-string.ts";
 import { after, type KeySpan, rangeOf, readKeys, spanOf } from "./key-span.ts";
 
 export interface Children {
-  /** In order. Folders end with a slash. */
+  /** Sorted. Child prefixes end with a slash. */
   readonly children: readonly ByteString[];
-  /** Where to go on; `undefined` at the end. */
+  /** Start of the next page, or `undefined` on the last page. */
   readonly next: ByteString | undefined;
 }
 
@@ -16,17 +16,17 @@ export interface ChildrenOptions {
   readonly from?: ByteString | undefined;
   readonly limit: number;
   readonly signal: AbortSignal;
-  /** So many keys ahead are not worth looking for a shorter way. Default: 20,000, which a member counts in a millisecond. */
+  /** A remainder with more keys than this is split. Default: 20,000, which a member counts in about a millisecond. */
   readonly countCheap?: number;
 }
 
 const pageMin = 16;
 const pageMax = 500;
-/** Members take at most 128 operations in a transaction, unless told otherwise. */
+/** Stays below the default limit of 128 operations per transaction. */
 const countsAtOnce = 120;
 
 interface Piece extends KeySpan {
-  /** At most so many keys. */
+  /** Upper bound on the number of keys in the range. */
   readonly count: number;
 }
 
@@ -34,7 +34,7 @@ export async function readChildren(client: Client, folder: ByteString, options: 
   const { limit, signal, countCheap = 20_000 } = options;
   const { from, to } = spanOf(folder);
   const children: ByteString[] = [];
-  /** What was not looked at yet; the last one comes first. */
+  /** Stack of ranges that have not been scanned yet. */
   const ahead: Piece[] = [{ from: options.from ?? from, to, count: Number.POSITIVE_INFINITY }];
   let page = Math.min(pageMax, Math.max(pageMin, limit));
   for (let piece = ahead.pop(); piece !== undefined; piece = ahead.pop()) {
@@ -47,11 +47,11 @@ export async function readChildren(client: Client, folder: ByteString, options: 
       const slash = key.indexOf("/", folder.length);
       const child = slash === -1 ? key : key.slice(0, slash + 1);
       children.push(child);
-      // A folder's name ends with a slash, so there is something behind all that it has.
+      // A child prefix ends with a slash, so its range end is always defined.
       next = slash === -1 ? after(key) : endOfPrefix(child)!;
     }
     if (keys.length === count) continue;
-    // Large pages pay where they bring several children, small ones where one child has all the keys.
+    // Grow the page size while pages yield several children; shrink it when one child holds most of the keys.
     page = children.length - found > 2 ? Math.min(pageMax, page * 2) : Math.max(pageMin, page >> 1);
     const rest = { from: next, to: piece.to, count: count - keys.length };
     if (rest.count <= countCheap) ahead.push(rest);
@@ -60,7 +60,7 @@ export async function readChildren(client: Client, folder: ByteString, options: 
   return { children, next: undefined };
 }
 
-/** The parts of a span that have keys, in order. */
+/** Splits a range and returns the non-empty subranges in order. */
 async function cut(client: Client, folder: ByteString, span: KeySpan, signal: AbortSignal): Promise<Piece[]> {
   const pieces: Piece[] = [];
   const spans = spansAhead(folder, span);
@@ -76,8 +76,8 @@ async function cut(client: Client, folder: ByteString, span: KeySpan, signal: Ab
 const longestShared = 64;
 
 /**
- * Cuts a span by how much of its names is that of its start, from all of it down to nothing. What differs in the same place is
- * cut where the distance doubles: what is near comes in small pieces.
+ * Splits a range by the length of the prefix shared with its start key, longest first. At each byte position the
+ * subranges double in width, so those nearest to the start are the smallest.
  */
 export function spansAhead(folder: ByteString, { from, to }: KeySpan): readonly KeySpan[] {
   const bounds: (ByteString | undefined)[] = [];

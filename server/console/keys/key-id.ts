@@ -1,4 +1,5 @@
-// Keys are bytes, and pages speak of them in text. An id is exact; a name is for people.
+// Keys are arbitrary bytes, but the API is JSON. A key ID is a lossless string encoding; a key name is for display
+// only.
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { KeyId, NamedKey } from "../shared/keys.ts";
@@ -15,19 +16,19 @@ export function keyId(key: ByteString): KeyId {
     const text = strict.decode(bytes);
     if (!text.startsWith(mark)) return text;
   } catch {
-    // No text.
+    // Not valid UTF-8.
   }
   return mark + Buffer.from(bytes).toString("base64url");
 }
 
-/** Reads an id that a page has sent. */
+/** Decodes a key ID received from the UI. */
 export function keyOf(id: unknown, what = "key"): ByteString {
   if (typeof id !== "string") throw new ApiError("INVALID", `${what}: expected the id of a key`);
   if (!id.startsWith(mark)) return textToKey(id);
   return byteStringFrom(Buffer.from(id.slice(mark.length), "base64url"));
 }
 
-/** Controls, and signs that turn the direction of what follows: they would make one name look like another. */
+/** Control, invisible and bidirectional override characters, which could make one key look like another. */
 const unseen = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u061c\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
 const shortForms: { readonly [character: string]: string } = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
@@ -41,7 +42,7 @@ export function keyName(key: ByteString): string {
   return known.replace(unseen, writtenOut);
 }
 
-/** As text, but for bytes that are none: those are written out. */
+/** Decodes UTF-8 and escapes invalid bytes as `\xNN`. */
 function withBytes(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; ) {

@@ -1,16 +1,16 @@
-// Stretches of keys, and what a member says of one. The SDK's own listings do not tell how many keys there would be more.
+// Key ranges, and a raw Range call that returns the total key count, which the SDK's list methods omit.
 import { type Client, type KeyRange, methods } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 
 export interface KeySpan {
   readonly from: ByteString;
-  /** First key that does not belong to it; `undefined`: there is no end. */
+  /** Exclusive end of the range; `undefined` if unbounded. */
   readonly to: ByteString | undefined;
 }
 
 export const spanOf = (prefix: ByteString): KeySpan => ({ from: prefix, to: endOfPrefix(prefix) });
 
-/** The smallest key above this one. */
+/** Returns the smallest key greater than `key`. */
 export const after = (key: ByteString): ByteString => `${key}\0`;
 
 const zero = new Uint8Array(1);
@@ -20,24 +20,26 @@ export const toWire = ({ from, to }: KeySpan): { readonly key: Uint8Array; reado
   rangeEnd: to === undefined ? zero : bytesOf(to),
 });
 
-/** The same for the SDK's calls. */
+/** Converts a span to the SDK's range type. */
 export const rangeOf = ({ from, to }: KeySpan): KeyRange =>
   to === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(to) };
 
 export interface SpanKeys {
   readonly keys: readonly ByteString[];
-  /** Of the whole span, whatever the limit. */
+  /** Number of keys in the whole range, regardless of the limit. */
   readonly count: number;
   readonly revision: number;
 }
 
 export interface SpanOptions {
-  /** 0 only counts. */
+  /** Maximum number of keys to return; 0 returns only the count. */
   readonly limit: number;
   readonly signal: AbortSignal;
 }
 
-/** Reads the first keys of a span, without their values. A member counts the whole span for it: that takes time by its size. */
+/**
+ * Reads the first keys of a range, without values. The server counts the whole range, so the cost grows with its size.
+ */
 export async function readKeys(client: Client, span: KeySpan, options: SpanOptions): Promise<SpanKeys> {
   const { limit, signal } = options;
   if (span.to !== undefined && span.to <= span.from) return { keys: [], count: 0, revision: 0 };

@@ -1,4 +1,4 @@
-// Looks for a text in the names of all keys, and tells what it finds while it goes on.
+// Substring search over key names. Streams matches and progress while it scans.
 import type { Client } from "../../../sdk/index.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { NamedKey, SearchNews } from "../shared/keys.ts";
@@ -7,7 +7,7 @@ import { after, type KeySpan, readKeys } from "./key-span.ts";
 
 const foundMax = 1_000;
 const pageFirst = 500;
-/** A member counts what is left for each page, so many small ones would take it long. */
+/** The server counts the remaining keys for every page, so large pages are cheaper than many small ones. */
 const pageMax = 20_000;
 
 export interface Ground {
@@ -21,8 +21,8 @@ export async function measure(client: Client, span: KeySpan, signal: AbortSignal
 }
 
 /**
- * Looks through stretches that do not overlap. Capital and small letters of ASCII are the same to it. Each page is read as the keys
- * are then: that is quicker than to read all at one revision, and what has come meanwhile is welcome.
+ * Searches non-overlapping ranges, ignoring ASCII case. Each page is read at the latest revision: that is faster than
+ * reading at a fixed revision, and the result need not be a consistent snapshot.
  */
 export async function* searchNames(
   client: Client,
@@ -54,6 +54,6 @@ export async function* searchNames(
   yield { found: [], searched, total, end: "all" };
 }
 
-/** Of ASCII alone: other characters are several bytes here, and must not be taken apart. */
+/** Lowercases ASCII only. The input is a byte string, so `toLowerCase` would corrupt multi-byte characters. */
 const lowerCase = (bytes: ByteString): ByteString =>
   /[A-Z]/.test(bytes) ? bytes.replace(/[A-Z]+/g, (letters) => letters.toLowerCase()) : bytes;

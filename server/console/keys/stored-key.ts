@@ -1,4 +1,4 @@
-// One key with all that is known of it.
+// Reads a key with its metadata and remaining lease TTL.
 import { bytes, type Client, ClientError, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -25,7 +25,7 @@ export function readValue(value: unknown): Uint8Array {
   return Buffer.from(text, encoding);
 }
 
-/** `undefined`: there is none. */
+/** Returns `undefined` if the key does not exist. */
 export async function readStoredKey(
   client: Client,
   key: ByteString,
@@ -55,7 +55,7 @@ async function leaseOf(client: Client, id: bigint, signal: AbortSignal): Promise
     const lease = await client.lease.timeToLive(id, { signal });
     return lease === undefined ? {} : { leaseLeftMs: lease.remainingMs };
   } catch (error) {
-    // It may have ended meanwhile, or hold keys that this account may not read. The key is shown all the same.
+    // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
     if (error instanceof ClientError && (error.code === "PERMISSION_DENIED" || error.code === "LEASE_NOT_FOUND"))
       return {};
     throw error;

@@ -1,17 +1,17 @@
-// Values that people have written in YAML are shown as the tree that they mean.
+// Converts YAML values to JSON for the UI's tree view.
 import { parseDocument } from "yaml";
 
-/** Nobody else is answered while it is read, which may take as long as the square of the text. */
+/** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
 const textMax = 16 * 1024;
 const aliasesMax = 100;
 
 /**
- * A list or a map, behind lines that are empty, comments or the mark of a document. Each line can be read in one way only:
- * anybody may have written the value, and a second way would double the time for every further line.
+ * Matches the start of a YAML sequence or mapping after blank lines, comments and document markers. The value is
+ * untrusted, so each line must match in only one way: any ambiguity would cause exponential backtracking.
  */
 const start = /^(?:[^\S\n]*(?:---[^\S\n]*)?(?:#[^\n]*)?\n)*[^\S\n]*(?:- |[\w."'/-]+ *:(?:\s|$))/;
 
-/** What a text says as YAML, in JSON. `undefined` where it is none, or no more than a text that happens to be one. */
+/** Returns the YAML document as JSON, or `undefined` if `text` is too long, is invalid YAML or is a plain scalar. */
 export function yamlAsJson(text: string): string | undefined {
   if (text.length > textMax || !start.test(text)) return undefined;
   try {
@@ -24,7 +24,7 @@ export function yamlAsJson(text: string): string | undefined {
   }
 }
 
-/** Whole numbers keep all their digits. */
+/** Like `JSON.stringify`, but preserves all digits of bigints. */
 function toJson(value: unknown): string {
   if (typeof value === "bigint") return value.toString();
   if (Array.isArray(value)) return `[${value.map(toJson).join(",")}]`;

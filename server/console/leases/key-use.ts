@@ -1,5 +1,5 @@
-// What a key under a lease is for, by how the recipes and etcd's own clients lay out theirs. A guess for people to read: any
-// program may name its keys like that.
+// Infers the purpose of a leased key from the key layouts of the recipes and of etcd's clients. This is a heuristic for
+// display only: any application can use the same layouts.
 import { formatLeaseId } from "../../../sdk/index.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";
@@ -7,8 +7,8 @@ import type { KeyUse, LeasedKey } from "../shared/leases.ts";
 type Guess = Pick<LeasedKey, "use" | "name" | "owner">;
 
 /**
- * Forms that a key alone gives away; `LEASE` stands for its lease. Keys may be as long as a request and are anybody's, so no two parts
- * of a form may share the same characters in different ways.
+ * Patterns that identify a key by its name alone; `LEASE` is replaced with the lease ID. Keys are untrusted and can be
+ * as long as a request, so the patterns must not backtrack excessively.
  */
 const forms: readonly (readonly [KeyUse, string])[] = [
   ["readWriteLock", "(.+)/(?:read|write)/(?:read|write)-LEASE-.+"],
@@ -42,7 +42,7 @@ function guess(key: string, leaseId: bigint, value: string): Guess {
     if (!key.endsWith(ending) || key === ending) continue;
     const name = key.slice(0, -ending.length);
     const owner = holderOf(record);
-    // Locks say who holds them, or nothing; a candidate's value is its own.
+    // A lock's value is holder metadata or empty. Any other value is an election candidate's.
     return owner !== undefined || value === "" ? { use: "lock", name, owner } : { use: "election", name, owner: value };
   }
   return instanceOf(key, record) ?? memberOf(key, record) ?? { use: "key", name: key };
@@ -80,7 +80,7 @@ function memberOf(key: string, { member }: Fields): Guess | undefined {
   return { use: "member", name: key.slice(0, slash), owner: key.slice(slash + 1) };
 }
 
-/** Names may be as long as a request; this much of one can be read. */
+/** Names are truncated to this length for display. */
 const lengthMax = 300;
 
 const shown = (text: string): string =>

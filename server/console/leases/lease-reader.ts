@@ -1,5 +1,5 @@
-// Reads leases for pages that ask every few seconds. The cluster is asked for each lease by itself, so answers are kept for a
-// moment and shared by all pages of one client, and only so many questions are under way at a time.
+// Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
+// of the same client, and fetched with bounded concurrency.
 import { bytes, type Client, ClientError, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
@@ -7,11 +7,11 @@ import { useOf } from "./key-use.ts";
 
 const freshMs = 2_500;
 const questionsMax = 16;
-/** Of keys whose use is known. */
+/** Capacity of the cache of classified keys. */
 const usesMax = 5_000;
-/** A use seldom changes, but it does: a leader proclaims something else. */
+/** A key's classification can change, for example when a leader proclaims a new value. */
 const useFreshMs = 15_000;
-/** A value that says what its key is for is short. */
+/** Larger values are not parsed: recipe metadata is always small. */
 const valueBytesMax = 16 * 1024;
 
 interface Answer<T> {
@@ -37,7 +37,7 @@ export class LeaseReader {
     this.#clock = clock;
   }
 
-  /** In ascending order, so that pages stay as they are. */
+  /** Returns all lease IDs in ascending order, which keeps pagination stable. */
   ids(): Promise<readonly bigint[]> {
     if (this.#ids === undefined || !this.#isFresh(this.#ids)) {
       this.#ids = this.#answer(async () => [...(await this.#client.lease.list())].sort((a, b) => (a < b ? -1 : 1)));
@@ -45,7 +45,7 @@ export class LeaseReader {
     return this.#ids.value;
   }
 
-  /** `undefined`: it is gone. */
+  /** Returns `undefined` if the lease does not exist. */
   async read(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
     const { atMs, value } = this.#lease(id);
     const found = await value;
@@ -61,13 +61,13 @@ export class LeaseReader {
     };
   }
 
-  /** Not as of a moment ago: people decide by its keys whether to revoke it. */
+  /** Bypasses the cache, because users decide from the attached keys whether to revoke the lease. */
   readAnew(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
     this.#leases.delete(id);
     return this.read(id, keysMax);
   }
 
-  /** Forgets what is known of it, after it was changed. */
+  /** Invalidates the cache after the lease was modified. */
   forget(id: bigint): void {
     this.#leases.delete(id);
     this.#ids = undefined;
@@ -77,7 +77,7 @@ export class LeaseReader {
     const known = this.#leases.get(id);
     if (known !== undefined && this.#isFresh(known)) return known;
     for (const [other, answer] of this.#leases) {
-      // They are in the order in which they were asked for.
+      // Entries are in insertion order, so all later ones are fresh too.
       if (this.#isFresh(answer)) break;
       this.#leases.delete(other);
     }
@@ -106,12 +106,12 @@ export class LeaseReader {
 
   #answer<T>(question: () => Promise<T>): Answer<T> {
     const value = this.#ask(question);
-    // Whoever waits for it is told; perhaps nobody does any more.
+    // Avoid an unhandled rejection if no caller awaits the cached promise.
     value.catch(() => undefined);
     return { atMs: this.#clock.nowMs(), value };
   }
 
-  /** Waits for its turn. */
+  /** Runs `request` once a concurrency slot is free. */
   async #ask<T>(question: () => Promise<T>): Promise<T> {
     if (this.#underWay >= questionsMax) await new Promise<void>((resolve) => this.#waiting.push(resolve));
     else this.#underWay += 1;
@@ -127,7 +127,7 @@ export class LeaseReader {
 
 const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
 
-/** Its time is told to everybody, its keys to those who may read them all. */
+/** Any user can read a lease's TTL. Listing its keys requires read access to all of them. */
 async function findLease(client: Client, id: bigint): Promise<FoundLease | undefined> {
   try {
     const found = await client.lease.timeToLive(id, { keys: true });
@@ -139,7 +139,7 @@ async function findLease(client: Client, id: bigint): Promise<FoundLease | undef
   }
 }
 
-/** What a key holds, as far as it tells what the key is for. */
+/** Reads a value for classification. Returns an empty string if the key is missing or the value is too large. */
 async function readText(client: Client, key: string): Promise<string> {
   const found = await client.kv.get(key, { codec: bytes });
   return found === undefined || found.value.length > valueBytesMax ? "" : new TextDecoder().decode(found.value);

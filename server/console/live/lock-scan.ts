@@ -1,5 +1,5 @@
-// One look at who holds what and who waits for it. There is no index of such things: they are found by the leases that they all
-// hang on, which are few where keys are many.
+// Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
+// usually far fewer than keys.
 import { parseHolder } from "../../../recipes/index.ts";
 import { bytes, type Client, type KeyValue, op } from "../../../sdk/index.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
@@ -8,7 +8,7 @@ import type { OwnedKind } from "../shared/coordination.ts";
 import { isDenied } from "./denied.ts";
 import { isFlatLock, type OwnedKey, permitsKey, readOwnedKey } from "./lock-keys.ts";
 
-/** Somebody in a line, as the store has them. */
+/** A holder or waiter, as stored in the cluster. */
 export interface Contender {
   readonly key: string;
   readonly leaseId: bigint;
@@ -17,15 +17,15 @@ export interface Contender {
   readonly host: string | undefined;
   readonly processId: number | undefined;
   readonly label: string | undefined;
-  /** When it began to ask, by its own clock. */
+  /** When it requested the lock, according to its own clock. */
   readonly since: Date | undefined;
-  /** What it says where that is no description of a process: what a leader proclaims. */
+  /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
   readonly value: string | undefined;
   readonly remainingMs: number;
   readonly ttlMs: number;
 }
 
-/** Something that is held, with all who are in its line. */
+/** A lock, election or semaphore with its holders and waiters. */
 export interface Owned {
   readonly kind: OwnedKind;
   readonly name: string;
@@ -36,9 +36,9 @@ export interface Owned {
 
 export interface OwnedLook {
   readonly owned: readonly Owned[];
-  /** There is more than was looked at. */
+  /** True if the scan stopped at a limit. */
   readonly isCut: boolean;
-  /** There may be more that the person may not read. */
+  /** True if permissions may have hidden some locks. */
   readonly isHidden: boolean;
 }
 
@@ -54,7 +54,7 @@ interface Found extends OwnedKey, Lease {
 
 const leasesMax = 5_000;
 const callsMax = 32;
-/** Servers take 128 operations in one txn unless they are told otherwise. */
+/** Stays below the default limit of 128 operations per transaction. */
 const readsAtOnce = 100;
 const keysMax = 2_000;
 const keysBelowMax = 20_000;
@@ -78,7 +78,7 @@ export async function lookAtLeases(client: Client, signal: AbortSignal): Promise
   return { owned: await assemble(client, found, signal), isCut: ids.length > leasesMax, isHidden };
 }
 
-/** The same for those who may not look at all leases: what lies below these prefixes. */
+/** Scans by key prefix, for users who are not permitted to list leases. */
 export async function lookBelow(client: Client, prefixes: readonly string[], signal: AbortSignal): Promise<OwnedLook> {
   const limit = keysBelowMax;
   const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
@@ -87,12 +87,15 @@ export async function lookBelow(client: Client, prefixes: readonly string[], sig
   return { owned: await assemble(client, await withLeases(client, keys, signal), signal), isCut, isHidden: true };
 }
 
-/** Everybody in line for one name; usually one thing, but a lock and a semaphore may share it. */
+/**
+ * Returns the holders and waiters of one name. The result usually has one entry, but a lock and a semaphore can share a
+ * name.
+ */
 export async function lookAtName(client: Client, name: string, signal: AbortSignal): Promise<readonly Owned[]> {
   const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
   const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: keysBelowMax, signal })));
   if (lists.some(({ next }) => next !== undefined)) {
-    // The holder may be among the keys that were not listed.
+    // The listing was truncated and may have missed the holder, so fall back to a lease scan.
     const { owned, isCut, isHidden } = await lookAtLeases(client, signal);
     if (!isCut && !isHidden) return owned.filter((found) => found.name === name);
     const cause = `more than ${keysBelowMax} keys have this prefix`;
@@ -135,7 +138,7 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
   const lines = new Map<string, { readonly first: OwnedKey; readonly contenders: Contender[] }>();
   for (const entry of found) {
     const kv = values.get(entry.key);
-    // Gone since, or somebody else's by now.
+    // The key was deleted, or attached to another lease, after it was listed.
     if (kv === undefined || kv.leaseId !== entry.leaseId) continue;
     const id = `${entry.kind} ${entry.name}`;
     const line = lines.get(id) ?? { first: entry, contenders: [] };
@@ -148,7 +151,7 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
   });
 }
 
-/** Who of a line is in. */
+/** Splits contenders, sorted by create revision, into holders and waiters. */
 function inLine(kind: OwnedKey["kind"], name: string, line: readonly Contender[], stored: number | undefined): Owned {
   const permits = kind === "semaphore" ? stored : undefined;
   const firstWriter = line.findIndex(({ wants }) => wants === "write");
@@ -206,7 +209,7 @@ async function readAll(
   return found;
 }
 
-/** Some at a time. The first failure ends it. */
+/** Runs `work` on each item with bounded concurrency. Stops at the first error. */
 async function eachOf<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   const open = [...items].reverse();
   const go = async (): Promise<void> => {

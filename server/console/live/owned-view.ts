@@ -1,5 +1,4 @@
-// Who holds what, looked at now and then for all who want to know, and what happened between the looks: who has got it, and who had
-// it before.
+// Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { readablePrefixes } from "../accounts/readable-prefixes.ts";
@@ -9,12 +8,14 @@ import { lookAtQueues, type QueuesLook } from "./queues-look.ts";
 import { type Shareable, Shared } from "./shared.ts";
 import { Paced } from "./throttled-query.ts";
 
-/** What the console has seen of somebody in a line. */
+/** Observed state of a holder or waiter. */
 interface Sighting {
   readonly contender: Contender;
   readonly firstMs: number;
   isHolder: boolean;
-  /** `undefined`: it held already when the console looked for the first time. */
+  /**
+   * When it was first seen holding the lock; `undefined` if it is waiting or already held the lock at the first scan.
+   */
   heldSinceMs: number | undefined;
 }
 
@@ -33,7 +34,7 @@ const namesMax = 5_000;
 
 export class OwnedView implements Shareable {
   readonly sinceMs: number;
-  /** All that is held. */
+  /** Throttled scan of all locks. */
   readonly all: Paced<OwnedLook>;
   readonly queues: Paced<QueuesLook>;
   readonly #client: Client;
@@ -43,7 +44,7 @@ export class OwnedView implements Shareable {
   readonly #ending = new AbortController();
   #hasSeenAll = false;
 
-  /** `user`: the account of the client; empty where the cluster has none. */
+  /** @param user The client's user name; empty if auth is disabled. */
   constructor(client: Client, user: string, clock: Clock) {
     this.#client = client;
     this.#user = user;
@@ -53,19 +54,18 @@ export class OwnedView implements Shareable {
     this.queues = new Paced(clock, () => lookAtQueues(client, this.#ending.signal));
   }
 
-  /** What is held under one name, now. */
+  /** Scans one name, bypassing the cache. */
   async lookAt(name: string, signal: AbortSignal): Promise<readonly Owned[]> {
     const owned = await lookAtName(this.#client, name, signal);
     this.#see(name, owned);
     return owned;
   }
 
-  /** What was seen of somebody in a line. */
   sightingOf(name: string, contender: Contender): Omit<Sighting, "contender"> | undefined {
     return this.#known.get(name)?.sightings.get(idOf(contender));
   }
 
-  /** Who held a name before, the latest first. */
+  /** Returns the previous holders of a name, most recent first. */
   earlierOf(name: string): readonly SeenHolder[] {
     return this.#known.get(name)?.earlier ?? [];
   }
@@ -79,7 +79,7 @@ export class OwnedView implements Shareable {
     const look = await this.#lookAsAllowed();
     const byName = new Map<string, Owned[]>();
     for (const owned of look.owned) byName.set(owned.name, [...(byName.get(owned.name) ?? []), owned]);
-    // What was cut off is not gone.
+    // A name that is missing from a truncated scan has not necessarily been released.
     const gone = look.isCut ? [] : [...this.#known.keys()].filter((name) => !byName.has(name));
     for (const name of gone) this.#see(name, []);
     for (const [name, owned] of byName) this.#see(name, owned);
@@ -104,7 +104,7 @@ export class OwnedView implements Shareable {
     const add = (contender: Contender, isHolder: boolean): void => {
       const id = idOf(contender);
       const earlier = before?.sightings.get(id);
-      // Whoever was not there at the last look has come since.
+      // A holder that the previous scan did not see as a holder acquired the lock in between.
       const hasCome = isHolder && earlier?.isHolder !== true && (before !== undefined || this.#hasSeenAll);
       const heldSinceMs = hasCome ? nowMs : earlier?.heldSinceMs;
       sightings.set(id, { contender, firstMs: earlier?.firstMs ?? nowMs, isHolder, heldSinceMs });
@@ -116,7 +116,7 @@ export class OwnedView implements Shareable {
     const gone = [...(before?.sightings ?? [])].filter(([id, { isHolder }]) => isHolder && !sightings.has(id));
     const left = gone.map(([, { contender }]): SeenHolder => ({ contender, goneAtMs: nowMs }));
     const earlier = [...left.reverse(), ...(before?.earlier ?? [])].slice(0, earlierMax);
-    // The names that were seen longest ago go first.
+    // Reinsert the name so that the map stays in LRU order.
     this.#known.delete(name);
     if (sightings.size + earlier.length > 0) this.#known.set(name, { sightings, earlier });
     for (const oldest of this.#known.keys()) {

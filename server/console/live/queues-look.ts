@@ -1,4 +1,4 @@
-// Which queues there are, and how they stand.
+// Lists queues with their item counts.
 import { Queue } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { QueueRow } from "../shared/coordination.ts";
@@ -7,13 +7,13 @@ import { queueRoot, readQueueKey } from "./lock-keys.ts";
 
 export interface QueuesLook {
   readonly queues: readonly QueueRow[];
-  /** There are more. */
+  /** True if the scan stopped at a limit. */
   readonly isCut: boolean;
 }
 
 const namesMax = 200;
 
-/** None for those who may not look for them. */
+/** Returns an empty list if permission is denied. */
 export async function lookAtQueues(client: Client, signal: AbortSignal): Promise<QueuesLook> {
   try {
     const { names, isCut } = await listNames(client, signal);
@@ -28,7 +28,7 @@ export async function lookAtQueues(client: Client, signal: AbortSignal): Promise
   }
 }
 
-/** They are found by what each of them keeps for good. */
+/** Finds queue names from the internal keys that each queue keeps permanently. */
 async function listNames(client: Client, signal: AbortSignal) {
   const names = new Set<string>();
   let from: string = queueRoot.from;
@@ -37,8 +37,8 @@ async function listNames(client: Client, signal: AbortSignal) {
     if (next === undefined) return { names: [...names], isCut: false };
     const name = readQueueKey(next.key);
     if (name !== undefined) names.add(name);
-    // "0" comes right after "/": what lies below is passed over in one go. A queue whose name goes on after this one's has
-    // keys among its guards only if that is a number, and those are read one by one.
+    // "0" sorts right after "/", so this skips the queue's internal keys in one step. Guard keys are read one at a
+    // time, because a nested queue with a numeric name can sort between them.
     from = name !== undefined && next.key.startsWith(`__${name}//`) ? `__${name}/0` : `${next.key}\0`;
   }
   return { names: [...names], isCut: true };

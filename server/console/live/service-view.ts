@@ -1,5 +1,5 @@
-// All services as the console has seen them: what the store has, followed live, and what it does not tell, which is when something
-// changed and who has gone.
+// A live view of the service catalog, plus history that the store does not record: the time of each change and recently
+// removed instances.
 import {
   type Catalog,
   type CatalogChange,
@@ -16,16 +16,16 @@ import { isDenied } from "./denied.ts";
 import { type Shareable, Shared } from "./shared.ts";
 import type { Touched } from "./touched.ts";
 
-/** An instance that went while the console looked. */
+/** An instance whose removal the console observed. */
 export interface SeenDeparture {
   readonly endpoint: Endpoint;
   readonly isFarewell: boolean;
-  /** By the console's own clock. */
+  /** Monotonic time on the console's clock. */
   readonly atMs: number;
   readonly revision: bigint;
 }
 
-/** An instance that was taken off its list from here. */
+/** An instance that was drained through this console. */
 export interface DrainedInstance {
   readonly instance: InstanceRef;
   readonly atMs: number;
@@ -34,29 +34,29 @@ export interface DrainedInstance {
 const drainedMax = 500;
 const departuresMax = 50;
 const departuresInAllMax = 5_000;
-/** What several people look at at the same time is asked for once. */
+/** How long the result of `inspect` is cached and shared between requests. */
 const freshMs = 1_000;
 const firstWordMs = 5_000;
-/** So long a page waits for a cluster that seems to be away. */
+/** Shorter timeout used when the cluster already appears unavailable. */
 const awayMs = 1_000;
 
 export class ServiceView implements Shareable {
   readonly catalogue: Catalog;
-  /** When it began to look. */
+  /** When the view started watching. */
   readonly sinceMs: number;
   readonly #registry: Registry;
   readonly #clock: Clock;
   readonly #listeners = new Set<Touched>();
   readonly #before = new Map<string, readonly Endpoint[]>();
   readonly #changedAtMs = new Map<string, number>();
-  /** The services that somebody has left longest ago come first. */
+  /** Ordered by the time of each service's latest departure, oldest first. */
   readonly #departures = new Map<string, SeenDeparture[]>();
   #departuresInAll = 0;
   readonly #inspections = new Map<
     string,
     { readonly atMs: number; readonly answer: Promise<readonly InstanceInspection[]> }
   >();
-  /** By key. There is no list of them in the store: each process knows for itself. */
+  /** By instance key. The store does not list drained instances; only each process knows its own state. */
   readonly #drained = new Map<string, DrainedInstance & { readonly service: string }>();
 
   private constructor(registry: Registry, catalogue: Catalog, clock: Clock) {
@@ -74,31 +74,31 @@ export class ServiceView implements Shareable {
     return new ServiceView(registry, catalogue, clock);
   }
 
-  /** Tells a listener which services change, until the returned function is called. */
+  /** Reports the names of changed services to `listener`. Returns a function that unsubscribes. */
   listen(listener: Touched): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** When the last change of a service was seen; `undefined` for none. */
+  /** Returns when the service last changed, or `undefined` if no change was observed. */
   changedAtMs(service: string): number | undefined {
     return this.#changedAtMs.get(service);
   }
 
-  /** Who has left a service, the latest first. */
+  /** Returns the removed instances of a service, most recent first. */
   departures(service: string): readonly SeenDeparture[] {
     return this.#departures.get(service) ?? [];
   }
 
-  /** Every process of a service with its lease. */
+  /** Returns every instance of a service with its lease. */
   inspect(service: string): Promise<readonly InstanceInspection[]> {
     const known = this.#inspections.get(service);
     const nowMs = this.#clock.nowMs();
     if (known !== undefined && nowMs - known.atMs < freshMs) return known.answer;
-    // Not bound to whoever asks first: others wait for the same answer.
+    // No abort signal is passed, because other requests share the result.
     const answer = this.#registry.inspect(service, { timeout: firstWordMs });
     answer.then(
-      // Whoever is listed again is not drained any more, however that came.
+      // An instance that is registered again is no longer drained, whatever the reason.
       (instances) => {
         for (const { key } of instances) if ((this.#drained.get(key)?.atMs ?? 0) < nowMs) this.#drained.delete(key);
       },
@@ -109,12 +109,12 @@ export class ServiceView implements Shareable {
     return answer;
   }
 
-  /** Those that were drained from here and have not come back. */
+  /** Returns the instances that were drained through this console and have not resumed. */
   drained(service: string): readonly DrainedInstance[] {
     return [...this.#drained.values()].filter((one) => one.service === service);
   }
 
-  /** Asks the process of an instance to take it off the list. */
+  /** Asks the instance's process to deregister it. */
   async drain(service: string, instance: InstanceRef): Promise<DrainResult> {
     const result = await this.#registry.drain(instance);
     this.#inspections.delete(service);
@@ -126,7 +126,7 @@ export class ServiceView implements Shareable {
     return result;
   }
 
-  /** Asks for the opposite. Whoever does not answer has ended, or will register anew. */
+  /** Asks a drained instance to register again. If it does not respond, it has exited or will register on restart. */
   async resume(service: string, instance: InstanceRef): Promise<DrainResult> {
     const result = await this.#registry.resume(instance);
     this.#drained.delete(instance.key);
@@ -170,7 +170,7 @@ export class ServiceView implements Shareable {
     this.#departuresInAll += kept.length - earlier.length;
   }
 
-  /** Names may come and go for as long as the console runs. */
+  /** Evicts the oldest history, so that service churn does not grow memory without bound. */
   #forget(): void {
     for (const [service, departures] of this.#departures) {
       if (this.#departuresInAll <= departuresInAllMax) break;
@@ -187,19 +187,20 @@ export class ServiceView implements Shareable {
 const views = new Shared((client, prefix, clock) => ServiceView.start(client, prefix, clock));
 
 /**
- * Follows the services below a prefix, and the one that it is named after.
+ * Acquires the shared view of the services under `prefix`, including the service that the prefix itself names.
  *
- * @throws {ClientError} `PERMISSION_DENIED` where the person may not read all that begins with it.
+ * @throws {ClientError} `PERMISSION_DENIED` if the user cannot read the whole prefix.
  */
 export async function takeServiceView(client: Client, prefix: string, clock: Clock) {
   const taken = await views.take(client, prefix, clock);
   const patienceMs = taken.shared.catalogue.staleForMs() === 0 ? firstWordMs : awayMs;
   try {
-    // Members judge a watch only when it begins, and the view's may be older than the person's rights.
+    // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
+    // predate a permission change.
     await using watch = client.watch({ prefix }, { resync: "error", signal: AbortSignal.timeout(patienceMs) });
     await watch.ready;
   } catch (error) {
-    // Whoever was allowed to know sees how it was while the cluster does not answer.
+    // While the cluster is unavailable, serve the last known state to the client that loaded it.
     if (toApiError(error)?.code === "UNAVAILABLE") return taken;
     taken.release();
     throw error;
@@ -207,7 +208,7 @@ export async function takeServiceView(client: Client, prefix: string, clock: Clo
   return taken;
 }
 
-/** As wide a view as the person may have that shows this service. */
+/** Acquires the view of all services or, if permission is denied, a view of this service only. */
 export async function takeViewOf(client: Client, service: string, clock: Clock) {
   try {
     return await takeServiceView(client, "", clock);

@@ -1,10 +1,10 @@
-// What many pages look at is followed once: by the client that has their rights. It stays for a while after the last of them has
-// gone, since people come back and want to know what happened meanwhile.
+// A reference-counted pool of views, keyed by client so that a view is shared only by requests with the same
+// permissions. An unused view stays open for a while, so a user who returns can see what changed.
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 
-/** Ends by itself when its client is closed. */
+/** A pooled view. It must stop on its own when its client is closed. */
 export interface Shareable {
   close(): Promise<void>;
 }
@@ -16,7 +16,7 @@ interface Kept<T> {
 }
 
 const lingerMs = 10 * 60_000;
-/** Different things that one client follows at a time, such as prefixes. */
+/** Maximum number of views per client. */
 const keptMax = 50;
 
 export class Shared<T extends Shareable> {
@@ -27,7 +27,10 @@ export class Shared<T extends Shareable> {
     this.#make = make;
   }
 
-  /** The one of this name, and what gives it back. What could not be made is made anew the next time. */
+  /**
+   * Returns the view for `name`, creating it if needed, and a function that releases it. A failed creation is not
+   * cached.
+   */
   async take(client: Client, name: string, clock: Clock): Promise<{ readonly shared: T; release(): void }> {
     const all = this.#byClient.get(client) ?? new Map<string, Kept<T>>();
     this.#byClient.set(client, all);
@@ -50,7 +53,7 @@ export class Shared<T extends Shareable> {
   #start(all: Map<string, Kept<T>>, client: Client, name: string, clock: Clock): Kept<T> {
     if (all.size >= keptMax) {
       const idle = [...all].find(([, { users }]) => users === 0);
-      if (idle === undefined) throw new ApiError("UNAVAILABLE", "too much is followed at once: close some pages");
+      if (idle === undefined) throw new ApiError("UNAVAILABLE", "too many open watches: close some console tabs and retry");
       end(all, ...idle);
     }
     const kept: Kept<T> = { made: this.#make(client, name, clock), users: 0, timer: undefined };

@@ -1,5 +1,5 @@
-// An answer that costs the cluster something. All who ask share it, and it is not asked for again before it is a little old, or ten
-// times as old as it took: looking must not become the cluster's work.
+// Shares the result of an expensive query between callers. The result is cached for at least ten times the query's
+// duration, which bounds the load that the console puts on the cluster.
 import type { Clock } from "../../lib/clock.ts";
 
 const freshMs = 1_500;
@@ -15,7 +15,7 @@ export class Paced<T> {
     this.#work = work;
   }
 
-  /** As of a moment ago. What has failed is tried anew the next time. */
+  /** Returns the cached result or runs the query. Failures are not cached. */
   get(): Promise<T> {
     const startMs = this.#clock.nowMs();
     if (this.#last !== undefined && startMs < this.#last.freshUntilMs) return this.#last.answer;

@@ -1,4 +1,4 @@
-// Collects names of what has changed until somebody comes to look.
+// Accumulates the names of changed services until a consumer takes them.
 import type { Clock } from "../../lib/clock.ts";
 
 export class Touched {
@@ -10,7 +10,10 @@ export class Touched {
     if (this.#names.size > 0) this.#wake?.();
   }
 
-  /** What has changed since the last call; waits for it, for `patienceMs` at most, or until `signal` aborts. */
+  /**
+   * Returns the names added since the last call. If there are none, waits until one is added, `timeoutMs` elapses or
+   * `signal` aborts.
+   */
   async next(clock: Clock, patienceMs: number, signal: AbortSignal): Promise<ReadonlySet<string>> {
     if (this.#names.size === 0 && !signal.aborted) await this.#untilWoken(clock, patienceMs, signal);
     const names = this.#names;
@@ -18,7 +21,7 @@ export class Touched {
     return names;
   }
 
-  /** Pages stay open for days: nothing of a wait may stay on their signal. */
+  /** Always removes its abort listener, because the signal of a stream can live for days. */
   #untilWoken(clock: Clock, patienceMs: number, signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {

@@ -1,6 +1,6 @@
-// What the page of accounts asks for and gets.
+// Request and response types of the access control API.
 
-/** A key, or where keys begin or end: `id` is exact, `name` is for people. */
+/** A key or range bound. `id` is the lossless encoding and `name` is for display. */
 export interface Place {
   readonly id: string;
   readonly name: string;
@@ -8,13 +8,13 @@ export interface Place {
 
 export type Access = "read" | "write" | "readwrite";
 
-/** What may be done where. */
+/** A role's permission on a key range. */
 export interface Permission {
   readonly access: Access;
-  /** All keys; all that begin with `key`; that one key; or from `key` up to `end`. */
+  /** All keys, the prefix `key`, the single key `key`, or the range from `key` to `end`. */
   readonly reach: "all" | "below" | "key" | "range";
   readonly key: Place;
-  /** First key that does not belong to it, as the cluster has it: empty for one key, one zero byte for no end. */
+  /** etcd's `range_end`: exclusive, empty for a single key, and a zero byte for an unbounded range. */
   readonly end: Place;
 }
 
@@ -30,15 +30,15 @@ export interface User {
 
 export interface Accounts {
   readonly areOn: boolean;
-  /** False: only the own account can be seen. */
+  /** False if the user lacks the root role and can see only their own user and roles. */
   readonly mayManage: boolean;
   readonly users: readonly User[];
   readonly roles: readonly Role[];
-  /** There are more of them than are listed. */
+  /** True if the list of users or roles was truncated. */
   readonly isCut: boolean;
 }
 
-/** What can be ordered, one thing at a time. */
+/** Body of `POST /rbac`: a single change. */
 export type AccountOrder =
   | { readonly do: "add-user"; readonly user: string; readonly password: string }
   | { readonly do: "delete-user"; readonly user: string }
@@ -50,10 +50,10 @@ export type AccountOrder =
       readonly role: string;
       readonly access: Access;
       readonly reach: "all" | "below" | "key";
-      /** As somebody has typed it. */
+      /** The key or prefix as the user entered it. */
       readonly place: string;
     }
   | { readonly do: "revoke"; readonly role: string; readonly key: string; readonly end: string }
-  /** Makes `root` with this password, and switches accounts on. */
+  /** Creates the `root` user with this password and enables auth. */
   | { readonly do: "switch-on"; readonly password: string }
   | { readonly do: "switch-off" };

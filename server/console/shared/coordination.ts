@@ -1,42 +1,44 @@
-// What the pages of locks, elections, semaphores and queues show.
+// Request and response types of the API for locks, elections, semaphores and queues.
 
 /**
- * `lock`: one at a time, whoever wrote it; `election`: a lock whose holder proclaims something; `sharedLock`: many readers or
- * one writer; `semaphore`: so many at a time.
+ * - `lock`: a mutex, created by any client library.
+ * - `election`: a lock whose holder publishes a value.
+ * - `sharedLock`: a read-write lock.
+ * - `semaphore`: a lock with a fixed number of permits.
  */
 export type OwnedKind = "lock" | "election" | "sharedLock" | "semaphore";
 
-/** Somebody who holds something, or waits for it. */
+/** A holder or waiter. */
 export interface Party {
   readonly key: string;
   readonly leaseId: string;
-  /** Place in the line; of a holder: the fencing token. */
+  /** The key's create revision. It orders the waiters and is the holder's fencing token. */
   readonly token: string;
-  /** Absent where its program says nothing of itself, as etcdctl and Go's. */
+  /** Absent if the client stores no holder metadata, as with etcdctl and the Go client. */
   readonly host?: string;
   readonly processId?: number;
   readonly label?: string;
-  /** What a leader proclaims. */
+  /** An election candidate's value. */
   readonly value?: string;
   readonly wants?: "read" | "write";
-  /** Since it began to ask: as it says itself, or else since the console has seen it. */
+  /** Time since it requested the lock. If `isAgeObserved` is true, time since the console first saw it. */
   readonly ageMs: number;
   readonly isAgeSeen: boolean;
-  /** Since it holds; absent where that was before the console looked. */
+  /** Time since it acquired the lock; absent if the console did not observe the acquisition. */
   readonly heldMs?: number;
-  /** Time left unless it gives a sign of life. */
+  /** Remaining TTL of its lease. */
   readonly remainingMs: number;
   readonly ttlMs: number;
 }
 
-/** Something that is held. */
+/** A row in the list of locks, elections and semaphores. */
 export interface OwnedRow {
   readonly kind: OwnedKind;
   readonly name: string;
-  /** The first of them; see `held`. */
+  /** The first few holders; `held` is the total. */
   readonly holders: readonly Party[];
   readonly held: number;
-  /** Of a semaphore. */
+  /** Total permits; present only for semaphores. */
   readonly permits?: number;
   readonly waiting: number;
   readonly longestWaitMs?: number;
@@ -46,53 +48,55 @@ export interface QueueRow {
   readonly name: string;
   readonly ready: number;
   readonly delayed: number;
-  /** Given to somebody who works at them. */
+  /** Items that consumers are currently processing. */
   readonly claimed: number;
-  /** Put aside because they failed too often. */
+  /** Items that exceeded their maximum number of attempts. */
   readonly deadLetters: number;
 }
 
 export interface Coordination {
   readonly owned: readonly OwnedRow[];
   readonly queues: readonly QueueRow[];
-  /** There are more than were looked at, or than can be shown. */
+  /** True if the scan or the list was truncated. */
   readonly isCut: boolean;
-  /** There may be more that the person may not read. */
+  /** True if permissions may have hidden some locks. */
   readonly isHidden: boolean;
 }
 
-/** A holder that is none any more. */
 export interface EarlierHolder {
   readonly party: Party;
-  /** Since it was gone. */
+  /** Time since the console observed the release. */
   readonly goneMs: number;
 }
 
-/** One line: who is in, and who waits. */
+/** The holders and waiters of one lock. */
 export interface OwnedLine {
   readonly kind: OwnedKind;
   readonly permits?: number;
   readonly holders: readonly Party[];
   readonly waiters: readonly Party[];
-  /** How many more wait than can be shown. */
+  /** Number of holders and waiters omitted from the lists. */
   readonly leftOut: number;
 }
 
-/** All that is known of one name. */
+/** Response of `GET /coordination/names/:name`. */
 export interface OwnedDetail {
-  /** Usually one, or none when nobody holds it; but a lock and a semaphore may share a name. */
+  /** Empty if the lock is free. Usually one entry, but a lock and a semaphore can share a name. */
   readonly lines: readonly OwnedLine[];
-  /** As far as the console has seen them, the latest first. */
+  /** Previous holders that the console observed, most recent first. */
   readonly earlier: readonly EarlierHolder[];
-  /** The console has been looking for so long. */
+  /** How long the console has been observing locks. */
   readonly watchedMs: number;
 }
 
-/** Takes something away from its holder. */
+/** Forcibly releases a lock. */
 export interface ReleaseRequest {
   readonly key: string;
   readonly token: string;
   readonly leaseId: string;
-  /** `key`: this alone, which its holder has to notice; `lease`: all that the holder's session has. */
+  /**
+   * `key` deletes only the lock key, which the holder must notice itself. `lease` revokes the holder's lease with all
+   * its keys.
+   */
   readonly scope: "key" | "lease";
 }

@@ -1,14 +1,14 @@
-/** What can be explained beside keys and leases. */
+/** Resource kinds that the console can explain. */
 export type ExplainedKind = "lock" | "election" | "queue" | "service";
 
-/** What is known of a name, in sentences of the reader's language. */
+/** Findings of `quorate explain`, translated into the request's language. */
 export interface ExplanationNews {
   readonly findings: readonly {
-    /** Stable, such as `lock.waiting`. */
+    /** Stable identifier, such as `lock.waiting`. */
     readonly code: string;
     readonly level: "good" | "note" | "warning" | "problem";
     readonly text: string;
-    /** What to type next. */
+    /** A suggested shell command. */
     readonly advice?: string;
   }[];
 }

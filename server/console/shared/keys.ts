@@ -1,24 +1,27 @@
-// What the page of keys asks for and gets.
+// Request and response types of the keys API.
 
-/** A key as the page knows it: its text; for one that is no UTF-8, `base64url:` and its bytes. */
+/**
+ * Lossless string form of a key: the key itself if it is valid UTF-8, otherwise `base64url:` followed by its encoded
+ * bytes.
+ */
 export type KeyId = string;
 
-/** A key as it is shown: in one line, with signs that nobody sees, and bytes that are no text, written out. */
+/** A key with its single-line display name, in which control characters and invalid bytes are escaped. */
 export interface NamedKey {
   readonly id: KeyId;
   readonly name: string;
 }
 
-/** One thing in a folder: a key, or another folder, whose id ends with a slash. */
+/** A direct child of a prefix: either a key or a child prefix, whose ID ends with a slash. */
 export interface FolderEntry extends NamedKey {
   readonly isFolder: boolean;
 }
 
 export interface FolderPage {
   readonly entries: readonly FolderEntry[];
-  /** Where the next page begins; absent at the end. */
+  /** Start of the next page; absent on the last page. */
   readonly next?: string;
-  /** Not all keys may be read: these are the places that may. */
+  /** True if the user cannot read the whole prefix. `entries` then lists the readable keys and prefixes. */
   readonly isLimited?: boolean;
 }
 
@@ -27,17 +30,17 @@ export interface KeyPage {
   readonly next?: string;
 }
 
-/** One line of a search. */
+/** One message of a search stream. */
 export interface SearchNews {
   readonly found: readonly NamedKey[];
-  /** Keys that were looked at, of `total`. */
+  /** Number of keys scanned so far, out of `total`. */
   readonly searched: number;
   readonly total: number;
-  /** In the last line: whether everything was looked at, or there was too much to show. */
+  /** Set in the last message: `all` if every key was scanned, `full` if the result limit was reached. */
   readonly end?: "all" | "full";
 }
 
-/** A value as text, or in base64 where it is none. */
+/** A value as UTF-8 text, or as base64 if it is binary. */
 export interface ValueText {
   readonly text: string;
   readonly encoding: "utf-8" | "base64";
@@ -48,19 +51,19 @@ export interface StoredKey extends NamedKey {
   readonly value: ValueText;
   readonly createRevision: number;
   readonly modRevision: number;
-  /** Times it was written since it was made. */
+  /** Number of writes since the key was created. */
   readonly version: number;
-  /** Hexadecimal; absent for none. */
+  /** In hex; absent if the key has no lease. */
   readonly leaseId?: string;
-  /** Until the lease ends, if nobody keeps it alive. */
+  /** Remaining TTL of the lease. */
   readonly leaseLeftMs?: number;
-  /** What the value says, where it is YAML, as JSON. */
+  /** The value converted to JSON, if it is YAML. */
   readonly yaml?: string;
 }
 
-/** Writes a key, if nobody has since `revision`; with 0, if there is none. */
+/** Puts a key if its mod revision equals `revision`. Use 0 to create a key. */
 export interface PutOrder {
-  /** Its id, or, for a new one, `name` as somebody has typed it. */
+  /** ID of an existing key. For a new key, send the text that the user entered as `name` instead. */
   readonly key?: KeyId;
   readonly name?: string;
   readonly value: Pick<ValueText, "text" | "encoding">;
@@ -71,7 +74,7 @@ export interface PutWireResponse extends NamedKey {
   readonly revision: number;
 }
 
-/** Details of the error `CHANGED`: how the key is now; `null` for gone. */
+/** Details of a `CONFLICT` error: the current key, or `null` if it was deleted. */
 export interface Collision {
   readonly current: StoredKey | null;
 }
@@ -86,7 +89,7 @@ export interface FolderSize extends NamedKey {
   readonly revision: number;
 }
 
-/** Deletes some of a folder's keys: those that nobody has written since `revision`, from `from` on. */
+/** Deletes one page of keys under a prefix, starting at `from`. Keys modified after `revision` are skipped. */
 export interface DeleteSomeOrder {
   readonly folder: KeyId;
   readonly revision: number;
@@ -95,29 +98,29 @@ export interface DeleteSomeOrder {
 
 export interface DeleteSomeAnswer {
   readonly deleted: number;
-  /** Keys that were written meanwhile, and stay. */
+  /** Number of keys skipped because they were modified. */
   readonly kept: number;
   readonly next?: string;
 }
 
-/** One line of what happens to keys. */
+/** One message of a watch stream. */
 export interface ChangeNews {
   readonly changes: readonly KeyChange[];
-  /** More happened than is told. */
+  /** Number of events dropped since the previous message. */
   readonly left: number;
-  /** Whether a member watches now. What happens while none does comes afterwards. */
+  /** False while the watch is disconnected. Missed events are delivered after it reconnects. */
   readonly isLive: boolean;
 }
 
 export interface KeyChange extends NamedKey {
   readonly kind: "create" | "update" | "delete";
   readonly revision: number;
-  /** The start of the value. */
+  /** A truncated preview of the value. */
   readonly value?: string;
   readonly bytes?: number;
 }
 
-/** One thing that happened to a key. */
+/** A put or delete in the history of a key. */
 export type KeyVersion =
   | {
       readonly kind: "put";
@@ -132,11 +135,11 @@ export type KeyVersion =
 export interface KeyHistory {
   /** Newest first. */
   readonly versions: readonly KeyVersion[];
-  /** What lies before the last of them. */
+  /** Why the history ends where it does. */
   readonly before: "nothing" | "compacted" | "more" | "unknown";
 }
 
-/** Where a key stands, without its value; 0: there is none. */
+/** The mod revision of a key, or 0 if the key does not exist. */
 export interface KeyRevision {
   readonly revision: number;
 }

@@ -1,37 +1,37 @@
-// What the page of leases shows. Ids are hexadecimal, as etcdctl shows them.
+// Response types of the leases API. Lease IDs are in hex, as etcdctl prints them.
 
 export interface LeasePage {
-  /** How many there are, and how many of them were found. */
+  /** Total number of leases; `found` is the number that match the search. */
   readonly total: number;
   readonly found: number;
-  /** Counted from 0. */
+  /** Zero-based. */
   readonly page: number;
   readonly pageSize: number;
   readonly leases: readonly LeaseView[];
-  /** Why keys were not, or not all, looked through. */
+  /** Whether the key prefix search was complete, was truncated or was denied. */
   readonly keySearch: "whole" | "partial" | "denied";
 }
 
 export interface LeaseView {
   readonly id: string;
   readonly ttlMs: number;
-  /** At the moment of the answer; 0 when it is about to end. */
+  /** Remaining TTL at the time of the response; 0 if the lease is about to expire. */
   readonly remainingMs: number;
-  /** Absent where the account may not read one of its keys. */
+  /** Absent if the user cannot read all attached keys. */
   readonly keyCount?: number | undefined;
-  /** The first of its keys. */
+  /** The first few attached keys. */
   readonly keys: readonly LeasedKey[];
 }
 
-/** As people read them: what cannot be seen is written out, and what is longer than anybody reads ends in `…`. */
+/** An attached key, formatted for display: control characters are escaped and long strings end in `…`. */
 export interface LeasedKey {
   readonly key: string;
   readonly use: KeyUse;
-  /** Of the lock, the service and so on; of a plain key the key itself. */
+  /** Name of the lock, service or other resource. For a plain key, the key itself. */
   readonly name: string;
-  /** The name itself, for addresses. Absent where it is too long or no text. */
+  /** The unescaped name, for links. Absent if it is too long or not valid UTF-8. */
   readonly exactName?: string | undefined;
-  /** Who it belongs to, as far as that was written down: an address, or a host and a process id. */
+  /** The owner, if the value records one: an address, or a host and process ID. */
   readonly owner?: string | undefined;
 }
 
@@ -45,6 +45,6 @@ export type KeyUse =
   | "member"
   | "item"
   | "message"
-  /** What a recipe writes to know whether its last change was carried out. */
+  /** An idempotency key, which lets a recipe determine whether its last write was applied. */
   | "receipt"
   | "key";

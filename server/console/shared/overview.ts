@@ -1,14 +1,14 @@
-// What the overview shows. Times are ages in milliseconds at the moment of the answer: the browser's clock may tell another
-// time than the console's.
+// Response types of the overview API. Times are ages in milliseconds rather than timestamps, because the browser's
+// clock may differ from the console's.
 
 export interface Overview {
-  /** Absent while no member has answered. */
+  /** Absent until a member has responded. */
   readonly clusterId?: string | undefined;
-  /** Age of the last look at the members. */
+  /** Time since the last poll. */
   readonly ageMs: number;
-  /** For so long the console has been watching without a pause. */
+  /** How long the console has been polling without interruption. */
   readonly watchedMs: number;
-  /** What was looked at and how it is, the worst first. */
+  /** Results of the health checks, most severe first. */
   readonly findings: readonly OverviewFinding[];
   readonly members: readonly OverviewMember[];
   /** Newest first. */
@@ -20,61 +20,61 @@ export interface OverviewFinding {
   readonly code: string;
   readonly level: "good" | "note" | "warning" | "problem";
   readonly text: string;
-  /** What to type. */
+  /** A suggested shell command. */
   readonly advice?: string | undefined;
 }
 
 export interface OverviewMember {
   readonly id: string;
-  /** Empty until it has started for the first time. */
+  /** Empty until the member has started for the first time. */
   readonly name: string;
   readonly role: "leader" | "follower" | "learner";
   readonly address: string;
   readonly version?: string | undefined;
-  /** How long it took to answer. Absent: it did not, or does not tell its status. */
+  /** Response time of the Status RPC; absent if the RPC failed. */
   readonly answerMs?: number | undefined;
   readonly silence?: Silence | undefined;
-  /** Entries that are committed and not yet applied there. */
+  /** Number of committed entries that the member has not applied yet. */
   readonly lag?: number | undefined;
   readonly revision?: number | undefined;
   readonly store?: StoreSize | undefined;
-  /** Absent where its page of metrics cannot be had. */
+  /** Absent if the member's metrics endpoint is unavailable. */
   readonly keys?: number | undefined;
   readonly hasMetrics: boolean;
-  /** Such as `NOSPACE`. */
+  /** Active alarms, such as `NOSPACE`. */
   readonly alarms: readonly string[];
 }
 
-/** A member that does not answer. */
+/** Why a member is unreachable, and for how long. */
 export interface Silence {
   readonly reason: string;
   readonly lastedMs: number;
-  /** It was silent already when the console began to watch. */
+  /** True if the member was already unreachable at the first poll. */
   readonly isOlder: boolean;
 }
 
 export interface StoreSize {
-  /** What counts against the quota. */
+  /** Size that counts against the storage quota. */
   readonly usedBytes: number;
   readonly quotaBytes?: number | undefined;
 }
 
 export interface LeaderChange {
   readonly ageMs: number;
-  /** Names, or ids of members without one. Absent: there was no leader. */
+  /** Member name, or the ID if it has none. Absent if there was no leader. */
   readonly from?: string | undefined;
   readonly to?: string | undefined;
 }
 
-/** One entry for each look, oldest first; `null` where nothing could be had. */
+/** One sample per poll, oldest first. A missing sample is `null`. */
 export interface Timeline {
   readonly agesMs: readonly number[];
-  /** Calls that ended, of all members together. */
+  /** Rate of completed requests, summed over all members. */
   readonly requestsPerSecond: readonly (number | null)[];
-  /** What 99 of 100 calls took at most, at the member where it was worst. */
+  /** Request latency (p99) of the slowest member. */
   readonly latencyMs: readonly (number | null)[];
-  /** The same for writing the log to the disk. */
+  /** WAL fsync latency (p99) of the slowest member. */
   readonly diskSyncMs: readonly (number | null)[];
-  /** How long the slowest member took to tell its status. */
+  /** Status RPC response time of the slowest member. */
   readonly answerMs: readonly (number | null)[];
 }

@@ -1,78 +1,83 @@
-// What the pages of services show. Ages are told rather than times: the clocks of the console and of the browser may differ.
+// Request and response types of the services API. Times are ages rather than timestamps, because the browser's clock
+// may differ from the console's.
 
-/** How many instances say the same of themselves. */
+/** Number of instances with the same version or zone. */
 export interface Share {
   readonly name: string;
   readonly count: number;
 }
 
-/** A service that has instances. */
+/** A service with at least one instance. */
 export interface ServiceRow {
   readonly name: string;
-  /** Processes that share an address are one. */
+  /** Processes that share an address count as one instance. */
   readonly instances: number;
-  /** The most frequent first; the rarest may be left out. */
+  /** The most common versions, in descending order of instance count. */
   readonly versions: readonly Share[];
   readonly zones: readonly Share[];
-  /** Since its last change, as far as the console knows. */
+  /** Time since the last known change. */
   readonly unchangedMs: number;
   /**
-   * How that is known:
-   * - `seen`: the console was looking;
-   * - `registered`: its youngest instance registered then; who has left since, before the console looked, is not known;
-   * - `watched`: the console has been looking for so long, and nothing has happened.
+   * How `unchangedMs` was determined:
+   * - `seen`: the console observed the change.
+   * - `registered`: from the newest instance's registration time. Removals before the console started watching are
+   *   unknown.
+   * - `watched`: nothing has changed since the console started watching.
    */
   readonly changeSource: "seen" | "registered" | "watched";
 }
 
-/** One line of the live list. */
+/** One message of the service list stream. */
 export interface ServicesNews {
-  /** `services` are all that there are; otherwise those that have changed. */
+  /** True if `services` is the full list, false if it contains only changed services. */
   readonly isWhole: boolean;
   readonly services: readonly ServiceRow[];
-  /** Names of those that have no instances any more. */
+  /** Names of services whose last instance was removed. */
   readonly gone: readonly string[];
-  /** How many more there are than can be shown. */
+  /** Number of services omitted because of the list limit. */
   readonly leftOut: number;
-  /** How old the list is because the cluster does not answer; 0 while it does. */
+  /** How long the list has been stale because the cluster is unavailable; 0 if it is current. */
   readonly staleMs: number;
 }
 
-/** One registered process. */
+/** A registered service instance. */
 export interface InstanceRow {
   readonly key: string;
-  /** Of its registration; absent for what other programs have registered. */
+  /** Registration ID; absent for instances registered by other client libraries. */
   readonly instanceId?: string;
   readonly address: string;
-  /** The name that it gave to its place; the address where it gave none. */
+  /** The ID that the instance registered with, which defaults to its address. */
   readonly id: string;
   /**
-   * - `alive`: it has renewed its lease in time;
-   * - `silent`: it has not renewed it for more than half of its time, and may be gone soon;
-   * - `unbound`: it has no lease, so it stays whatever becomes of its process;
-   * - `leaving`: it is about to go, or was asked to.
+   * - `alive`: the lease is being renewed on time.
+   * - `overdue`: more than half of the TTL has elapsed since the last renewal.
+   * - `unbound`: the instance has no lease, so it stays registered even if its process exits.
+   * - `leaving`: the instance is deregistering or has been asked to drain.
    */
   readonly health: "alive" | "silent" | "unbound" | "leaving";
-  /** Since it registered, by the clock of its own machine; absent for what other programs have registered. */
+  /**
+   * Time since registration, based on the instance's own clock; absent for instances registered by other client
+   * libraries.
+   */
   readonly ageMs?: number;
-  /** Time left unless it gives a sign of life. */
+  /** Remaining TTL of its lease. */
   readonly remainingMs?: number;
-  /** What a sign of life gives it. */
+  /** Granted TTL of its lease. */
   readonly ttlMs?: number;
   readonly leaseId?: string;
   readonly weight: number;
   readonly version?: string;
   readonly zone?: string;
   readonly tags: readonly string[];
-  /** JSON. */
+  /** JSON-encoded metadata. */
   readonly metadata: string;
-  /** It was too long, and `metadata` is its beginning. */
+  /** True if `metadata` was truncated. */
   readonly isMetadataCut: boolean;
-  /** Revision of its last change. */
+  /** Mod revision of the instance's key. */
   readonly revision: string;
 }
 
-/** An instance that was taken off the list from this console, and can be put back. */
+/** An instance that was drained through this console and can be resumed. */
 export interface Drained {
   readonly key: string;
   readonly address: string;
@@ -80,7 +85,7 @@ export interface Drained {
   readonly sinceMs: number;
 }
 
-/** Which instance is to leave the list, or to come back. */
+/** Identifies the instance to drain or resume. */
 export type InstanceOrder = Pick<InstanceRow, "key" | "address" | "instanceId">;
 
 export interface OrderAnswer {
@@ -93,29 +98,29 @@ export interface OrderAnswer {
   readonly result: "done" | "unconfirmed" | "removed" | "notFound";
 }
 
-/** An instance that is gone. */
+/** An instance that was removed from its service. */
 export interface Departure {
   readonly address: string;
   readonly id: string;
   readonly version?: string;
   readonly zone?: string;
-  /** `farewell`: it said that it goes. `vanished`: its lease ran out, or somebody deleted it. */
+  /** `deregistered`: graceful deregistration. `vanished`: the lease expired or the key was deleted. */
   readonly how: "farewell" | "vanished";
-  /** Since then; absent where only the store's history tells of it, which knows no times. */
+  /** Time since removal; absent if it is known only from MVCC history, which has no timestamps. */
   readonly goneMs?: number;
   readonly revision: string;
 }
 
-/** One line about one service. */
+/** One message of the stream for a single service. */
 export interface ServiceNews {
   readonly instances: readonly InstanceRow[];
   readonly versions: readonly Share[];
-  /** How many more there are than can be shown. */
+  /** Number of instances omitted because of the list limit. */
   readonly leftOut: number;
   readonly drained: readonly Drained[];
-  /** The latest first. */
+  /** Most recent first. */
   readonly departures: readonly Departure[];
-  /** The console has followed the service for so long. */
+  /** How long the console has been watching the service. */
   readonly watchedMs: number;
   readonly staleMs: number;
 }

@@ -1,7 +1,7 @@
-// What the server and the pages both know. Only types: neither side's code reaches the other.
+// Types shared by the server and the UI. This directory contains only types, so neither side imports the other's code.
 
 export interface SessionState {
-  /** The cluster has accounts, and this browser is nobody yet. */
+  /** True if auth is enabled and the browser has no session. */
   readonly isLoginNeeded: boolean;
   readonly user?: string;
   readonly mayWrite: boolean;

@@ -1,29 +1,29 @@
-// Taking keys out as a file, and bringing them in.
+// Request and response types of the import and export API.
 
 export type TransferFormat = "jsonl" | "yaml";
 
-/** Some whole entries of a file. */
+/** A chunk of an import file that contains only complete entries. */
 export interface ImportOrder {
   readonly format: TransferFormat;
   readonly text: string;
-  /** Keys that hung on a lease are left out, unless this is true: then nobody deletes them any more. */
+  /** Whether to import keys that had a lease when exported. New keys are created without a lease and never expire. */
   readonly withLeased: boolean;
 }
 
-/** Writes them; what was written after `revision` stays as it is. */
+/** Applies an import. Keys modified after `revision` are left unchanged. */
 export interface ApplyOrder extends ImportOrder {
   readonly revision: number;
 }
 
 export type ImportKind = "new" | "different" | "same" | "leased" | "newer";
 
-/** What was found, or done. */
+/** Result of an import or an import preview. */
 export interface ImportAnswer {
-  /** Of the store, when it was compared. */
+  /** Store revision at the time of the comparison. */
   readonly revision: number;
   readonly counts: { readonly [Kind in ImportKind]: number };
-  /** Some of the keys that are new or different. */
+  /** A sample of the keys that differ from the store. */
   readonly examples: readonly { readonly id: string; readonly name: string; readonly kind: ImportKind }[];
-  /** The file says that it is whole, and how many keys it has. */
+  /** Key count from the file's trailer, if this chunk contains it. */
   readonly end?: number;
 }

@@ -1,4 +1,4 @@
-// A folder as a file, as it was at one moment.
+// Exports all keys under a prefix at a single revision.
 import { bytes, type Client } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { rangeOf, spanOf } from "../keys/key-span.ts";

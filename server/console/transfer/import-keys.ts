@@ -1,21 +1,21 @@
-// Brings keys in, in transactions that no other client waits for long. Each demands that its keys are what they were when somebody
-// looked at what would change.
+// Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
+// being unchanged since the preview.
 import { bytes, type Client, type Compare, compare, type KeyInfo, op } from "../../../sdk/index.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
 import { named } from "../keys/key-id.ts";
 import type { ImportAnswer, ImportKind } from "../shared/transfer.ts";
 import type { Entry } from "./entries.ts";
 
-/** Members take 128 operations in a transaction, those within others included, and 1.5 MiB. */
+/** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
 const batchKeysMax = 60;
 const batchBytesMax = 512 * 1024;
 const examplesMax = 100;
-/** Somebody writes the same keys at the same time: they have so many chances to be first. */
+/** Attempts per batch when concurrent writes make its transaction fail. */
 const attemptsMax = 5;
 
 export interface ImportOptions {
   readonly withLeased: boolean;
-  /** Write what is new or different, unless it was written after this revision. `undefined`: only compare. */
+  /** Write new and changed keys, except those modified after this revision. If omitted, only compare (dry run). */
   readonly until?: number;
   readonly signal: AbortSignal;
 }
@@ -95,7 +95,7 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
 
 const asNewer = (one: Compared): Compared => (one.kind === "same" ? one : { ...one, kind: "newer" });
 
-/** The member compares: no value comes back for it. */
+/** Compares values on the server, so no values are transferred back. */
 async function compareBatch(
   client: Client,
   batch: readonly Entry[],

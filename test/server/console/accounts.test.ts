@@ -8,7 +8,7 @@ import { startTestServer } from "../../../server/testing/index.ts";
 import { type AskOptions, ask, textOf } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
-test("accounts are made, given rights, and switched on; who has few sees their own places", async () => {
+test("creates users and roles, enables auth, and limits a non-root user to readable prefixes", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -73,7 +73,7 @@ test("accounts are made, given rights, and switched on; who has few sees their o
   assert.equal((await client.auth.status()).isEnabled, false);
 });
 
-test("an order that is none is refused", async () => {
+test("rejects a malformed RBAC request", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   const wrong = [

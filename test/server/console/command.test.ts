@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 
-test("`console` says what is wrong with a flag before it begins", async () => {
+test("`console` rejects invalid flags before it starts", async () => {
   for (const [flags, words] of [
     [
       ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
@@ -14,6 +14,6 @@ test("`console` says what is wrong with a flag before it begins", async () => {
     const { status, stderr } = await runInProcess(["console", "--listen-addr=127.0.0.1:0", ...flags]);
     assert.notEqual(status, 0);
     assert.match(stderr, words);
-    assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
+    assert.doesNotMatch(stderr, /\n {4}at /, "a usage error must not print a stack trace");
   }
 });

@@ -1,4 +1,4 @@
-// Who holds what and who waits, as the console finds it without an index.
+// Discovery of lock holders and waiters through their leases.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
@@ -13,7 +13,7 @@ import { waitFor } from "../../support/wait.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
-test("keys of every layout are told apart, and what is something else is left alone", () => {
+test("recognizes the lock key layouts of all clients and ignores other keys", () => {
   const lease = 0x694d7a1bn;
   const read = (key: string): string => {
     const found = readOwnedKey(key, lease);
@@ -53,14 +53,14 @@ async function contend(one: Client, two: Client): Promise<void> {
   await queue.take();
 }
 
-testEachStore("everything that is held is found, with who holds it and who waits", async (member) => {
+testEachStore("lists locks, elections, semaphores and queues with their holders and waiters", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await contend(one, two);
   const look = async (): Promise<Coordination> => (await ask<Coordination>(server, "/coordination")).body;
   await waitFor(
-    "all stand in line",
+    "both waiters are listed",
     async () => (await look()).owned.reduce((all, { waiting }) => all + waiting, 0) === 2,
   );
   const { owned, queues, isCut, isHidden } = await look();
@@ -80,7 +80,7 @@ testEachStore("everything that is held is found, with who holds it and who waits
   assert.deepEqual([isCut, isHidden], [false, false]);
 });
 
-testEachStore("a holder is made to let go: of one thing, or of all that its session has", async (member) => {
+testEachStore("force-releases a lock by deleting its key or revoking its lease", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -88,7 +88,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   const held = await new Mutex(one, "l/lock").acquire();
   const other = await new Mutex(one, "l/other").acquire();
   const next = new Mutex(two, "l/lock").acquire();
-  await waitFor("somebody waits", async () => (await detail()).lines[0]?.waiters.length === 1);
+  await waitFor("the waiter is listed", async () => (await detail()).lines[0]?.waiters.length === 1);
   const order = ({ key, token, leaseId }: Party, scope: string) => ({ body: { key, token, leaseId, scope } });
 
   const [holder] = (await detail()).lines[0]!.holders;
@@ -96,7 +96,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   assert.equal((await ask(server, "/coordination/release", order({ ...holder, token: "1" }, "key"))).status, 409);
   assert.equal((await ask(server, "/coordination/release", order(holder, "all"))).status, 400);
   assert.equal((await ask(server, "/coordination/release", order(holder, "key"))).status, 200);
-  await waitFor("its holder knows", () => held.lost !== undefined);
+  await waitFor("the holder detects the loss", () => held.lost !== undefined);
   assert.equal(other.lost, undefined);
 
   const taken = await next;
@@ -109,9 +109,9 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   );
 
   assert.equal((await ask(server, "/coordination/release", order(lines[0]!.holders[0]!, "lease"))).status, 200);
-  await waitFor("its holder knows", () => taken.lost !== undefined);
+  await waitFor("the holder detects the loss", () => taken.lost !== undefined);
   assert.deepEqual((await detail()).lines, []);
-  // Names without a holder are remembered, and cost nothing.
+  // A released lock keeps its history but is not listed.
   const { owned } = (await ask<Coordination>(server, "/coordination")).body;
   assert.deepEqual(
     owned.map(({ name }) => name),
@@ -120,7 +120,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   assert.equal((await detail()).earlier.length, 2);
 });
 
-testEachStore("who may read a part of the store sees what is held there", async (member) => {
+testEachStore("a non-root user sees only the locks under readable prefixes", async (member) => {
   await using client = await connect(member.endpoint);
   await using elsewhere = await connect(member.endpoint);
   const { users, roles } = client.auth;

@@ -5,7 +5,7 @@ import { connect, op } from "../../../sdk/index.ts";
 import { readChildren, spansAhead } from "../../../server/console/keys/folder.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 
-test("what lies ahead is cut into pieces without gaps, small ones first", () => {
+test("splitRange returns contiguous subranges, smallest first", () => {
   const to = "f0";
   const spans = spansAhead("f/", { from: "f/service-17/", to });
   assert.equal(spans[0]?.from, "f/service-17/");
@@ -16,7 +16,7 @@ test("what lies ahead is cut into pieces without gaps, small ones first", () => 
   assert.notEqual(pieceOf("f/service-20/"), pieceOf("f/t/"));
 });
 
-test("a folder whose keys are too many to count has the same children, page by page", async () => {
+test("listing children page by page gives the same result when the range is split", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   const part = fc.string({ unit: fc.constantFrom("a", "b", "0", "-", "/", "\xff"), minLength: 1, maxLength: 6 });

@@ -47,7 +47,7 @@ async function idsIn(server: ConsoleServer, folder: string): Promise<readonly st
   return ids;
 }
 
-test("a folder lists its keys and folders, whatever their names and however much is in them", async () => {
+test("lists the child keys and prefixes of a prefix, for any names and subtree sizes", async () => {
   const names = ["a", "a/", "a/b", "a//c", "a-b/c", "a0", "b/x/y/z", "ab/1", "ab/2", "é/ü"];
   const crowd = Array.from({ length: 300 }, (_, index) => `crowd/${index}/x`);
   const one = Array.from({ length: 300 }, (_, index) => `one/deep/${index}`);
@@ -59,14 +59,14 @@ test("a folder lists its keys and folders, whatever their names and however much
   assert.deepEqual(
     entries.map(({ isFolder }) => isFolder),
     [false, true, false],
-    "a folder is not in itself",
+    "a prefix is not its own child",
   );
   assert.deepEqual(await idsIn(server, "one/"), ["one/deep/"]);
   assert.equal((await idsIn(server, "one/deep/")).length, 300);
   assert.deepEqual([...(await idsIn(server, "crowd/"))].sort(), crowd.map((name) => name.slice(0, -1)).sort());
 });
 
-test("keys that are no text have ids that lead to them, and names that show their bytes", async () => {
+test("binary keys have resolvable IDs and escaped display names", async () => {
   const key = Uint8Array.of(0x61, 0x2f, 0xff, 0x0a);
   await using stood = await stage([
     [key, "1"],
@@ -89,7 +89,7 @@ const linesOf = <Line>(text: string): readonly Line[] =>
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line));
 
-test("a search finds a text anywhere in names, tells how far it is, and stops where it is too much", async () => {
+test("search matches substrings, reports progress and stops at the result limit", async () => {
   const many = Array.from({ length: 1_500 }, (_, index): [string, string] => [`many/Item-${index}`, ""]);
   await using stood = await stage([...many, ["other/thing", ""]]);
   const search = async (text: string) =>
@@ -105,7 +105,7 @@ test("a search finds a text anywhere in names, tells how far it is, and stops wh
   assert.equal(frequent.at(-1)?.end, "full");
 });
 
-test("a write that meets another one changes nothing and brings what is there", async () => {
+test("a conflicting write changes nothing and returns the current key", async () => {
   await using stood = await stage([["a", "first"]]);
   const { client, server } = stood;
   const value = { text: "mine", encoding: "utf-8" };
@@ -130,7 +130,7 @@ interface Current {
 const currentOf = ({ body }: Answer<unknown>): Current | undefined =>
   (body as { readonly error: { readonly details: { readonly current: Current } } }).error.details.current;
 
-test("a write keeps the lease, and bytes as they are", async () => {
+test("a write preserves the lease and binary values", async () => {
   await using stood = await stage([]);
   const { client, server } = stood;
   const lease = await client.lease.grant({ ttl: "60s" });
@@ -141,7 +141,7 @@ test("a write keeps the lease, and bytes as they are", async () => {
   assert.deepEqual([stored?.leaseId, [...stored!.value]], [lease.id, [0, 255, 10]]);
 });
 
-test("the history of a key goes back to its creation, and further when asked to", async () => {
+test("key history stops at the key's creation unless all generations are requested", async () => {
   await using stood = await stage([]);
   const { client, server } = stood;
   for (const value of ["1", "2"]) await client.kv.put("a", value);
@@ -155,7 +155,7 @@ test("the history of a key goes back to its creation, and further when asked to"
   assert.deepEqual(await history("&all"), ["3", "gone", "2", "1", "nothing"]);
 });
 
-test("deleting a folder leaves what was written since it was counted, and everything beside it", async () => {
+test("deleting a prefix keeps keys modified after the count and keys outside the prefix", async () => {
   const keys = Array.from({ length: 1_200 }, (_, index): [string, string] => [`f/${index}`, "1"]);
   await using stood = await stage([...keys, ["f", "1"], ["f0", "1"]]);
   const { client, server } = stood;
@@ -170,7 +170,7 @@ test("deleting a folder leaves what was written since it was counted, and everyt
   );
 });
 
-test("what is sent in a wrong form is refused with a sentence", async () => {
+test("rejects malformed key requests with status 400", async () => {
   await using stood = await stage([]);
   const wrong: readonly (readonly [string, unknown?])[] = [
     ["/keys/key?key="],

@@ -32,14 +32,14 @@ after(async () => {
 const find = async (text: string): Promise<LeasePage> =>
   (await ask<LeasePage>(shown, `/leases?find=${encodeURIComponent(text)}`)).body;
 
-/** What hangs on the only lease with a key that begins like this. */
+/** Returns the keys attached to the single lease that matches `prefix`. */
 async function usesBelow(prefix: string): Promise<readonly Omit<LeasedKey, "key">[]> {
   const { leases } = await find(prefix);
   assert.equal(leases.length, 1);
   return leases[0]!.keys.map(({ use, name, owner }) => ({ use, name, owner }));
 }
 
-test("what hangs on a lease is named by what it means", async () => {
+test("classifies attached keys as locks, elections, instances or plain keys", async () => {
   const owner = `${(await import("node:os")).hostname()}, ${process.pid}`;
   const session = await openSession(client, { ttl: "60s" });
   await new Mutex(client, "orders/42", { session }).acquire();
@@ -57,12 +57,12 @@ test("what hangs on a lease is named by what it means", async () => {
   assert.deepEqual(await usesBelow("plain/"), [{ use: "key", name: "plain/<b>\\u{202e}", owner: undefined }]);
 });
 
-test("many leases come in pages, and each is found by a part of its id", async () => {
+test("paginates leases and finds them by ID substring", async () => {
   const ids = await Promise.all(
     Array.from({ length: 120 }, async (_, index) => (await client.lease.grant({ ttl: `${100 + index}s` })).id),
   );
   const load = async (): Promise<LeasePage> => (await ask<LeasePage>(shown, "/leases")).body;
-  await waitFor("all are listed", async () => (await load()).total >= ids.length);
+  await waitFor("all leases are listed", async () => (await load()).total >= ids.length);
   const first = await load();
   const last = (await ask<LeasePage>(shown, "/leases?page=999")).body;
   assert.equal(first.leases.length, first.pageSize);
@@ -74,7 +74,7 @@ test("many leases come in pages, and each is found by a part of its id", async (
   assert.equal((await ask(shown, "/leases?page=-1")).status, 400);
 });
 
-test("however many pages are open, the cluster is asked for each lease once in a while", async () => {
+test("concurrent reads of a lease share one RPC", async () => {
   const { id } = await client.lease.grant({ ttl: "60s" });
   let questions = 0;
   const counting = client.clone();
@@ -90,7 +90,7 @@ test("however many pages are open, the cluster is asked for each lease once in a
   await counting.close();
 });
 
-test("what a leader proclaims later is shown with its lease", async () => {
+test("shows a leader's newly proclaimed value after the cache expires", async () => {
   const session = await openSession(client, { ttl: "60s" });
   const leadership = await new Election(client, "moving", { session }).campaign("here");
   const clock = new VirtualClock();
@@ -102,7 +102,7 @@ test("what a leader proclaims later is shown with its lease", async () => {
   assert.equal(await owner(), "there");
 });
 
-test("whoever is about to revoke a lease is told the keys that it has now", async () => {
+test("the lease detail bypasses the cache and lists the current keys", async () => {
   const { id } = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("growing/1", "x", { leaseId: id });
   assert.equal((await usesBelow("growing/")).length, 1);
@@ -110,7 +110,7 @@ test("whoever is about to revoke a lease is told the keys that it has now", asyn
   assert.equal((await ask<LeaseView>(shown, `/leases/${formatLeaseId(id)}`)).body.keyCount, 2);
 });
 
-test("a lease is revoked with its keys, once", async () => {
+test("revoking a lease deletes its keys, and revoking it again returns 404", async () => {
   const { id } = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("going/1", "x", { leaseId: id });
   const path = `/leases/${formatLeaseId(id)}`;
@@ -129,7 +129,7 @@ test("a lease is revoked with its keys, once", async () => {
   assert.equal((await ask(shown, "/leases/nonsense")).status, 400);
 });
 
-test("who may not read the keys of a lease sees its time", async () => {
+test("a user who cannot read a lease's keys still sees its TTL", async () => {
   await using closed = await startTestServer();
   await using root = await connect(closed.endpoint);
   const { id } = await root.lease.grant({ ttl: "60s" });
@@ -147,7 +147,7 @@ test("who may not read the keys of a lease sees its time", async () => {
   const { body } = await ask<LeaseView>(guarded, `/leases/${formatLeaseId(id)}`, { cookie });
   assert.deepEqual([body.ttlMs, body.keyCount, body.keys], [60_000, undefined, []]);
   assert.equal((await ask(guarded, "/leases", { cookie })).status, 403);
-  // What one may read leads to its lease.
+  // The user can still find a lease through a readable key.
   const { body: found } = await ask<LeasePage>(guarded, "/leases?find=open/", { cookie });
   assert.deepEqual([found.total, found.leases[0]?.keys[0]?.name], [1, "open/1"]);
 });

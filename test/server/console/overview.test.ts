@@ -1,4 +1,4 @@
-// How the cluster is, as the overview asks for it: one watch for all who look.
+// The health monitor behind the overview page.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
@@ -23,7 +23,7 @@ import { startConsole } from "./console.ts";
 interface Watched extends AsyncDisposable {
   readonly watch: HealthWatch;
   readonly client: Client;
-  /** Clients of single members that were made of it. */
+  /** The per-member clients cloned from `client`. */
   readonly members: readonly Client[];
 }
 
@@ -52,10 +52,10 @@ async function watchOf(
   };
 }
 
-test("a member is asked once for all who look, and by nobody when they are gone", async () => {
+test("concurrent requests share one poll, and polling stops when idle", async () => {
   await using server = await startTestServer();
   const times = { everyMs: 5, secondMs: 5, keepMs: 600_000, timeoutMs: 30_000 };
-  // All are gone when the test says so, and not because the machine was busy for a moment.
+  // Skip the clock forward explicitly, so that a slow machine cannot trigger the idle timeout.
   let skippedMs = 0;
   const clock: Clock = { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs };
   await using watched = await watchOf(server, times, clock);
@@ -66,35 +66,35 @@ test("a member is asked once for all who look, and by nobody when they are gone"
   const [seen] = shown;
   assert.equal(seen?.members[0]?.role, "leader");
   assert.equal(seen.members[0].silence, undefined);
-  await waitFor("requests are counted", async () =>
+  await waitFor("a request rate is reported", async () =>
     (await watch.show(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
   );
   skippedMs = times.keepMs;
-  await waitFor("nobody asks any more", () => members.every(({ status }) => status === "closed"));
+  await waitFor("polling stops", () => members.every(({ status }) => status === "closed"));
   await watch.show(client);
-  assert.equal(members.length, 2, "whoever looks next begins anew");
+  assert.equal(members.length, 2, "the next request restarts polling");
 });
 
-test("a member that falls silent is shown with the reason and since when, and answers again", async () => {
+test("reports an unreachable member with the reason, and its recovery", async () => {
   await using server = await startTestServer();
   await using watched = await watchOf(server, { everyMs: 5, secondMs: 5, timeoutMs: 5_000 });
   const { watch, client } = watched;
   const silence = async () => (await watch.show(client)).members[0]?.silence;
   assert.equal(await silence(), undefined);
   server.partition();
-  await waitFor("it is silent", async () => (await silence()) !== undefined);
+  await waitFor("the member is unreachable", async () => (await silence()) !== undefined);
   const found = await silence();
   assert(found !== undefined && found.reason !== "" && !found.isOlder);
   server.heal();
-  await waitFor("it answers", async () => (await silence()) === undefined);
+  await waitFor("the member is reachable", async () => (await silence()) === undefined);
 });
 
-test("with accounts and without a quorum, a member that runs is not said to be dead", async () => {
+test("with auth enabled and no quorum, a running member is not reported as down", async () => {
   const servers = await targets()[0]!.startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
   await using client = await connect({ endpoints: survivor.endpoint, ...patient });
-  await waitFor("both have said where they listen", async () =>
+  await waitFor("both members have published their client URLs", async () =>
     (await client.cluster.list()).members.every(({ clientUrls }) => clientUrls.length > 0),
   );
   const before = await reportCluster(client, { timeoutMs: 30_000 });
@@ -102,7 +102,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   await other.kill();
   await using root = client.clone({ credentials: { username: "root", password: "secret" } });
   let report = before;
-  await waitFor("the leader is missed", async () => {
+  await waitFor("the survivor has no leader", async () => {
     report = await reportCluster(root, { timeoutMs: 1_000, knownMembers: before.members });
     return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   });
@@ -116,7 +116,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   assert.equal(known.members[1]?.failure?.code, "ECONNREFUSED");
 });
 
-test("when the console's only endpoint dies, all members keep their names and the others still answer", async () => {
+test("keeps the member list and polls the other members when the only endpoint fails", async () => {
   const servers = await targets()[0]!.startCluster(2);
   await using asked = servers[0]!;
   await using other = servers[1]!;
@@ -125,16 +125,16 @@ test("when the console's only endpoint dies, all members keep their names and th
     (await watched.watch.show(watched.client)).members
       .map(({ name, address, silence }) => `${name} ${silence === undefined ? address : "silent"}`)
       .join();
-  await waitFor("both answer", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
+  await waitFor("both members are reachable", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
   await asked.kill();
-  // A look that was under way may still have had the list of members.
-  await waitFor("the list is missed", async () =>
+  // A poll that was in flight may still have received the member list.
+  await waitFor("the member list is unavailable", async () =>
     (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.unreachable"),
   );
-  await waitFor("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
+  await waitFor("only one member is unreachable", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });
 
-test("rights that were lent to the watch end with the login that lent them", async () => {
+test("the monitor stops using a user's credentials after that user logs out", async () => {
   await using server = await startTestServer();
   await using watched = await watchOf(server, { everyMs: 5, secondMs: 5 });
   const { watch, client, members } = watched;
@@ -142,15 +142,15 @@ test("rights that were lent to the watch end with the login that lent them", asy
   await client.close();
   await using next = await connect(server.endpoint);
   await watch.show(next);
-  await waitFor("the client of the first is closed", () => members[0]?.status === "closed");
+  await waitFor("the first user's member client is closed", () => members[0]?.status === "closed");
   const { length } = (await watch.show(next)).timeline.agesMs;
-  await waitFor("it goes on", async () => {
+  await waitFor("polling continues", async () => {
     const { timeline, members: shown } = await watch.show(next);
     return timeline.agesMs.length > length && shown[0]?.silence === undefined;
   });
 });
 
-test("what is kept of the past has an end", async () => {
+test("health history is bounded", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   const report = await reportCluster(client);
@@ -163,7 +163,7 @@ test("what is kept of the past has an end", async () => {
   assert.equal(leaderChanges.length, 20);
 });
 
-test("a disk that was slow once is a warning until it has been quick for a while", async () => {
+test("the slow disk warning clears once recent fsyncs are fast", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   const report = await reportCluster(client);
@@ -183,11 +183,11 @@ test("a disk that was slow once is a warning until it has been quick for a while
   const surroundings = await readSurroundings(report);
   const slow = withSyncs(1_000, 200, 0);
   assert(codesOf(undefined, slow).includes("disk.slow"));
-  assert(codesOf(slow, withSyncs(1_000, 400, 60_000)).includes("disk.slow"), "it still is");
-  assert(!codesOf(slow, withSyncs(9_000, 200, 60_000)).includes("disk.slow"), "it is over");
+  assert(codesOf(slow, withSyncs(1_000, 400, 60_000)).includes("disk.slow"), "the disk is still slow");
+  assert(!codesOf(slow, withSyncs(9_000, 200, 60_000)).includes("disk.slow"), "the disk has recovered");
 });
 
-test("with accounts, who is logged in sees how the cluster is, and nobody else", async () => {
+test("with auth enabled, the overview requires a login", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   for (const name of ["root", "ada"]) await client.auth.users.add(name, "secret");

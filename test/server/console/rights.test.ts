@@ -1,4 +1,4 @@
-// What the console remembers is not for those who may not read it any more.
+// Cached views must not be served to a user whose permissions were revoked.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -11,7 +11,7 @@ import { startConsole } from "./console.ts";
 import { lineThat } from "./lines.ts";
 
 for (const target of targets()) {
-  test(`${target.name}: whoever has lost a role is not shown the services that were followed with it`, async (context) => {
+  test(`${target.name}: a user whose role was revoked cannot read the cached service list`, async (context) => {
     const member = await target.start();
     context.after(() => member.dispose());
     await using client = await connect(member.endpoint);

@@ -1,4 +1,4 @@
-// What the console says of services, live.
+// The streaming services API.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
@@ -12,7 +12,7 @@ import { lineThat } from "./lines.ts";
 
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
-test("services are listed with what their instances say, and news come as things happen", async () => {
+test("lists services with their versions and zones, and streams changes", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -38,7 +38,7 @@ test("services are listed with what their instances say, and news come as things
   assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
 
   const gone = await lineThat<ServicesNews>(server, "/services", async (line) => {
-    // Only what a page has been shown can go from it.
+    // A removal is reported only for a service that the stream has already sent.
     if (line.isWhole) {
       await one.close();
       await client.kv.delete("legacy/b:1");
@@ -50,7 +50,7 @@ test("services are listed with what their instances say, and news come as things
   assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
 });
 
-test("one service shows every process with its lease, who leaves, and how", async () => {
+test("streams the instances of a service with their leases and removal reasons", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -79,7 +79,7 @@ test("one service shows every process with its lease, who leaves, and how", asyn
   assert.deepEqual(instances, []);
 });
 
-test("an instance is drained and put back; a console that only shows does neither", async () => {
+test("drains and resumes an instance; a read-only console rejects the request", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -106,7 +106,7 @@ test("an instance is drained and put back; a console that only shows does neithe
   );
 });
 
-test("a page that is opened while the cluster is away is shown how the services were", async () => {
+test("serves the last known services while the cluster is unavailable", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -117,7 +117,7 @@ test("a page that is opened while the cluster is away is shown how the services 
   assert.deepEqual([services[0]?.name, staleMs > 0], ["legacy", true]);
 });
 
-test("whoever may not read all services is told where to look", async () => {
+test("a permission error lists the prefixes that the user can read", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   const { users, roles } = client.auth;

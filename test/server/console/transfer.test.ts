@@ -10,7 +10,7 @@ import { startConsole } from "./console.ts";
 
 const formats: readonly TransferFormat[] = ["jsonl", "yaml"];
 
-test("whatever keys hold comes back from a file as it was", () => {
+test("arbitrary keys and values round-trip through both file formats", () => {
   const part = fc.oneof(
     fc.string({ unit: "binary" }).map((text) => Buffer.from(text, "utf8")),
     fc
@@ -35,7 +35,7 @@ test("whatever keys hold comes back from a file as it was", () => {
   );
 });
 
-test("a folder goes out as a file and comes back: compared first, then written where nobody was quicker", async () => {
+test("exports a prefix, previews the import, and skips keys modified after the preview", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -72,7 +72,7 @@ test("a folder goes out as a file and comes back: compared first, then written w
   }
 });
 
-test("a file that is none is refused with what is wrong in it", async () => {
+test("rejects a malformed import file", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   const wrong: readonly (readonly [TransferFormat, string])[] = [

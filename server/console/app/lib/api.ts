@@ -1,10 +1,11 @@
-// Asks the console's server. Whoever is told that a login is needed tells the shell, which asks for one over the open page.
+// Client for the console API. A `LOGIN_REQUIRED` error updates `session`, which opens the login dialog over the current
+// page.
 import { signal } from "@preact/signals";
 import type { Failure, SessionState } from "../../shared/session.ts";
 import { language } from "./language.ts";
 import { piecesOf } from "./stream.ts";
 
-/** Something could not be done. `code` is stable, see `http/api-error.ts` of the server. */
+/** A failed API request. `code` is stable; see `http/api-error.ts` on the server. */
 export class RequestError extends Error {
   override readonly name = "RequestError";
   readonly code: string;
@@ -22,14 +23,14 @@ export const toRequestError = (error: unknown): RequestError =>
 
 export interface RequestOptions {
   readonly signal?: AbortSignal;
-  /** Nobody did anything: the page refreshes itself. Such requests do not keep a login alive. */
+  /** Marks automatic polling. Background requests do not reset the session's idle timeout. */
   readonly isBackground?: boolean;
 }
 
-/** Who looks and what may be done; `undefined` until the server has said it. */
+/** The current user and write mode; `undefined` until loaded. */
 export const session = signal<SessionState | undefined>(undefined);
 
-/** Grows with every login, so that what failed for want of one is asked again. */
+/** Incremented on every login, so that hooks retry requests that failed without a session. */
 export const loginCount = signal(0);
 
 const base = "/ui/api";
@@ -73,7 +74,7 @@ export async function post<T>(path: string, body: unknown, options: RequestOptio
   return (await send(path, { method: "POST", body: JSON.stringify(body) }, options)).json();
 }
 
-/** What the server sends line by line, as it comes. */
+/** Streams a newline-delimited JSON response. */
 export async function* lines<T>(path: string, options: RequestOptions = {}): AsyncGenerator<T> {
   const { body } = await send(path, {}, options);
   let rest = "";

@@ -1,9 +1,9 @@
-// A file in parts that end where an entry ends, so that a large one needs little memory.
+// Reads an import file in chunks that end at entry boundaries, so that a large file needs little memory.
 import { piecesOf } from "./stream.ts";
 
 export interface FilePart {
   readonly text: string;
-  /** How much of the file is behind it, from 0 to 1. */
+  /** Fraction of the file read so far, from 0 to 1. */
   readonly progress: number;
 }
 
@@ -11,8 +11,10 @@ const partLength = 256 * 1024;
 const entryLengthMax = 12 * 1024 * 1024;
 
 /**
- * `entryStart` is what a line begins with that begins an entry; empty where each line is one. Throws a `TypeError` for bytes that are
- * no text.
+ * Yields the chunks of `file`.
+ *
+ * @param entryStart Prefix of the first line of each entry; empty if every line is an entry.
+ * @throws TypeError if the file is not valid UTF-8.
  */
 export async function* partsOf(file: File, entryStart: string): AsyncGenerator<FilePart> {
   const boundary = `\n${entryStart}`;
@@ -27,7 +29,7 @@ export async function* partsOf(file: File, entryStart: string): AsyncGenerator<F
     if (end > 0) {
       yield { text: rest.slice(0, end), progress: length / file.size };
       rest = rest.slice(end);
-    } else if (rest.length > entryLengthMax) throw new RangeError("an entry is too large");
+    } else if (rest.length > entryLengthMax) throw new RangeError("invalid import file: an entry exceeds 12 MiB");
   }
   yield { text: rest + decoder.decode(), progress: 1 };
 }

@@ -1,21 +1,21 @@
-// JSON as it was written: all digits of every number, and names that come twice. JSON.parse would lose both.
+// A JSON tree that preserves the source text of numbers and keeps duplicate keys. `JSON.parse` loses both.
 
 export type JsonNode =
   | { readonly kind: "leaf"; readonly text: string }
   | { readonly kind: "list" | "map"; readonly entries: readonly JsonEntry[] };
 
 export interface JsonEntry {
-  /** As JSON; absent in a list. */
+  /** The JSON-encoded property name; absent for array items. */
   readonly name?: string;
   readonly node: JsonNode;
 }
 
-/** Deeper than anybody reads; what goes through the tree calls itself. */
+/** Limits nesting, because the parser and the renderers are recursive. */
 const depthMax = 200;
 
 const token = /\s*("[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]:,]|[^\s{}[\]:,"]+)/y;
 
-/** `undefined`: the text is no JSON. */
+/** Returns `undefined` if `text` is not valid JSON or is nested too deeply. */
 export function parseJson(text: string): JsonNode | undefined {
   try {
     JSON.parse(text);
@@ -55,7 +55,7 @@ export function parseJson(text: string): JsonNode | undefined {
   return root[0]?.node;
 }
 
-/** With a line for each entry. */
+/** Pretty-prints JSON with one entry per line. */
 export function formatJson(node: JsonNode, indent = ""): string {
   if (node.kind === "leaf") return node.text;
   const [opening, closing] = node.kind === "map" ? "{}" : "[]";
@@ -84,7 +84,10 @@ export function formatYaml(node: JsonNode, indent = ""): string {
 const plain = /^[A-Za-z_/][\w./@ -]*$/;
 const meansSomethingElse = /^(?:true|false|null|yes|no|on|off|y|n)$/i;
 
-/** A text without quotes where YAML reads the same, in lines where it has some. */
+/**
+ * Formats a scalar. Strings are unquoted when YAML would parse them identically, and multi-line strings use block
+ * style.
+ */
 function yamlLeaf(json: string, indent: string | undefined): string {
   if (!json.startsWith('"')) return json;
   const text = JSON.parse(json) as string;

@@ -1,4 +1,5 @@
-// The pages' languages. Each page has its own texts in all of them, and the compiler holds them to the same names.
+// UI translations. Each component declares its own strings in every language, and the compiler checks that the keys
+// match.
 import { signal } from "@preact/signals";
 
 export type Language = "en" | "zh";
@@ -8,11 +9,11 @@ export const languages: { readonly [L in Language]: string } = { en: "English", 
 export const language = signal<Language>("en");
 
 /**
- * Texts in every language, as a function that gives those of the language that is chosen now.
+ * Declares translations and returns a function that yields the strings of the current language.
  *
  * @example
- * const text = texts({ en: { title: "Leases", left: (n: number) => `${n} s left` }, zh: { title: "租约", left: (n) => `剩余 ${n} 秒` } });
- * <h1>{text().title}</h1>
+ *   const text = texts({ en: { title: "Leases" }, zh: { title: "租约" } });
+ *   <h1>{text().title}</h1>
  */
 export function texts<T>(all: { readonly en: T; readonly zh: NoInfer<T> }): () => T {
   return () => all[language.value];

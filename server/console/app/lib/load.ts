@@ -1,21 +1,21 @@
-// What pages show: asked for once, again after a while, or followed. What was good last stays when an answer does not come.
+// Hooks that fetch, poll and stream API data. The last successful value is kept when a request fails.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, lines, loginCount, type RequestError, toRequestError } from "./api.ts";
 
 export interface Loaded<T> {
-  /** The last good answer. */
+  /** The last successful response. */
   readonly value: T | undefined;
-  /** Why the last request failed; `undefined` while all is well. */
+  /** Error of the last request; `undefined` if it succeeded. */
   readonly error: RequestError | undefined;
-  /** When the value came, in milliseconds since 1970. */
+  /** When `value` was received, in milliseconds since the Unix epoch. */
   readonly loadedAtMs: number;
   reload(): void;
 }
 
 /**
- * Loads from a path, and again every `everyMs` while somebody can see the page. `undefined` for a path loads nothing. A new path
- * forgets the value of the old one.
+ * Fetches `path`, and refetches it every `intervalMs` while the tab is visible. An `undefined` path fetches nothing.
+ * Changing the path discards the previous value.
  */
 export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly everyMs?: number } = {}): Loaded<T> {
   const [state, setState] = useState<{ path?: string; value?: T; error?: RequestError; loadedAtMs: number }>({
@@ -63,14 +63,17 @@ document.addEventListener("visibilitychange", () => {
   isHidden.value = document.hidden;
 });
 
-/** A path to follow only while somebody can see the page: a browser has six connections to the console for all its tabs. */
+/**
+ * Returns `path` only while the tab is visible. Browsers allow six connections per origin across all tabs, so hidden
+ * tabs must not hold streams open.
+ */
 export const whileSeen = (path: string): string | undefined => (isHidden.value ? undefined : path);
 
 const retryMs = 2_000;
 
 /**
- * Follows what the server sends line by line, and begins anew when that ends. `onStart` is called before the first line of each
- * beginning: forget what you have. Returns why nothing comes; `undefined` while all is well.
+ * Subscribes to a stream and reconnects with exponential backoff when it ends. `onStart` is called before the first
+ * message of each connection. Returns the last error, or `undefined` while the stream is healthy.
  */
 export function useLines<T>(
   path: string | undefined,

@@ -5,7 +5,7 @@ export const count = (value: number | string): string =>
 
 const sizes = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
 
-/** Such as `1.5 MiB`. */
+/** Formats a size, such as `1.5 MiB`. */
 export function bytes(value: number): string {
   const power = value < 1 ? 0 : Math.min(sizes.length - 1, Math.floor(Math.log2(value) / 10));
   const scaled = value / 2 ** (10 * power);

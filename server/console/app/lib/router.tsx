@@ -1,4 +1,4 @@
-// Which page is shown. Addresses are those of the browser, so that a page can be sent to somebody, and back leads back.
+// Client-side routing on the History API, so that URLs can be shared and the back button works.
 import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 
@@ -6,7 +6,7 @@ const home = "/ui";
 
 const here = (): string => location.pathname.slice(home.length) || "/";
 
-/** The page's path, such as `/services/billing`, percent-encoded, and what comes after it. */
+/** The current percent-encoded path without the `/ui` base, such as `/services/billing`. */
 export const path = signal(here());
 export const query = signal(new URLSearchParams(location.search));
 
@@ -17,7 +17,7 @@ function update(): void {
 
 window.addEventListener("popstate", update);
 
-/** Goes to another page; `replace` leaves no step to go back to. */
+/** Navigates to a path. `replace` replaces the current history entry instead of adding one. */
 export function navigate(to: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, "", home + to);
   else history.pushState(null, "", home + to);
@@ -46,5 +46,5 @@ export function Link({ to, children, ...rest }: LinkProps): JSX.Element {
   );
 }
 
-/** A path made of parts that may hold anything. */
+/** Builds a path from segments, percent-encoding each one. */
 export const pathTo = (...parts: readonly string[]): string => `/${parts.map(encodeURIComponent).join("/")}`;

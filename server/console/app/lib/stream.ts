@@ -1,10 +1,10 @@
-/** What comes out of a stream, piece by piece. Not every browser can walk through one by itself. */
+/** Iterates over the chunks of a stream. Some browsers do not support async iteration of `ReadableStream`. */
 export async function* piecesOf<T>(stream: ReadableStream<T>): AsyncGenerator<T> {
   const reader = stream.getReader();
   try {
     for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
   } finally {
-    // Whoever stops listening wants no more of it.
+    // Cancel the stream if the consumer stops early.
     await reader.cancel().catch(() => undefined);
   }
 }

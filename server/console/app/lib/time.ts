@@ -1,8 +1,8 @@
-// Times as people say them, and a clock that moves them on.
+// Duration formatting, and a ticking clock for relative times.
 import { signal } from "@preact/signals";
 import { language } from "./language.ts";
 
-/** The time now, in milliseconds since 1970, once a second. */
+/** The current time in milliseconds since the Unix epoch, updated every second while the tab is visible. */
 export const now = signal(Date.now());
 
 window.setInterval(() => {
@@ -16,10 +16,10 @@ const units: readonly (readonly [unit: "day" | "hour" | "minute" | "second", ms:
   ["second", 1_000],
 ];
 
-/** Making one costs far more than using it, and lists say hundreds of ages every second. */
+/** Formatters are cached because they are expensive to create, and tables format hundreds of ages per second. */
 const formats = new Map<string, Intl.NumberFormat>();
 
-/** Such as "3 min" or "2 天": the largest unit alone, rounded down. */
+/** Formats a duration in its largest unit, rounded down, such as "3 min" or "2 天". */
 export function duration(ms: number): string {
   const [unit, unitMs] = units.find(([, size]) => Math.abs(ms) >= size) ?? units[units.length - 1]!;
   const name = `${language.value} ${unit}`;

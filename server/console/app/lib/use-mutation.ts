@@ -1,12 +1,12 @@
-// Sends something that somebody has decided, and keeps what came of it for the page.
+// Hook that sends a write request and tracks its pending and error state.
 import { useState } from "preact/hooks";
 import { post, type RequestError, toRequestError } from "./api.ts";
 
 export interface Sending {
   readonly isBusy: boolean;
-  /** Why the last one was refused. */
+  /** Error of the last request, if it failed. */
   readonly error: RequestError | undefined;
-  /** Whether it was done. */
+  /** Resolves to true if the request succeeded. */
   send(path: string, body: unknown): Promise<boolean>;
 }
 

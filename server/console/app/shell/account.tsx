@@ -1,4 +1,4 @@
-// Who looks, in which language and colours.
+// Header controls: language, theme, current user and logout.
 import type { JSX } from "preact";
 import { logOut, session } from "../lib/api.ts";
 import { type Language, language, languages, texts } from "../lib/language.ts";
@@ -8,17 +8,17 @@ const text = texts({
   en: {
     language: "Language",
     theme: "Colours",
-    themes: { system: "As the system", light: "Light", dark: "Dark" },
+    themes: { system: "System", light: "Light", dark: "Dark" },
     readOnly: "Read-only",
-    readOnlyHint: "Start the console with --console-write to change something",
+    readOnlyHint: "Start the console with --console-write to enable editing",
     logOut: "Log out",
   },
   zh: {
     language: "语言",
-    theme: "配色",
+    theme: "主题",
     themes: { system: "跟随系统", light: "浅色", dark: "深色" },
     readOnly: "只读",
-    readOnlyHint: "要修改内容，请用 --console-write 启动控制台",
+    readOnlyHint: "使用 --console-write 启动控制台以启用编辑",
     logOut: "退出登录",
   },
 });

@@ -1,4 +1,4 @@
-// The frame around every page: where one can go, who one is, and the login when it is needed.
+// The application shell: navigation, header controls and the login dialog.
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { loadSession, type RequestError, session } from "../lib/api.ts";
@@ -13,22 +13,22 @@ import { pages } from "./pages.ts";
 
 const text = texts({
   en: {
-    skip: "Skip to the content",
+    skip: "Skip to content",
     navigation: "Pages",
-    unknown: "There is no such page",
-    unknownHint: "The address may have been shortened on its way.",
-    toOverview: "Go to the overview",
-    unreachable: "The console does not answer",
-    noCluster: "The cluster cannot be reached",
-    unreachableHint: "It tries again by itself. If the console was stopped, start it again:",
+    unknown: "Page not found",
+    unknownHint: "Check that the URL is complete.",
+    toOverview: "Go to overview",
+    unreachable: "The console is unreachable",
+    noCluster: "The cluster is unreachable",
+    unreachableHint: "Retrying automatically. If the console has stopped, restart it:",
   },
   zh: {
     skip: "跳到正文",
-    navigation: "页面",
-    unknown: "没有这个页面",
-    unknownHint: "地址可能在传递时被截断了。",
+    navigation: "主导航",
+    unknown: "页面不存在",
+    unknownHint: "请检查 URL 是否完整。",
     toOverview: "返回概览",
-    unreachable: "控制台没有响应",
+    unreachable: "无法连接到控制台",
     noCluster: "无法连接到集群",
     unreachableHint: "页面会自动重试。如果控制台已停止，请重新启动：",
   },
@@ -58,7 +58,7 @@ export function App(): JSX.Element {
   const place = `${first}/${rest.length > 0}`;
   const placeBefore = useRef(place);
   useEffect(() => {
-    // Whoever hears the page rather than sees it is told that it is another one.
+    // Move the focus so that screen readers announce the new page.
     if (placeBefore.current !== place) content.current?.focus({ preventScroll: true });
     placeBefore.current = place;
   }, [place]);

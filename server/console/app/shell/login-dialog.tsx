@@ -1,4 +1,4 @@
-// Asks for name and password, over whatever is open: who was logged out by time goes on where they were.
+// The login dialog. It opens over the current page, so an expired session does not lose the user's work.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import { logIn, type RequestError, session, toRequestError } from "../lib/api.ts";
@@ -10,17 +10,17 @@ import { Notice } from "../ui/notice.tsx";
 const text = texts({
   en: {
     title: "Log in",
-    again: "Your login has ended. Log in again to go on where you were.",
-    why: "This cluster has accounts. You will see what yours may read.",
+    again: "Your session has expired. Log in again to continue.",
+    why: "Authentication is enabled on this cluster. Log in to continue.",
     name: "Name",
     password: "Password",
     submit: "Log in",
-    wrong: "No account has this name and password.",
+    wrong: "Invalid username or password.",
   },
   zh: {
     title: "登录",
-    again: "登录已过期。重新登录后可继续之前的操作。",
-    why: "此集群启用了账户。您将看到您的账户有权读取的内容。",
+    again: "会话已过期。请重新登录以继续。",
+    why: "此集群已启用身份认证。请登录以继续。",
     name: "用户名",
     password: "密码",
     submit: "登录",

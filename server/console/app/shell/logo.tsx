@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 
-/** Three members, joined. */
+/** The logo: three connected members. */
 export function Logo(): JSX.Element {
   return (
     <svg class="logo" viewBox="0 0 32 32" width="24" height="24" aria-hidden="true">

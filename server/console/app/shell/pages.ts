@@ -1,4 +1,4 @@
-// Every page: where it is, and what shows it. To add one, write its folder in pages/ and a row here.
+// The page table. To add a page, create its directory in pages/ and add an entry here.
 import type { ComponentType } from "preact";
 import { texts } from "../lib/language.ts";
 import { AccountsPage } from "../pages/accounts/accounts-page.tsx";
@@ -9,7 +9,7 @@ import { OverviewPage } from "../pages/overview/overview-page.tsx";
 import { ServicesPage } from "../pages/services/services-page.tsx";
 
 export interface PageProps {
-  /** What follows the page's own path, decoded, such as the name of a service. Empty for the page itself. */
+  /** Decoded path segments after the page's own, such as a service name. Empty for the page's root. */
   readonly rest: readonly string[];
 }
 
@@ -28,7 +28,7 @@ const text = texts({
     keys: "Keys",
     accounts: "Accounts",
   },
-  zh: { overview: "概览", services: "服务", coordination: "协调", leases: "租约", keys: "键", accounts: "账户" },
+  zh: { overview: "概览", services: "服务", coordination: "协调", leases: "租约", keys: "键", accounts: "访问控制" },
 });
 
 export const pages: readonly PageEntry[] = [

@@ -1,4 +1,5 @@
-// Language and colours. Only such things are kept in the browser: nothing of the cluster, and nothing that opens it.
+// Language and theme preferences. These are the only values in browser storage; cluster data and credentials are never
+// stored there.
 import { effect, signal } from "@preact/signals";
 import { type Language, language, languages } from "../lib/language.ts";
 
@@ -12,7 +13,7 @@ function read(name: string): string | null {
   try {
     return localStorage.getItem(keyOf(name));
   } catch {
-    // Some browsers forbid it; then nothing is remembered.
+    // Some browsers block localStorage; use the defaults.
     return null;
   }
 }
@@ -21,7 +22,7 @@ function write(name: string, value: string): void {
   try {
     localStorage.setItem(keyOf(name), value);
   } catch {
-    // As above.
+    // Some browsers block localStorage; the preference is then not saved.
   }
 }
 

@@ -1,4 +1,4 @@
-// Small lines over the last minutes. What they show is said in a sentence too.
+// A small time series chart, with a text summary for screen readers.
 import type { JSX, TargetedPointerEvent } from "preact";
 import { texts } from "../lib/language.ts";
 import { duration } from "../lib/time.ts";
@@ -7,7 +7,7 @@ const text = texts({
   en: {
     ago: (age: string) => `${age} ago`,
     now: "now",
-    none: "nothing yet",
+    none: "no data",
     sentence: (title: string, last: string, least: string, most: string, age: string) =>
       `${title}: ${last} now, between ${least} and ${most} in the last ${age}`,
   },
@@ -21,20 +21,20 @@ const text = texts({
 
 export interface ChartProps {
   readonly title: string;
-  /** What exactly is measured. */
+  /** Subtitle that qualifies the metric. */
   readonly hint: string;
-  /** Oldest first, in milliseconds. */
+  /** Age of each sample in milliseconds, oldest first. */
   readonly agesMs: readonly number[];
-  /** One for each age; `null` where there is none. Never below 0. */
+  /** One non-negative value per age, or `null` for a missing sample. */
   readonly values: readonly (number | null)[];
   format(value: number): string;
-  /** The entry that somebody points at, in this chart or one beside it. */
+  /** Index of the hovered sample, shared between adjacent charts. */
   readonly pointed: number | undefined;
   onPoint(index: number | undefined): void;
 }
 
 const [width, height] = [600, 100];
-/** A line that has just begun does not fill the chart. */
+/** Minimum time span, so that the first few samples are not stretched across the chart. */
 const spanMsMin = 60_000;
 
 export function Chart({ title, hint, agesMs, values, format, pointed, onPoint }: ChartProps): JSX.Element {
@@ -108,7 +108,7 @@ interface Entry {
   readonly value: number;
 }
 
-/** Where nothing is known, the line has a gap. */
+/** Splits the series at missing samples, which are drawn as gaps. */
 function runsOf(values: readonly (number | null)[]): readonly (readonly Entry[])[] {
   const runs: Entry[][] = [];
   for (const [index, value] of values.entries()) {
@@ -125,13 +125,13 @@ const at = ([x, y]: Place): string => `${x.toFixed(1)} ${y.toFixed(1)}`;
 
 const line = (run: readonly Place[]): string => `M${run.map(at).join("L")}`;
 
-/** A line of no length with round ends, for what has no neighbours. */
+/** Draws an isolated sample as a zero-length line with round caps. */
 const dot = ([place]: readonly Place[]): string => `M${at(place!)}h0.01`;
 
 const area = (run: readonly Place[]): string =>
   `M${run[0]![0].toFixed(1)} ${height}L${run.map(at).join("L")}V${height}Z`;
 
-/** The next of 1, 2, 5, 10, 20, 50 and so on, so that the scale seldom changes. */
+/** Rounds up to 1, 2 or 5 times a power of ten, so that the scale rarely changes. */
 function roundUp(value: number): number {
   if (value === 0) return 1;
   const power = 10 ** Math.floor(Math.log10(value));

@@ -7,7 +7,7 @@ export interface ChoiceProps<Value extends string> {
   onChange(value: Value): void;
 }
 
-/** One of a few, side by side. */
+/** A segmented control for selecting one of a few options. */
 export function Choice<Value extends string>({ label, options, value, onChange }: ChoiceProps<Value>): JSX.Element {
   return (
     <fieldset class="choice" aria-label={label}>

@@ -3,11 +3,11 @@ import { texts } from "../lib/language.ts";
 import { toast } from "./toasts.tsx";
 
 const text = texts({
-  en: { copy: "Copy", copied: "Copied", failed: "The browser does not let pages copy" },
-  zh: { copy: "复制", copied: "已复制", failed: "浏览器不允许页面复制" },
+  en: { copy: "Copy", copied: "Copied", failed: "Clipboard access was denied" },
+  zh: { copy: "复制", copied: "已复制", failed: "剪贴板访问被拒绝" },
 });
 
-/** What to type in a terminal, with a button that copies it. */
+/** A shell command with a copy button. */
 export function Command({ children }: { readonly children: string }): JSX.Element {
   const copy = async (): Promise<void> => {
     try {

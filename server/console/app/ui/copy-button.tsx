@@ -3,12 +3,12 @@ import { texts } from "../lib/language.ts";
 import { toast } from "./toasts.tsx";
 
 const text = texts({
-  en: { copied: "Copied", failed: "The browser does not let pages copy" },
-  zh: { copied: "已复制", failed: "浏览器不允许页面复制" },
+  en: { copied: "Copied", failed: "Clipboard access was denied" },
+  zh: { copied: "已复制", failed: "剪贴板访问被拒绝" },
 });
 
 export interface CopyButtonProps {
-  /** What is copied. */
+  /** The text to copy. */
   readonly text: string;
   readonly children: ComponentChildren;
 }

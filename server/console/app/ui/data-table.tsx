@@ -2,23 +2,23 @@ import type { ComponentChildren, JSX } from "preact";
 
 export interface Column<Row> {
   readonly title: string;
-  /** For buttons, whose names say enough to those who see them. */
+  /** Shows the header only to screen readers. Used for columns of buttons. */
   readonly isTitleHidden?: boolean;
   readonly isNumber?: boolean;
-  /** Left out where there is little room. */
+  /** Hides the column on narrow screens. */
   readonly isMinor?: boolean;
   cell(row: Row): ComponentChildren;
 }
 
 export interface DataTableProps<Row> {
-  /** Says what the table has, to those who do not see it. */
+  /** Accessible name of the table, for screen readers. */
   readonly caption: string;
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
   keyOf(row: Row): string;
 }
 
-/** The first column names the row. */
+/** A table whose first column holds the row headers. */
 export function DataTable<Row>({ caption, columns, rows, keyOf }: DataTableProps<Row>): JSX.Element {
   const classOf = ({ isNumber, isMinor }: Column<Row>): string | undefined =>
     [isNumber ? "number" : "", isMinor ? "minor" : ""].filter((name) => name !== "").join(" ") || undefined;

@@ -6,13 +6,13 @@ const text = texts({ en: { close: "Close" }, zh: { close: "关闭" } });
 
 export interface DialogProps {
   readonly title: string;
-  /** Without it the dialog cannot be left. */
+  /** If omitted, the dialog cannot be dismissed. */
   readonly onClose?: () => void;
   readonly isWide?: boolean;
   readonly children: ComponentChildren;
 }
 
-/** Over everything else; the browser keeps the focus in it, and gives it back. */
+/** A modal dialog. The browser traps the focus inside it and restores the focus on close. */
 export function Dialog({ title, onClose, isWide = false, children }: DialogProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();

@@ -7,18 +7,18 @@ import { count } from "../lib/number.ts";
 
 const text = texts({
   en: {
-    same: "There is no difference.",
-    skipped: (lines: number) => `${count(lines)} equal lines`,
+    same: "No differences.",
+    skipped: (lines: number) => `${count(lines)} unchanged lines`,
     removed: "removed: ",
     added: "added: ",
-    more: (lines: number) => `${count(lines)} more lines that differ`,
+    more: (lines: number) => `${count(lines)} more lines not shown`,
   },
   zh: {
     same: "没有差异。",
-    skipped: (lines: number) => `${count(lines)} 行相同`,
+    skipped: (lines: number) => `${count(lines)} 行未变更`,
     removed: "删除：",
     added: "新增：",
-    more: (lines: number) => `还有 ${count(lines)} 行不同`,
+    more: (lines: number) => `另有 ${count(lines)} 行未显示`,
   },
 });
 
@@ -34,7 +34,7 @@ const lineMax = 400;
 
 type Part = DiffLine | { readonly kind: "skipped"; readonly lines: number };
 
-/** What is taken out and put in, with some lines around it. JSON is compared entry by entry, however it is written. */
+/** A unified diff with context lines. JSON is pretty-printed first, so that it is compared entry by entry. */
 export function DiffView({ label, before, after }: DiffViewProps): JSX.Element {
   const parts = useMemo(() => withoutEqual(diffLines(...comparable(before, after))), [before, after]);
   if (before === after) return <p class="quiet">{text().same}</p>;
@@ -66,14 +66,14 @@ function Line({ part, other }: { readonly part: Part; readonly other: string | u
   );
 }
 
-/** The line on the other side, where one line has become another. */
+/** Returns the counterpart of a line that was replaced by another. */
 function otherOf(parts: readonly Part[], index: number): string | undefined {
   const part = parts[index]!;
   const other = part.kind === "removed" ? parts[index + 1] : part.kind === "added" ? parts[index - 1] : undefined;
   return other === undefined || other.kind === "skipped" || other.kind === "same" ? undefined : other.text;
 }
 
-/** Of a long line, the place where it differs. */
+/** Truncates a long line to the region around its first difference from `other`. */
 function excerpt(line: string, other: string | undefined): string {
   if (line.length <= lineMax) return line;
   let differs = 0;
@@ -103,11 +103,11 @@ function withoutEqual(lines: readonly DiffLine[]): readonly Part[] {
   return parts;
 }
 
-/** Both texts in the form in which one sees best how they differ. */
+/** Pretty-prints both values if both are JSON; otherwise returns them unchanged. */
 function comparable(before: string, after: string): readonly [string, string] {
   const nodes = [before, after].map((text) => (/^\s*[[{]/.test(text) ? parseJson(text) : undefined));
   if (nodes[0] === undefined || nodes[1] === undefined) return [before, after];
   const [first, second] = [formatJson(nodes[0]), formatJson(nodes[1])];
-  // Only the spaces differ: then those are what there is to see.
+  // If only whitespace differs, diff the original text.
   return first === second ? [before, after] : [first, second];
 }

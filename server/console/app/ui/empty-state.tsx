@@ -3,14 +3,14 @@ import { Command } from "./command.tsx";
 
 export interface EmptyStateProps {
   readonly title: string;
-  /** Why there is nothing, and how there will be something. */
+  /** Explains why the list is empty and how to add an entry. */
   readonly hint?: string;
-  /** What to type. */
+  /** A suggested shell command. */
   readonly command?: string;
   readonly children?: ComponentChildren;
 }
 
-/** In the place of a list that has nothing. */
+/** Placeholder for an empty list. */
 export function EmptyState({ title, hint, command, children }: EmptyStateProps): JSX.Element {
   return (
     <div class="empty">

@@ -1,5 +1,5 @@
-// What the cluster knows of a name, in sentences, with what to type next. It reads the store's history, so it is not refreshed by
-// itself.
+// Shows the output of `quorate explain` for a resource. It reads MVCC history, which is expensive, so it refreshes only
+// on request.
 import type { JSX } from "preact";
 import type { ExplainedKind, ExplanationNews } from "../../shared/explanation.ts";
 import { texts } from "../lib/language.ts";
@@ -10,15 +10,15 @@ import { Trouble } from "./notice.tsx";
 import { Section } from "./page.tsx";
 
 const text = texts({
-  en: { again: "Look again", looking: "Looking…", nothing: "The store remembers nothing else." },
-  zh: { again: "重新查看", looking: "正在查看……", nothing: "存储中没有更多历史记录。" },
+  en: { again: "Refresh", looking: "Looking…", nothing: "No further history." },
+  zh: { again: "刷新", looking: "正在加载……", nothing: "没有更多历史记录。" },
 });
 
 export interface ExplainedProps {
   readonly title: string;
   readonly kind: ExplainedKind;
   readonly name: string;
-  /** Codes of what the page shows already. */
+  /** Matches the codes of findings to omit because the page already shows them. */
   readonly except?: RegExp;
 }
 

@@ -3,11 +3,11 @@ import type { ComponentChildren, JSX } from "preact";
 export interface FieldProps {
   readonly label: string;
   readonly hint?: string;
-  /** One control. */
+  /** A single form control. */
   readonly children: ComponentChildren;
 }
 
-/** A control with its name above it. */
+/** A form control with a label above it. */
 export function Field({ label, hint, children }: FieldProps): JSX.Element {
   return (
     // biome-ignore lint/a11y/noLabelWithoutControl: the control is the child

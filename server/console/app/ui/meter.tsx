@@ -2,16 +2,16 @@ import type { JSX } from "preact";
 import type { Level } from "./notice.tsx";
 
 export interface MeterProps {
-  /** What is measured, for those who do not see its place. */
+  /** Accessible name, for screen readers. */
   readonly label: string;
-  /** From 0 to 1; more counts as 1. */
+  /** Fill level, clamped to the range 0 to 1. */
   readonly share: number;
-  /** The same in words, such as `1.2 GiB of 2 GiB`. */
+  /** The value as text, such as `1.2 GiB of 2 GiB`. */
   readonly text: string;
   readonly level?: Level | undefined;
 }
 
-/** How full something is. */
+/** A usage bar. */
 export function Meter({ label, share, text, level = "note" }: MeterProps): JSX.Element {
   const percent = Math.round(Math.min(1, Math.max(0, share)) * 100);
   return (

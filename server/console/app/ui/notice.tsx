@@ -10,7 +10,7 @@ export interface NoticeProps {
   readonly children: ComponentChildren;
 }
 
-/** A sentence that should be seen. Problems are read out at once. */
+/** A status banner. The `problem` level is an ARIA alert, which screen readers announce immediately. */
 export function Notice({ level, children }: NoticeProps): JSX.Element {
   return (
     <div class={`notice ${level}`} role={level === "problem" ? "alert" : "status"}>
@@ -22,25 +22,25 @@ export function Notice({ level, children }: NoticeProps): JSX.Element {
 const text = texts({
   en: {
     loading: "Loading…",
-    old: (age: string) => `What you see is ${age} old: `,
-    forbidden: "Your account may not do this. Somebody with the role root can grant it.",
+    old: (age: string) => `Showing data from ${age} ago: `,
+    forbidden: "Permission denied. Ask a user with the root role to grant access.",
   },
   zh: {
     loading: "正在加载……",
-    old: (age: string) => `所示内容为 ${age}前的数据：`,
-    forbidden: "您的账户无权执行此操作。请联系具备 root 角色的用户授权。",
+    old: (age: string) => `显示的是 ${age}前的数据：`,
+    forbidden: "权限不足。请联系拥有 root 角色的用户授权。",
   },
 });
 
 export interface TroubleProps {
   readonly error: RequestError | undefined;
-  /** When what is shown was loaded; 0 for nothing. */
+  /** When the displayed data was loaded; 0 if there is none. */
   readonly loadedAtMs: number;
 }
 
-/** Why something is not up to date, and how old what is shown is. Nothing while all is well. */
+/** Shows a request error and the age of the displayed data. Renders nothing if there is no error. */
 export function Trouble({ error, loadedAtMs }: TroubleProps): JSX.Element | null {
-  // The login dialog says it.
+  // The login dialog handles this error.
   if (error === undefined || error.code === "LOGIN_NEEDED") return null;
   return (
     <Notice level={loadedAtMs === 0 ? "problem" : "warning"}>
@@ -50,7 +50,7 @@ export function Trouble({ error, loadedAtMs }: TroubleProps): JSX.Element | null
   );
 }
 
-/** How a page stands that loads something large: on its way, in trouble, or, without a word, up to date. */
+/** Shows a loading indicator until the first response, and request errors after that. */
 export function Progress({ error, loadedAtMs }: TroubleProps): JSX.Element | null {
   if (error !== undefined || loadedAtMs > 0) return <Trouble error={error} loadedAtMs={loadedAtMs} />;
   return (

@@ -1,11 +1,11 @@
-// The parts that pages are made of.
+// Layout components shared by all pages.
 import type { ComponentChildren, JSX } from "preact";
 import { useId } from "preact/hooks";
 import type { Level } from "./notice.tsx";
 
 export interface PageProps {
   readonly title: ComponentChildren;
-  /** Buttons and fields that concern all of the page. */
+  /** Page-level buttons and fields, shown next to the title. */
   readonly actions?: ComponentChildren;
   readonly children: ComponentChildren;
 }
@@ -57,7 +57,7 @@ export interface StatProps {
   readonly hint?: ComponentChildren;
 }
 
-/** One figure that is read at a glance. Lie within `<Stats>`. */
+/** A single key figure. Must be a child of `<Stats>`. */
 export function Stat({ label, value, hint }: StatProps): JSX.Element {
   return (
     <div class="stat">

@@ -8,13 +8,13 @@ const text = texts({
 });
 
 export interface PagerProps {
-  /** Counted from 0. */
+  /** Zero-based. */
   readonly page: number;
   readonly pages: number;
   onPage(page: number): void;
 }
 
-/** Leads through a list that comes in parts. Nothing where there is one part. */
+/** Pagination controls. Renders nothing if there is only one page. */
 export function Pager({ page, pages, onPage }: PagerProps): JSX.Element | null {
   if (pages <= 1) return null;
   return (

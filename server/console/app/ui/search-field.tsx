@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 
 export interface SearchFieldProps {
-  /** What is looked through, also for those who do not see the field. */
+  /** Used as both the placeholder and the accessible name. */
   readonly label: string;
   readonly value: string;
   onSearch(value: string): void;
@@ -20,7 +20,7 @@ export function SearchField({ label, value, onSearch }: SearchFieldProps): JSX.E
   );
 }
 
-/** Whether a text has every word of a search, in small or capital letters. */
+/** Returns a case-insensitive predicate that matches strings containing every word of `search`. */
 export function matcherOf(search: string): (about: string) => boolean {
   const words = search
     .toLowerCase()

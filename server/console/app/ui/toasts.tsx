@@ -1,4 +1,4 @@
-// Short news at the edge: said once, gone by themselves.
+// Toast notifications that dismiss themselves.
 import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 

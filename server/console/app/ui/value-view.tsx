@@ -1,4 +1,4 @@
-// A stored value, shown as what it is. Large ones come in parts: a page that freezes shows nothing.
+// Shows a value as a tree, text, YAML or hex. Large values are rendered incrementally so that the page does not freeze.
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { formatYaml, type JsonNode, parseJson } from "../lib/json-tree.ts";
@@ -8,7 +8,7 @@ import { Choice } from "./choice.tsx";
 
 const text = texts({
   en: {
-    as: "Show as",
+    as: "View as",
     forms: { tree: "Tree", text: "Text", yaml: "YAML", hex: "Bytes" },
     more: (left: number) => `Show more (${count(left)} left)`,
     entries: (entries: number) => (entries === 1 ? "1 entry" : `${count(entries)} entries`),
@@ -17,7 +17,7 @@ const text = texts({
   },
   zh: {
     as: "显示方式",
-    forms: { tree: "树形", text: "文本", yaml: "YAML", hex: "字节" },
+    forms: { tree: "树形", text: "文本", yaml: "YAML", hex: "十六进制" },
     more: (left: number) => `显示更多（还剩 ${count(left)}）`,
     entries: (entries: number) => `${count(entries)} 项`,
     empty: "值为空。",
@@ -30,7 +30,7 @@ type Form = "tree" | "text" | "yaml" | "hex";
 export interface ValueViewProps {
   readonly text: string;
   readonly encoding: "utf-8" | "base64";
-  /** What a text says that is YAML, as JSON. */
+  /** The value converted to JSON, if it is YAML. */
   readonly yaml?: string | undefined;
 }
 
@@ -139,7 +139,7 @@ interface FoldedProps {
   readonly isOpenFirst: boolean;
 }
 
-/** What is folded does not exist, so that large values cost no more than what is seen of them. */
+/** A collapsible node. Collapsed children are not rendered, so the cost depends only on what is visible. */
 function Folded({ name, node, depth, isOpenFirst }: FoldedProps): JSX.Element {
   const [isOpen, setOpen] = useState(isOpenFirst);
   return (
@@ -172,7 +172,7 @@ export function toBytes(value: string, encoding: "utf-8" | "base64"): Uint8Array
 
 const bytesInLine = 16;
 
-/** Place, bytes and what they are as text, 16 in a line. */
+/** Formats a hex dump with offsets and ASCII, 16 bytes per line. */
 export function toHex(bytes: Uint8Array): string {
   const lines: string[] = [];
   for (let start = 0; start < bytes.length; start += bytesInLine) {

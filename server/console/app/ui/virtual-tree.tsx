@@ -3,9 +3,9 @@ import { useEffect, useId, useRef, useState } from "preact/hooks";
 
 export interface TreeRow {
   readonly key: string;
-  /** 1 for the outermost. */
+  /** Nesting depth; 1 for top-level rows. */
   readonly level: number;
-  /** `undefined`: there is nothing to open. */
+  /** `undefined` for a leaf. */
   readonly isOpen?: boolean;
   readonly isChosen?: boolean;
 }
@@ -14,20 +14,20 @@ export interface VirtualTreeProps<Row extends TreeRow> {
   readonly label: string;
   readonly rows: readonly Row[];
   content(row: Row): ComponentChildren;
-  /** Somebody wants to see it. */
+  /** Called when the user selects a row. */
   onChoose(row: Row): void;
   onToggle?(row: Row): void;
-  /** Called with the rows that are in sight, again and again: where more is to come, ask for it once. */
+  /** Called with the visible rows after every render. A handler that loads more data must deduplicate its requests. */
   onSight?(rows: readonly Row[]): void;
 }
 
 export const treeRowPixels = 30;
-/** Rows above and below what is in sight, so that quick scrolling shows no gaps. */
+/** Extra rows rendered above and below the viewport, so that fast scrolling shows no gaps. */
 const spare = 8;
 
 /**
- * Any number of rows, of which only those in sight exist. It is one stop for the Tab key; the arrow keys move within, as in every
- * tree: right opens, left closes or goes to what it is in.
+ * A virtualized tree that renders only the visible rows. It is a single tab stop with standard tree navigation: the
+ * right arrow expands a row, and the left arrow collapses it or moves to its parent.
  */
 export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): JSX.Element {
   const { label, rows, content, onChoose, onToggle, onSight } = props;
@@ -59,7 +59,7 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
   };
   const chosenKey = rows[chosen]?.key;
   useEffect(() => {
-    // Chosen elsewhere, or loaded only now.
+    // Scroll to a row that was selected externally or has just been loaded.
     if (chosen !== -1) bring(chosen);
   }, [chosenKey]);
   const goTo = (index: number): void => {
@@ -96,7 +96,7 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
 
   const shown = rows.slice(first, last).map((row, offset) => ({ row, index: first + offset }));
   const activeRow = rows[active];
-  // Whoever hears the page is told of the active row, so it exists wherever one has scrolled to.
+  // Always render the active row, because `aria-activedescendant` must refer to an existing element.
   if (activeRow !== undefined && (active < first || active >= last)) shown.push({ row: activeRow, index: active });
   return (
     <div

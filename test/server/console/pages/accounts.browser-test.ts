@@ -4,7 +4,7 @@ import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 
-test("accounts are made and switched on, and whoever has few rights sees what they are", async () => {
+test("creates a user and role, enables auth, and shows a non-root user their permissions", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -26,34 +26,34 @@ test("accounts are made and switched on, and whoever has few rights sees what th
   await dialog.getByLabel("Password").fill("pass");
   await dialog.getByRole("button", { name: "Create" }).click();
   await closed();
-  await page.getByRole("button", { name: "Change ann" }).click();
+  await page.getByRole("button", { name: "Manage ann" }).click();
   await dialog.getByLabel("reader").check();
   await expectAccessible(page);
   await dialog.getByRole("button", { name: "Close" }).click();
-  await page.getByRole("row", { name: "ann" }).getByText("may read everything below /app/").waitFor();
+  await page.getByRole("row", { name: "ann" }).getByText("Read: prefix /app/").waitFor();
   await expectAccessible(page);
 
-  await page.getByRole("button", { name: "Switch accounts on" }).click();
+  await page.getByRole("button", { name: "Enable authentication" }).click();
   await expectAccessible(page);
-  await dialog.getByLabel("Password for root").fill("secret");
-  await dialog.getByLabel("Once more").fill("secret");
+  await dialog.getByLabel("Root password").fill("secret");
+  await dialog.getByLabel("Confirm password").fill("secret");
   await dialog.getByRole("checkbox").check();
-  await dialog.getByRole("button", { name: "Switch on" }).click();
+  await dialog.getByRole("button", { name: "Enable" }).click();
   await closed();
-  await page.getByText("Accounts are on").waitFor();
+  await page.getByText("Authentication is enabled").waitFor();
 
   await page.getByRole("button", { name: "Log out" }).click();
   await dialog.getByLabel("Name").fill("ann");
   await dialog.getByLabel("Password").fill("pass");
   await dialog.getByRole("button", { name: "Log in" }).click();
-  await page.getByRole("heading", { name: "You are ann" }).waitFor();
-  await page.getByText("may read everything below /app/").waitFor();
+  await page.getByRole("heading", { name: "Logged in as ann" }).waitFor();
+  await page.getByText("Read: prefix /app/").waitFor();
   await expectAccessible(page);
   await page.getByRole("link", { name: "Keys" }).click();
-  await page.getByText("Your account may read these places").waitFor();
+  await page.getByText("You have read access to these keys").waitFor();
   await page.getByRole("treeitem", { name: "limits" }).click();
   await page.getByText("900").waitFor();
   await expectAccessible(page);
-  // The browser reports refusals, and there are some between two accounts.
+  // The browser logs rejected requests, which are expected while switching users.
   complaints.splice(0, complaints.length, ...complaints.filter((text) => !/status of 40[013]/.test(text)));
 });

@@ -1,4 +1,4 @@
-// A real browser that looks at the console. Whatever it has to complain about fails the test that looked.
+// Drives the console in Chromium. Any browser error or warning fails the test.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -6,7 +6,7 @@ import { after } from "node:test";
 import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core";
 import { findChromium } from "./chromium.ts";
 
-/** Nothing that asks the world for something. */
+/** Disables background network access. */
 const args = [
   "--disable-background-networking",
   "--disable-component-update",
@@ -19,7 +19,7 @@ let browser: Promise<Browser> | undefined;
 
 function launch(): Promise<Browser> {
   const executablePath = findChromium();
-  assert(executablePath !== undefined, "no chromium: install it, or name it in QUORATE_CHROMIUM");
+  assert(executablePath !== undefined, "Chromium not found: install it or set QUORATE_CHROMIUM");
   return chromium.launch({ executablePath, args });
 }
 
@@ -27,11 +27,11 @@ after(async () => (await browser)?.close());
 
 export interface Look extends AsyncDisposable {
   readonly page: Page;
-  /** What the browser has complained about. Take out what a test expects. */
+  /** Errors and warnings that the browser logged. A test removes the ones that it expects. */
   readonly complaints: string[];
 }
 
-/** Opens a page in a browser session of its own. At the end there must be no complaint left. */
+/** Opens a page in a new browser context. Disposing it asserts that no errors remain. */
 export async function look(url: string, options: BrowserContextOptions = {}): Promise<Look> {
   browser ??= launch();
   const context = await (await browser).newContext({ locale: "en-US", ...options });
@@ -52,7 +52,7 @@ export async function look(url: string, options: BrowserContextOptions = {}): Pr
   };
 }
 
-/** Takes out what the browser says of answers with an HTTP status that the test has brought about. */
+/** Removes the errors that the browser logged for an HTTP status that the test expects. */
 export function excuseStatus(complaints: string[], status: number): void {
   complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes(`${status}`)));
 }
@@ -67,9 +67,9 @@ interface AxeResults {
   }[];
 }
 
-/** Looks for what keeps people out who do not see, hear or point: the rules of WCAG 2.2 AA and good practice. */
+/** Asserts that axe-core finds no violations of WCAG 2.2 AA or its best practices. */
 export async function expectAccessible(page: Page): Promise<void> {
-  // Over the browser's own line, since the page allows no scripts from elsewhere.
+  // Inject axe through the DevTools protocol, because the CSP blocks other scripts.
   const { violations } = (await page.evaluate(`${axe}; axe.run()`)) as AxeResults;
   const found = violations.map(({ id, help, nodes }) => `${id}: ${help}\n${nodes.map(describe).join("\n")}`);
   assert.deepEqual(found, []);

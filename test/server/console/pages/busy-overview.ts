@@ -1,9 +1,9 @@
 import type { Overview } from "../../../../server/console/shared/overview.ts";
 
-/** Members are looked at every 5 seconds. */
+/** The console's poll interval. */
 const lookMs = 5_000;
 
-/** What the console would answer after so many refreshes: everything on it changes all the time. */
+/** Returns a synthetic overview for the given refresh number. Every value changes between refreshes. */
 export function overviewAt(refresh: number): Overview {
   const entries = Array.from({ length: 120 }, (_, index) => refresh + index);
   const wave = (height: number) => entries.map((entry) => Math.round(height * (1 + Math.sin(entry / 9)) * 100) / 100);

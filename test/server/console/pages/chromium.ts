@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 
-/** In `$QUORATE_CHROMIUM`, else on PATH. */
+/** Returns `$QUORATE_CHROMIUM` if it is set, and otherwise searches PATH. */
 export function findChromium(): string | undefined {
   const named = process.env["QUORATE_CHROMIUM"];
   if (named !== undefined) return named;

@@ -1,4 +1,4 @@
-// The pages of locks, elections and queues in a real browser.
+// Browser tests of the lock, election and queue pages.
 import { test } from "node:test";
 import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
@@ -6,13 +6,13 @@ import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 
-test("who holds what is seen at a glance, and somebody is made to let go after asking", async () => {
+test("lists holders and waiters, and force-releases a lock after confirmation", async () => {
   await using member = await startTestServer();
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await using empty = await look(`${server.url}coordination`);
-  await empty.page.getByText("Nobody holds anything").waitFor();
+  await empty.page.getByText("No locks or queues").waitFor();
   await expectAccessible(empty.page);
 
   await new Mutex(one, "l/invoices", { label: "<b>nightly</b>" }).acquire();
@@ -34,16 +34,16 @@ test("who holds what is seen at a glance, and somebody is made to let go after a
   await page.getByRole("link", { name: "l/invoices" }).click();
   const holders = page.getByRole("table", { name: "Holders", exact: true });
   await holders.getByText("<b>nightly</b>").waitFor();
-  await page.getByRole("region", { name: "Who waits" }).getByText("by hand").waitFor();
+  await page.getByRole("region", { name: "Waiters" }).getByText("by hand").waitFor();
   await expectAccessible(page);
   await page.getByRole("button", { name: /^Release what/ }).click();
   const dialog = page.getByRole("dialog");
-  await dialog.getByRole("radio", { name: "The whole session" }).click();
+  await dialog.getByRole("radio", { name: "Revoke the holder's lease" }).click();
   await dialog.getByText(/^e\/leader\//).waitFor();
   await expectAccessible(page);
-  await dialog.getByRole("radio", { name: "Only l/invoices" }).click();
+  await dialog.getByRole("radio", { name: "Release only l/invoices" }).click();
   await dialog.getByRole("button", { name: "Release" }).click();
   await holders.getByText("by hand").waitFor();
   await next;
-  await page.getByRole("region", { name: "Who had it before" }).getByText("<b>nightly</b>").waitFor();
+  await page.getByRole("region", { name: "Previous holders" }).getByText("<b>nightly</b>").waitFor();
 });

@@ -1,4 +1,4 @@
-// Pages of another site that are open in the same browser try to use the console.
+// Cross-site attacks from another page in the same browser.
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -9,7 +9,7 @@ import { ask } from "../ask.ts";
 import { startConsole } from "../console.ts";
 import { look } from "./browser.ts";
 
-/** What a page can try without asking anybody: requests that browsers send for it, forms, frames, links to files. */
+/** Attacks that need no user interaction: fetches, a form post and framing. */
 const attempts = `async ([target, body]) => {
   const outcomes = {};
   const attempt = async (name, act) => {
@@ -45,7 +45,7 @@ const attempts = `async ([target, body]) => {
   return outcomes;
 }`;
 
-test("a page of another site reads nothing, changes nothing and shows nothing of the console", async () => {
+test("a cross-origin page cannot read from, write through or frame the console", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -60,10 +60,10 @@ test("a page of another site reads nothing, changes nothing and shows nothing of
     const { read, "read with our header": second, frame } = outcomes as { readonly [attempt: string]: string };
     assert.deepEqual([read, second, frame], ["TypeError", "TypeError", "closed"]);
     assert.equal(await client.kv.get("intruder"), undefined);
-    // The same from one of its own pages does it.
+    // Control: the same request succeeds with the console's own header.
     assert.equal((await ask(server, "/keys/put", { body: JSON.parse(written) })).status, 200);
     assert.equal((await client.kv.get("intruder"))?.value, "x");
-    // The browser complains of every attempt.
+    // The browser logs an error for each blocked attempt.
     assert(seen.complaints.length > 0);
     seen.complaints.length = 0;
   } finally {

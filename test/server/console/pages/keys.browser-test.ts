@@ -8,7 +8,7 @@ import { excuseStatus, expectAccessible, look } from "./browser.ts";
 
 const keysUrl = (url: string, query = ""): string => new URL(`keys${query}`, url).href;
 
-test("keys are found by folders and by keyboard, and shown as what they are", async () => {
+test("navigates the key tree by mouse and keyboard, searches, and renders values as text", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -50,7 +50,7 @@ test("keys are found by folders and by keyboard, and shown as what they are", as
   assert.equal(await narrow.page.evaluate("document.documentElement.scrollWidth"), 390);
 });
 
-test("an edit that meets another one shows both, and goes on from there; what was before can be restored", async () => {
+test("resolves an edit conflict and restores an earlier version", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -60,21 +60,21 @@ test("an edit that meets another one shows both, and goes on from there; what wa
   await page.getByRole("button", { name: "Edit" }).click();
   await page.getByRole("textbox", { name: "New value" }).fill('{"burst":1000}');
   await client.kv.put("limits", '{"burst":900,"rate":5}');
-  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("Somebody else has written this key while").waitFor();
+  await page.getByText("Another client modified this key while").waitFor();
   await page.getByText('"rate": 5').waitFor();
   await expectAccessible(page);
   excuseStatus(complaints, 409);
 
-  await page.getByRole("button", { name: "Go on with my text" }).click();
+  await page.getByRole("button", { name: "Keep my draft" }).click();
   assert.equal(await page.getByRole("textbox", { name: "New value" }).inputValue(), '{"burst":1000}');
-  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved").waitFor();
   assert.equal((await client.kv.get("limits"))?.value, '{"burst":1000}');
 
-  // The history begins anew, without what was picked, when the page learns of the write.
+  // The history reloads and clears its selection when the page sees the write, so wait for that first.
   await page.getByText("3 times").waitFor();
   await page.getByText("History").click();
   const first = page.getByRole("row").filter({ hasText: "created" });
@@ -88,7 +88,7 @@ test("an edit that meets another one shows both, and goes on from there; what wa
   assert.equal((await client.kv.get("limits"))?.value, '{"burst":900}');
 });
 
-test("a key that is written while somebody is asked whether to delete it stays", async () => {
+test("does not delete a key that was modified while the confirmation dialog was open", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -102,11 +102,11 @@ test("a key that is written while somebody is asked whether to delete it stays",
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await answered;
   assert.equal((await client.kv.get("limits"))?.value, "needed again");
-  await page.getByText("Somebody has written it since you looked").waitFor();
+  await page.getByText("The key was modified by another client").waitFor();
   excuseStatus(complaints, 409);
 });
 
-test("a value that cannot be kept up to date is said to be old, and is fetched when that works again", async () => {
+test("marks a value as stale while requests fail, and reloads it on recovery", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -130,7 +130,7 @@ test("a value that cannot be kept up to date is said to be old, and is fetched w
   excuseStatus(complaints, 503);
 });
 
-test("a login that ends while somebody types loses nothing of it", async () => {
+test("keeps an unsaved edit when the session expires", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await client.kv.put("limits", "900");
@@ -156,13 +156,13 @@ test("a login that ends while somebody types loses nothing of it", async () => {
   await logIn();
   await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.equal(await field.inputValue(), "typed for an hour");
-  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved").waitFor();
   excuseStatus(complaints, 401);
 });
 
-test("a key is made, and what happens to others is seen as it happens", async () => {
+test("creates a key and shows live events under a prefix", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -170,7 +170,7 @@ test("a key is made, and what happens to others is seen as it happens", async ()
   await using seen = await look(keysUrl(server.url, "?folder=/app/"));
   const { page, complaints } = seen;
   await page.getByRole("button", { name: "Watch" }).click();
-  await page.getByText("Nothing has changed since").waitFor();
+  await page.getByText("No events since").waitFor();
   await client.kv.put("/app/a", "<b>2</b>");
   await client.kv.put("/apart", "not here");
   await client.kv.delete("/app/a");
@@ -186,7 +186,7 @@ test("a key is made, and what happens to others is seen as it happens", async ()
   await name.fill("/apart");
   await dialog.getByRole("textbox", { name: "Value" }).fill("3");
   await dialog.getByRole("button", { name: "Create" }).click();
-  await dialog.getByText("There is such a key already").waitFor();
+  await dialog.getByText("The key already exists").waitFor();
   excuseStatus(complaints, 409);
   await name.fill("/app/new");
   await dialog.getByRole("button", { name: "Create" }).click();
@@ -195,7 +195,7 @@ test("a key is made, and what happens to others is seen as it happens", async ()
   assert.equal((await client.kv.get("/apart"))?.value, "not here");
 });
 
-test("a folder is deleted with all that it has, after its size was told", async () => {
+test("deletes a prefix after showing its key count", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -206,18 +206,18 @@ test("a folder is deleted with all that it has, after its size was told", async 
     .commit();
   await using seen = await look(keysUrl(server.url, "?folder=/old/"));
   const { page } = seen;
-  await page.getByRole("button", { name: "Delete the folder" }).click();
+  await page.getByRole("button", { name: "Delete prefix" }).click();
   await page.getByRole("heading", { name: "Delete 100 keys?" }).waitFor();
   await expectAccessible(page);
-  await page.getByRole("dialog").getByRole("button", { name: "Delete the folder" }).click();
-  await page.getByText("100 keys were deleted.").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Delete prefix" }).click();
+  await page.getByText("Deleted 100 keys.").waitFor();
   assert.deepEqual(
     (await client.kv.keys({ all: true })).map(({ key }) => key),
     ["/older"],
   );
 });
 
-test("who may only look finds nothing that changes something", async () => {
+test("a read-only console shows no editing controls", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint, mayWrite: false });
@@ -232,7 +232,7 @@ test("who may only look finds nothing that changes something", async () => {
   }
 });
 
-test("keys go out as a file, and come in again after a look at what would change", async () => {
+test("exports keys to a file and imports them after a preview", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -244,13 +244,13 @@ test("keys go out as a file, and come in again after a look at what would change
   const file = await (await downloading).path();
   await client.kv.put("/app/a", "other");
   await client.kv.delete("/app/b");
-  await page.getByRole("button", { name: "Import a file" }).click();
+  await page.getByRole("button", { name: "Import" }).click();
   const yaml = { name: "keys.yaml", mimeType: "application/yaml", buffer: await readFile(file) };
   await page.getByLabel("File").setInputFiles(yaml);
   await page.getByRole("button", { name: "Write 2 keys" }).waitFor();
   await expectAccessible(page);
   await page.getByRole("button", { name: "Write 2 keys" }).click();
-  await page.getByText("2 keys were written.").waitFor();
+  await page.getByText("Wrote 2 keys.").waitFor();
   assert.equal((await client.kv.get("/app/a"))?.value, "value of a");
   assert.equal((await client.kv.get("/app/b"))?.value, "value of b");
 });

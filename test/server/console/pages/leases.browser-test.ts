@@ -6,13 +6,13 @@ import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 
-test("leases are found by a key, and revoked after saying what goes with them", async () => {
+test("finds a lease by key prefix and revokes it after listing its keys", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await using seen = await look(`${server.url}leases`);
   const { page } = seen;
-  await page.getByRole("heading", { name: "There are no leases" }).waitFor();
+  await page.getByRole("heading", { name: "No leases" }).waitFor();
   await expectAccessible(page);
 
   const session = await openSession(client, { ttl: "60s" });
@@ -25,10 +25,10 @@ test("leases are found by a key, and revoked after saying what goes with them", 
   await expectAccessible(page);
   assert(
     await page.evaluate("document.documentElement.scrollWidth <= innerWidth"),
-    "the page is as wide as its window",
+    "the page does not overflow horizontally",
   );
 
-  assert.match(await page.title(), /^Leases/, "a key's name is shown and not run");
+  assert.match(await page.title(), /^Leases/, "markup in a key name is not executed");
 
   await page.getByRole("searchbox").fill("cart/");
   await page.getByText("Found: 1 of 2").waitFor();
@@ -37,8 +37,8 @@ test("leases are found by a key, and revoked after saying what goes with them", 
   await dialog.getByText("cart/2").waitFor();
   await expectAccessible(page);
   assert.equal(await client.kv.count({ prefix: "cart/" }), 2);
-  await dialog.getByRole("button", { name: "Revoke the lease" }).click();
-  await page.getByRole("heading", { name: "No lease has this" }).waitFor();
+  await dialog.getByRole("button", { name: "Revoke lease" }).click();
+  await page.getByRole("heading", { name: "No lease matches" }).waitFor();
   assert.equal(await client.kv.count({ prefix: "cart/" }), 0);
 
   await page.goto(`${server.url}leases/${formatLeaseId(session.id)}`);
@@ -46,7 +46,7 @@ test("leases are found by a key, and revoked after saying what goes with them", 
   await expectAccessible(page);
 });
 
-test("who may only look finds no button that revokes", async () => {
+test("a read-only console shows no revoke button", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await client.lease.grant({ ttl: "60s" });

@@ -1,4 +1,4 @@
-// A console that hangs on the wall for a shift must not grow.
+// A page that stays open on a wall display must not leak memory.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { Page } from "playwright-core";
@@ -8,12 +8,15 @@ import { startConsole } from "../console.ts";
 import { look } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
 
-/** Of five seconds each. */
+/** Each step simulates five seconds. */
 const stepsInAnHour = 720;
 const stepsOfWarmUp = 100;
 const growthMaxBytes = 500_000;
 
-/** News wait for `nextStep`. So the page stands still while it is measured: what it makes meanwhile would count as kept. */
+/**
+ * Updates wait for `nextStep`, so the page is paused during a measurement. Otherwise temporary objects would count as
+ * retained.
+ */
 const stepping = `{
   let steps = 0;
   let stepsMax = 0;
@@ -31,7 +34,7 @@ async function expectFlat(page: Page, context: TestContext): Promise<void> {
   const measureAfter = async (steps: number): Promise<{ readonly bytes: number; readonly nodes: number }> => {
     await page.evaluate(`allowSteps(${steps})`);
     while (!(await page.evaluate("isStanding()"))) await sleep(50);
-    // What was taken off the page is held until it has been drawn without.
+    // Removed DOM nodes are retained until the next frame is rendered.
     await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
     await devtools.send("HeapProfiler.collectGarbage");
     const { usedSize: bytes } = await devtools.send("Runtime.getHeapUsage");
@@ -41,19 +44,19 @@ async function expectFlat(page: Page, context: TestContext): Promise<void> {
   const before = await measureAfter(stepsOfWarmUp);
   const after = await measureAfter(stepsInAnHour);
   await devtools.detach();
-  const figures = `${before.bytes} bytes became ${after.bytes}, ${before.nodes} nodes became ${after.nodes}`;
+  const figures = `heap grew from ${before.bytes} to ${after.bytes} bytes, DOM from ${before.nodes} to ${after.nodes} nodes`;
   context.diagnostic(figures);
   assert(after.bytes - before.bytes < growthMaxBytes, figures);
   assert(after.nodes < before.nodes * 1.5, figures);
 }
 
-test("an hour of the live overview leaves the browser's memory as it was", async (context) => {
+test("the overview does not leak memory over a simulated hour", async (context) => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   await using seen = await look("about:blank");
   const { page } = seen;
   const answers = Array.from({ length: 60 }, (_, refresh) => JSON.stringify(overviewAt(refresh)));
-  // Time runs a thousand times as fast, and answers are there at once: the next refresh follows the last.
+  // Run timers 1000 times faster and stub the API, so that refreshes run back to back.
   await page.addInitScript(`${stepping} {
     const start = window.setTimeout.bind(window);
     window.setTimeout = (callback, ms, ...rest) => start(callback, ms / 1000, ...rest);
@@ -66,12 +69,12 @@ test("an hour of the live overview leaves the browser's memory as it was", async
   await expectFlat(page, context);
 });
 
-test("an hour of the live view of a prefix leaves the browser's memory as it was", async (context) => {
+test("the live events panel does not leak memory over a simulated hour", async (context) => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   await using seen = await look("about:blank");
   const { page } = seen;
-  // Four new keys a second. Ages move on with the steps.
+  // Simulate four new keys per second, and tick the page's clock on each step.
   await page.addInitScript(`${stepping} {
     let tick;
     const repeat = window.setInterval.bind(window);

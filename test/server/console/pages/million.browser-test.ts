@@ -1,4 +1,4 @@
-// A member with a million keys. Filling it takes a while: `npm run test:browser -- million`.
+// Browses a member with a million keys. Loading them is slow; run it alone with `npm run test:browser -- million`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Locator } from "playwright-core";
@@ -10,7 +10,7 @@ import { expectAccessible, look } from "./browser.ts";
 
 const keysAtOnce = 5_000;
 
-/** 800,000 in one folder; the others in 10,000 folders whose names begin alike. */
+/** 800,000 keys share one prefix; the rest are spread over 10,000 similarly named prefixes. */
 const nameOf = (index: number): string =>
   index < 800_000 ? `/flat/item-${index}` : `/folders/service-${Math.floor(index / 20)}/${index % 20}`;
 
@@ -25,7 +25,7 @@ async function fill(client: Client): Promise<void> {
   await client.kv.put("/zebra", "last");
 }
 
-test("a million keys are looked through as quickly as a few", async (context) => {
+test("browses and searches a million keys", async (context) => {
   await using member = await startTestServer({ settings: { maxTxnOps: keysAtOnce, maxRequestBytes: 2 ** 24 } });
   await using client = await connect({ endpoints: member.endpoint, requestTimeout: "60s" });
   await fill(client);
@@ -33,24 +33,24 @@ test("a million keys are looked through as quickly as a few", async (context) =>
   await using seen = await look("about:blank");
   const { page } = seen;
   const row = (name: string) => page.getByRole("treeitem", { name, exact: true });
-  // From the address to what people came for; the start of the browser is not ours.
+  // Measures from navigation until the content is visible, excluding browser startup.
   const open = async (path: string, wanted: Locator): Promise<void> => {
     const startMs = performance.now();
     await page.goto(new URL(path, server.url).href);
     await waitFor(`/ui/${path} is shown`, () => wanted.isVisible());
     context.diagnostic(`/ui/${path}: ${Math.round(performance.now() - startMs)} ms`);
   };
-  await open("", page.getByText("members are reachable", { exact: true }));
+  await open("", page.getByText("Reachable members", { exact: true }));
   await open("keys", row("zebra"));
 
   await row("flat/").click();
   await row("item-0").waitFor();
   const tree = page.getByRole("tree", { name: "Keys" });
-  // Further down than was loaded at first, again and again.
+  // Scroll past the first page repeatedly to load more.
   for (const _ of Array(10)) await tree.press("End");
   await tree.press("Home");
   await row("flat/").waitFor();
-  assert.ok((await page.getByRole("treeitem").count()) < 100, "rows out of sight exist");
+  assert.ok((await page.getByRole("treeitem").count()) < 100, "rows outside the viewport are rendered");
   await row("flat/").click();
   await row("folders/").click();
   await row("service-40000/").waitFor();
@@ -63,6 +63,6 @@ test("a million keys are looked through as quickly as a few", async (context) =>
   await field.fill("ZEBRA");
   await page.getByText("1 key found").waitFor({ timeout: 120_000 });
   await field.fill("item-7");
-  await page.getByText("There are more").waitFor({ timeout: 120_000 });
-  assert.ok((await page.getByRole("treeitem").count()) < 100, "rows out of sight exist");
+  await page.getByText("Result limit reached").waitFor({ timeout: 120_000 });
+  assert.ok((await page.getByRole("treeitem").count()) < 100, "rows outside the viewport are rendered");
 });

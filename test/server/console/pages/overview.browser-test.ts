@@ -8,7 +8,7 @@ import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
 
-test("the overview shows the cluster, in both colour schemes and languages, on a narrow screen too", async () => {
+test("renders the overview in both themes and languages, and on a narrow screen", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   for (const colorScheme of ["light", "dark"] as const) {
@@ -17,14 +17,14 @@ test("the overview shows the cluster, in both colour schemes and languages, on a
     await page.getByRole("row", { name: /leader/ }).waitFor();
     await page.getByRole("img", { name: /^Requests a second: .* now, between/ }).waitFor();
     await expectAccessible(page);
-    assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "it is as wide as its window");
+    assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "the page does not overflow horizontally");
   }
   await using seen = await look(server.url, { locale: "zh-CN" });
   await seen.page.getByRole("heading", { name: "概览" }).waitFor();
   await seen.page.getByRole("row", { name: /领导者/ }).waitFor();
 });
 
-test("charts begin at one height, below their scales, whatever their captions take", async () => {
+test("charts are aligned below their scales regardless of caption height", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   await using seen = await look("about:blank", { viewport: { width: 960, height: 800 } });
@@ -38,7 +38,7 @@ test("charts begin at one height, below their scales, whatever their captions ta
   for (const { y, height } of await boxesOf(".chart .top")) assert(y + height <= plots[0]!.y);
 });
 
-test("a member of three that dies while one looks is named, and what to do about it", async () => {
+test("reports failed members and the loss of quorum", async () => {
   const target = targets().find(({ name }) => name === "quorate");
   assert(target !== undefined);
   const members = await target.startCluster(3);
@@ -47,20 +47,20 @@ test("a member of three that dies while one looks is named, and what to do about
     await using seen = await look(server.url);
     const { page } = seen;
     await page.getByText("3 of 3", { exact: true }).waitFor();
-    await page.getByText("1 more may fail").waitFor();
+    await page.getByText("failure tolerance: 1").waitFor();
     await members[2]!.kill();
     await page.getByText("m3 does not answer").waitFor();
     await page.getByRole("row", { name: /m3 No answer/ }).waitFor();
-    await page.getByText("none may fail").waitFor();
+    await page.getByText("failure tolerance: 0").waitFor();
     await expectAccessible(page);
-    // Without a quorum nobody can write, and one who looks must see why.
+    // Without quorum writes fail, and the page must show why.
     await members[1]!.kill();
     await page.getByText("m2 does not answer").waitFor();
-    await page.getByText("too few to write").waitFor();
-    // So must one who starts a console only now.
+    await page.getByText("quorum lost").waitFor();
+    // A console that starts after quorum was lost must show it too.
     await using lateServer = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
     await using late = await look(lateServer.url);
-    await late.page.getByText("too few to write").waitFor();
+    await late.page.getByText("quorum lost").waitFor();
     await members[0]!.kill();
     await page.getByText("m1 does not answer").waitFor();
     await page.getByText("0 of 3", { exact: true }).waitFor();
@@ -69,7 +69,7 @@ test("a member of three that dies while one looks is named, and what to do about
   }
 });
 
-test("a store at its quota is the first thing that one reads, with the way out", async () => {
+test("shows a NOSPACE alarm with the command that clears it", async () => {
   await using member = await startTestServer({ settings: { quotaBytes: 1024 * 1024 } });
   await using client = await connect(member.endpoint);
   const fill = async (): Promise<void> => {

@@ -1,5 +1,5 @@
-// Makes the pictures of the console for the README: `npm run screenshots`. Takes a minute and a half, so that the charts have
-// something to show.
+// Generates the console screenshots in docs/images: `npm run screenshots`. Takes about 90 seconds, because the charts
+// need data.
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
@@ -21,7 +21,7 @@ const pictures = [
 ] as const;
 
 const executablePath = findChromium();
-if (executablePath === undefined) throw new Error("no Chromium: install it, or name it in QUORATE_CHROMIUM");
+if (executablePath === undefined) throw new Error("Chromium not found: install it or set QUORATE_CHROMIUM");
 const quorate = targets().find(({ name }) => name === "quorate")!;
 const members = await quorate.startCluster(3);
 try {
@@ -29,7 +29,7 @@ try {
   await using _shop = await openShop(endpoints);
   await using server = await startConsole({ endpoints });
   const browser = await chromium.launch({ executablePath });
-  // The console begins to watch when somebody looks.
+  // The console starts polling on the first overview request.
   const first = await browser.newPage();
   await first.goto(server.url);
   await first.waitForTimeout(chartMs);
@@ -43,7 +43,7 @@ try {
     });
     const page = await context.newPage();
     await page.goto(new URL(path, server.url).href);
-    if (path === "overview") await page.getByText("All is well").waitFor();
+    if (path === "overview") await page.getByText("The cluster is healthy").waitFor();
     await page.waitForTimeout(3_000);
     await page.screenshot({ path: join(folder, `${name}.png`) });
     await context.close();

@@ -1,4 +1,4 @@
-// The pages of services in a real browser.
+// Browser tests of the service pages.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../../../recipes/index.ts";
@@ -9,13 +9,13 @@ import { expectAccessible, look } from "./browser.ts";
 
 const markup = "<img src=x onerror=document.title='run'>";
 
-test("services are searched as one types, and names are text whatever they say", async () => {
+test("filters services while typing and renders untrusted names as text", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   const registry = new Registry(client);
   await using empty = await look(`${server.url}services`);
-  await empty.page.getByText("No service is registered").waitFor();
+  await empty.page.getByText("No services registered").waitFor();
   await expectAccessible(empty.page);
 
   const metadata = { version: "<b>1</b>", tags: ["a\nb"], long: "x".repeat(9_000) };
@@ -28,7 +28,7 @@ test("services are searched as one types, and names are text whatever they say",
     await page.getByRole("link", { name: markup }).waitFor();
     await expectAccessible(page);
     const expectNoWider = async () =>
-      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, "as wide as the screen");
+      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, "the page does not overflow horizontally");
     await expectNoWider();
     await page.goto(`${server.url}services/${"n".repeat(5_000)}`);
     await page.getByRole("button", { name: "a:1", exact: true }).waitFor();
@@ -37,36 +37,36 @@ test("services are searched as one types, and names are text whatever they say",
   await using seen = await look(`${server.url}services`);
   const { page } = seen;
   await page.getByText("<b>1</b>").waitFor();
-  const table = page.getByRole("region", { name: "Services that have instances" });
+  const table = page.getByRole("region", { name: "Registered services" });
   const isWhole = await table.evaluate(({ scrollWidth, clientWidth }) => scrollWidth <= clientWidth);
-  assert.ok(isWhole, "a long name leaves the other columns their room");
+  assert.ok(isWhole, "a long name does not push other columns out of view");
   await page.getByRole("searchbox").fill("2.0 CART");
   await page.getByRole("link", { name: markup }).waitFor({ state: "detached" });
   assert.match(page.url(), /search=2.0\+CART$/);
   await page.getByRole("searchbox").fill("nothing like it");
-  await page.getByText("No service matches").waitFor();
-  await page.getByRole("button", { name: "Show all" }).click();
+  await page.getByText("No matching services").waitFor();
+  await page.getByRole("button", { name: "Clear search" }).click();
   await page.getByRole("link", { name: markup }).click();
   await page.getByRole("button", { name: "a:1", exact: true }).click();
   await page.getByRole("dialog").getByText('"<b>1</b>"').waitFor();
   await expectAccessible(page);
-  assert.match(await page.title(), /^<img/, "it has not run");
+  assert.match(await page.title(), /^<img/, "markup in a service name is not executed");
 });
 
-test("an instance that dies while somebody looks goes from the list, and stands below with how it went", async () => {
+test("moves an instance whose lease ends to the list of removed instances", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   const registry = new Registry(client);
   await using _ = await registry.register({ service: "s/t", address: "a:1", metadata: { version: 1, tags: ["blue"] } });
-  // Its process ends without a word: nobody renews its lease any more.
+  // Simulates a process that crashes without deregistering.
   const lease = await client.lease.grant({ ttl: "60s" });
   const value = JSON.stringify({ Op: 0, Addr: "b:1", Metadata: null });
   await client.kv.put("s/t/b:1", value, { leaseId: lease.id });
 
   await using seen = await look(`${server.url}services/s/t`);
   const { page } = seen;
-  const instances = page.getByRole("table", { name: "How each instance is" });
+  const instances = page.getByRole("table", { name: "Instance status" });
   await instances.getByRole("row", { name: "b:1" }).waitFor();
   await client.lease.revoke(lease.id);
   await instances.getByRole("row", { name: "b:1" }).waitFor({ state: "detached" });
@@ -75,7 +75,7 @@ test("an instance that dies while somebody looks goes from the list, and stands 
   await expectAccessible(page);
 });
 
-test("an instance is drained after asking, and put back; who may only look finds no button", async () => {
+test("drains and resumes an instance; a read-only console shows no drain button", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -84,13 +84,13 @@ test("an instance is drained after asking, and put back; who may only look finds
   const { page } = seen;
   await page.getByRole("button", { name: "Drain a:1" }).click();
   const dialog = page.getByRole("dialog");
-  await dialog.getByText("It is the last one").waitFor();
+  await dialog.getByText("This is the last instance").waitFor();
   await expectAccessible(page);
   assert.equal(registration.state, "registered");
   await dialog.getByRole("button", { name: "Drain" }).click();
-  await page.getByText("Nobody is registered for this service now").waitFor();
+  await page.getByText("No registered instances").waitFor();
   assert.equal(registration.state, "drained");
-  await page.getByRole("button", { name: "Put a:1 back" }).click();
+  await page.getByRole("button", { name: "Resume a:1" }).click();
   await page.getByRole("button", { name: "Drain a:1" }).waitFor();
   assert.equal(registration.state, "registered");
 
@@ -100,19 +100,19 @@ test("an instance is drained after asking, and put back; who may only look finds
   assert.equal(await shown.page.getByRole("button", { name: "摘除" }).count(), 0);
 });
 
-test("tabs that nobody sees leave the browser's six connections to others, and catch up when they are seen", async () => {
+test("hidden tabs release their connections and catch up when shown", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await using seen = await look(`${server.url}services`);
-  // A browser without a screen shows all its tabs at once.
+  // A headless browser reports every tab as visible, so override `document.hidden`.
   const setHidden = (isHidden: boolean): string => `{
     Object.defineProperty(document, "hidden", { value: ${isHidden}, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   }`;
   let tab = seen.page;
   for (let count = 0; count < 6; count++) {
-    await tab.getByText("No service is registered").waitFor();
+    await tab.getByText("No services registered").waitFor();
     await tab.evaluate(setHidden(true));
     tab = await tab.context().newPage();
     await tab.goto(`${server.url}services`);

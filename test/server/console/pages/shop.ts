@@ -1,4 +1,4 @@
-// A small shop that is busy: services, locks, a leader, jobs and settings, for pictures of the console.
+// Sample workload for the screenshots: services, locks, an election, a queue and configuration.
 import { Elections, Mutex, openSession, Queue, Registry, Semaphore } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { sleep } from "../../../support/wait.ts";
@@ -60,7 +60,7 @@ export async function openShop(endpoints: readonly string[]): Promise<Shop> {
   };
 }
 
-/** Orders are looked at and change, more of them at some times than at others. */
+/** Reads and updates orders at a varying rate. */
 async function work(client: Client, signal: AbortSignal): Promise<void> {
   for (let turn = 0; !signal.aborted; turn++) {
     const key = `orders/2026/${1_190 + (turn % 10)}`;

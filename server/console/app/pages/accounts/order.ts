@@ -2,7 +2,7 @@ import type { AccountOrder } from "../../../shared/accounts.ts";
 import { type Sending, useSending } from "../../lib/use-mutation.ts";
 
 export interface Ordering extends Omit<Sending, "send"> {
-  /** Whether it was done. */
+  /** Resolves to true if the request succeeded. */
   send(order: AccountOrder): Promise<boolean>;
 }
 

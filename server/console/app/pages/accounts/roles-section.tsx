@@ -1,4 +1,4 @@
-// Roles: what whoever has one may do, and where.
+// The list of roles, with dialogs for creating and deleting roles and for granting and revoking permissions.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { Access, Permission, Role } from "../../../shared/accounts.ts";
@@ -16,60 +16,60 @@ const text = texts({
   en: {
     title: "Roles",
     add: "New role",
-    none: "There are no roles yet",
-    noneHint: "A role is a list of places that may be read or written. Give it to users.",
+    none: "No roles",
+    noneHint: "A role grants read or write access to key ranges. Assign roles to users.",
     name: "Name",
     create: "Create",
     grant: "Grant",
-    grantTitle: (role: string) => `Let ${role} do more`,
+    grantTitle: (role: string) => `Grant permission to ${role}`,
     access: "May",
-    accesses: { read: "read", write: "write", readwrite: "read and write" },
+    accesses: { read: "read", write: "write", readwrite: "Read/write" },
     reach: "Where",
-    reaches: { below: "everything that begins with", key: "one key", all: "everything" },
+    reaches: { below: "Prefix", key: "Single key", all: "everything" },
     place: "Place",
-    placeHint: "End a folder with a slash: /app/ does not reach /application.",
+    placeHint: "End the prefix with a slash: /app also matches /application, but /app/ does not.",
     revoke: "Revoke",
     revokeTitle: "Revoke this permission?",
     revokeHint: (role: string, users: readonly string[]) =>
       users.length === 0
-        ? `Nobody has the role ${role} now.`
-        : `This concerns ${users.join(", ")}. Watches that read there end at once.`,
-    remove: "Delete the role",
-    removeTitle: (role: string) => `Delete the role ${role}?`,
+        ? `No users have the role ${role}.`
+        : `Affected users: ${users.join(", ")}. Their watches on this range are canceled immediately.`,
+    remove: "Delete role",
+    removeTitle: (role: string) => `Delete role ${role}?`,
     removeHint: (users: readonly string[]) =>
-      users.length === 0 ? "Nobody has it." : `It is taken from ${users.join(", ")}.`,
-    everything: "may do everything, these accounts included",
-    nothing: "may do nothing yet",
-    keep: "Leave it",
+      users.length === 0 ? "No users have this role." : `The role will be revoked from ${users.join(", ")}.`,
+    everything: "Full access, including user and role management",
+    nothing: "No permissions",
+    keep: "Cancel",
   },
   zh: {
     title: "角色",
     add: "新建角色",
-    none: "还没有角色",
-    noneHint: "角色定义了可以读取或写入的位置，并分配给用户。",
+    none: "暂无角色",
+    noneHint: "角色用于授予键范围的读写权限，可分配给用户。",
     name: "名称",
     create: "创建",
     grant: "授权",
     grantTitle: (role: string) => `为 ${role} 添加权限`,
-    access: "允许",
+    access: "权限类型",
     accesses: { read: "读取", write: "写入", readwrite: "读写" },
     reach: "范围",
-    reaches: { below: "以此开头的所有键", key: "单个键", all: "所有键" },
-    place: "位置",
-    placeHint: "文件夹请以斜杠结尾：/app/ 不包含 /application。",
+    reaches: { below: "前缀", key: "单个键", all: "所有键" },
+    place: "键或前缀",
+    placeHint: "前缀请以斜杠结尾：/app 也会匹配 /application，/app/ 则不会。",
     revoke: "撤销",
     revokeTitle: "撤销这项权限？",
     revokeHint: (role: string, users: readonly string[]) =>
       users.length === 0
         ? `目前没有用户拥有角色 ${role}。`
-        : `受影响的用户：${users.join("、")}。他们在该处的监视会立即终止。`,
+        : `受影响的用户：${users.join("、")}。他们在该范围上的监视将立即取消。`,
     remove: "删除角色",
     removeTitle: (role: string) => `删除角色 ${role}？`,
     removeHint: (users: readonly string[]) =>
       users.length === 0 ? "没有用户拥有此角色。" : `将从以下用户收回此角色：${users.join("、")}。`,
-    everything: "可执行所有操作，包括管理账户",
+    everything: "全部权限，包括用户和角色管理",
     nothing: "暂无权限",
-    keep: "保持不变",
+    keep: "取消",
   },
 });
 
@@ -121,7 +121,7 @@ interface RoleEntryProps {
 }
 
 function RoleEntry({ role: { name, permissions }, mayChange, onAsk }: RoleEntryProps): JSX.Element {
-  // The cluster lets nobody change what it may.
+  // The root role always has full access, so its permissions are not editable.
   const isRoot = name === "root";
   return (
     <article class="role" aria-label={name}>
@@ -233,7 +233,7 @@ function Grant({ role, onClose, onDone }: StepProps & { readonly role: string })
 
 interface TakeProps extends StepProps {
   readonly asked: Extract<Asked, { readonly what: "remove" | "revoke" }>;
-  /** Who has the role. */
+  /** Users that have the role. */
   readonly users: readonly string[];
 }
 

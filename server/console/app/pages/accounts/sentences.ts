@@ -1,25 +1,25 @@
-// Permissions as people say them.
+// Formats permissions for display.
 import type { Permission } from "../../../shared/accounts.ts";
 import { texts } from "../../lib/language.ts";
 
 const text = texts({
   en: {
-    may: { read: "may read", write: "may write", readwrite: "may read and write" },
+    may: { read: "Read", write: "Write", readwrite: "Read/write" },
     all: "everything",
     below: (key: string) => `everything below ${key}`,
-    beginning: (key: string) => `everything that begins with ${key}`,
-    key: (key: string) => `the key ${key}`,
-    range: (key: string, end: string) => `everything from ${key} up to ${end}`,
-    from: (key: string) => `everything from ${key} on`,
+    beginning: (key: string) => `prefix ${key}`,
+    key: (key: string) => `key ${key}`,
+    range: (key: string, end: string) => `range [${key}, ${end})`,
+    from: (key: string) => `all keys from ${key}`,
     join: (may: string, place: string) => `${may} ${place}`,
   },
   zh: {
-    may: { read: "可读取", write: "可写入", readwrite: "可读写" },
+    may: { read: "读取", write: "写入", readwrite: "读写" },
     all: "所有键",
     below: (key: string) => ` ${key} 下的所有键`,
-    beginning: (key: string) => `以 ${key} 开头的所有键`,
+    beginning: (key: string) => `前缀 ${key}`,
     key: (key: string) => `键 ${key}`,
-    range: (key: string, end: string) => `从 ${key} 到 ${end}（不含）的所有键`,
+    range: (key: string, end: string) => `范围 [${key}, ${end})`,
     from: (key: string) => `从 ${key} 开始的所有键`,
     join: (may: string, place: string) => `${may}${place}`,
   },
@@ -27,7 +27,7 @@ const text = texts({
 
 const nameMax = 300;
 
-/** Such as "may read everything below /app/". */
+/** Returns a description such as "Read: prefix /app/". */
 export function permissionText({ access, reach, key, end }: Permission): string {
   const { may, all, below, beginning, key: single, range, from, join } = text();
   const name = key.name.slice(0, nameMax);

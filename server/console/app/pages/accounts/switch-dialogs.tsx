@@ -1,4 +1,4 @@
-// Accounts on and off: what happens, and to whom, is said before.
+// Confirmation dialogs for enabling and disabling authentication.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { Accounts } from "../../../shared/accounts.ts";
@@ -11,49 +11,49 @@ import { useOrder } from "./order.ts";
 
 const text = texts({
   en: {
-    onTitle: "Switch accounts on",
-    on: "Switch on",
+    onTitle: "Enable authentication",
+    on: "Enable",
     steps: [
-      "The user root gets the password below and may do everything.",
-      "From then on the cluster refuses whoever has no name and password.",
-      "You go on here as root.",
+      "The root user is created with the password below and has full access.",
+      "The cluster then rejects unauthenticated requests.",
+      "You are logged in to the console as root.",
     ],
     connected:
-      "Programs that are connected without an account now are refused at their next request, and their watches end. Give them accounts first: make users and roles on this page, and put their names and passwords into the programs' settings. Leases that such a program cannot renew any more run out, and their keys go with them.",
-    noUsers: "There are no users yet, so no program could log in.",
-    rootExists: "There is a user root already. The password below takes the place of the one it has.",
-    password: "Password for root",
-    passwordHint: "Keep it well: without it nobody can manage the accounts.",
-    repeat: "Once more",
-    differ: "The passwords differ.",
-    sure: "The programs that use this cluster have accounts, or may be refused",
-    offTitle: "Switch accounts off?",
+      "Clients that are connected without credentials will be rejected on their next request, and their watches will be canceled. If they cannot renew their leases, the leases expire and the attached keys are deleted. Create users and roles and configure your clients with credentials first.",
+    noUsers: "No application users exist yet.",
+    rootExists: "The root user already exists. Its password will be replaced.",
+    password: "Root password",
+    passwordHint: "Store it securely. It is required to manage users and roles.",
+    repeat: "Confirm password",
+    differ: "The passwords do not match.",
+    sure: "I understand that clients without credentials will be rejected",
+    offTitle: "Disable authentication?",
     offHint:
-      "Then whoever reaches the cluster may read and change everything, without a name or a password. Users and roles are kept for when you switch them on again.",
-    off: "Switch off",
-    keep: "Leave them on",
+      "Any client that can reach the cluster will be able to read and write all keys without credentials. Users and roles are preserved.",
+    off: "Disable",
+    keep: "Cancel",
   },
   zh: {
-    onTitle: "启用账户",
+    onTitle: "启用身份认证",
     on: "启用",
     steps: [
-      "用户 root 将使用下面的密码，并拥有全部权限。",
-      "此后，集群将拒绝所有没有用户名和密码的访问。",
-      "您将以 root 身份继续使用此页面。",
+      "使用下面的密码创建 root 用户，该用户拥有全部权限。",
+      "此后，集群将拒绝未经认证的请求。",
+      "您将以 root 身份登录控制台。",
     ],
     connected:
-      "当前未使用账户连接的程序，其下一次请求会被拒绝，监视也会终止。请先为它们准备账户：在本页创建用户和角色，并将用户名和密码写入程序的配置。这些程序无法再续约的租约会到期，相关的键也会随之删除。",
-    noUsers: "目前还没有用户，因此没有程序能够登录。",
+      "未配置凭据的客户端将在下一次请求时被拒绝，其监视也会被取消。无法续约的租约将过期，绑定的键随之删除。请先创建用户和角色，并为客户端配置凭据。",
+    noUsers: "尚未创建应用用户。",
     rootExists: "用户 root 已存在。下面的密码将替换其现有密码。",
-    password: "root 的密码",
-    passwordHint: "请妥善保管：没有它，任何人都无法管理账户。",
-    repeat: "再次输入",
+    password: "root 密码",
+    passwordHint: "请妥善保管。管理用户和角色需要此密码。",
+    repeat: "确认密码",
     differ: "两次输入的密码不一致。",
-    sure: "使用此集群的程序已有账户，或者可以被拒绝",
-    offTitle: "停用账户？",
-    offHint: "停用后，任何能连接到集群的人无需用户名和密码即可读取和修改所有内容。用户和角色会保留，以便重新启用。",
-    off: "停用",
-    keep: "保持启用",
+    sure: "我已了解未配置凭据的客户端将被拒绝",
+    offTitle: "禁用身份认证？",
+    offHint: "禁用后，任何能连接到集群的客户端无需凭据即可读写所有键。用户和角色会保留。",
+    off: "禁用",
+    keep: "取消",
   },
 });
 
@@ -77,7 +77,7 @@ export function SwitchOnDialog({ accounts, onClose }: SwitchOnDialogProps): JSX.
       await logIn("root", password);
       onClose();
     } catch (reason) {
-      // They are on: the page asks for a login like any other.
+      // Auth is enabled but the login failed. The next request opens the login dialog.
       setProblem(reason instanceof RequestError ? reason.message : String(reason));
     }
   };
@@ -94,7 +94,7 @@ export function SwitchOnDialog({ accounts, onClose }: SwitchOnDialogProps): JSX.
           {text().connected}
         </Notice>
         {others.length < accounts.users.length && <Notice level="note">{text().rootExists}</Notice>}
-        {/* Password managers ask whose it is. */}
+        {/* Password managers need a username field. */}
         <input name="name" autocomplete="username" value="root" readOnly hidden />
         <Field label={text().password} hint={text().passwordHint}>
           <input name="password" type="password" required autocomplete="new-password" />

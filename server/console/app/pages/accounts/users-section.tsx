@@ -1,4 +1,4 @@
-// Users: what each may do, their roles and passwords.
+// The list of users, with dialogs for managing their roles and passwords.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { Accounts, User } from "../../../shared/accounts.ts";
@@ -16,28 +16,28 @@ import { permissionText } from "./sentences.ts";
 const text = texts({
   en: {
     title: "Users",
-    list: "Users and what they may do",
+    list: "Users and permissions",
     add: "New user",
     addTitle: "New user",
-    none: "There are no users yet",
-    noneHint: "A user has a name and a password. Roles say what a user may do.",
+    none: "No users",
+    noneHint: "Users authenticate with a username and password, and get their permissions from roles.",
     name: "Name",
     roles: "Roles",
-    may: "What they may do",
-    nothing: "nothing yet: give them a role",
-    everything: "may do everything, these accounts included",
+    may: "Permissions",
+    nothing: "No permissions; assign a role",
+    everything: "Full access, including user and role management",
     manage: "Change",
     manageTitle: (name: string) => `User ${name}`,
     password: "Password",
     newPassword: "New password",
-    newPasswordHint: "Who is logged in with the old one has to log in again.",
-    changePassword: "Set the password",
-    passwordChanged: "The password is changed",
-    noRoles: "There are no roles yet. Make one below first.",
-    remove: "Delete the user",
-    removeSure: (name: string) => `Really delete ${name}`,
-    removeHint: "Programs that log in with this name are refused from then on.",
-    rolesHint: "A role counts from the moment it is given, and until it is taken.",
+    newPasswordHint: "Sessions that use the old password must log in again.",
+    changePassword: "Change password",
+    passwordChanged: "Password changed",
+    noRoles: "No roles exist. Create one in the Roles section first.",
+    remove: "Delete user",
+    removeSure: (name: string) => `Confirm deletion of ${name}`,
+    removeHint: "Clients that authenticate as this user will be rejected.",
+    rolesHint: "Role changes take effect immediately.",
     create: "Create",
     more: (left: number) => `and ${left} more`,
   },
@@ -46,24 +46,24 @@ const text = texts({
     list: "用户及其权限",
     add: "新建用户",
     addTitle: "新建用户",
-    none: "还没有用户",
-    noneHint: "用户由用户名和密码组成，其权限由角色决定。",
+    none: "暂无用户",
+    noneHint: "用户通过用户名和密码进行认证，其权限由角色决定。",
     name: "用户名",
     roles: "角色",
     may: "权限",
     nothing: "暂无权限：请为其分配角色",
-    everything: "可执行所有操作，包括管理账户",
+    everything: "全部权限，包括用户和角色管理",
     manage: "管理",
     manageTitle: (name: string) => `用户 ${name}`,
     password: "密码",
     newPassword: "新密码",
     newPasswordHint: "使用旧密码登录的用户需要重新登录。",
-    changePassword: "设置密码",
+    changePassword: "修改密码",
     passwordChanged: "密码已更改",
-    noRoles: "还没有角色。请先在下方创建。",
+    noRoles: "暂无角色。请先在“角色”中创建。",
     remove: "删除用户",
     removeSure: (name: string) => `确认删除 ${name}`,
-    removeHint: "此后，使用该用户名登录的程序将被拒绝。",
+    removeHint: "以该用户身份认证的客户端将被拒绝。",
     rolesHint: "角色的授予和撤销立即生效。",
     create: "创建",
     more: (left: number) => `另有 ${left} 项`,
@@ -207,7 +207,7 @@ function ManageUser({ accounts, user, onClose, onChanged }: ManageUserProps): JS
   const setRole = async (role: string, isGiven: boolean): Promise<void> => {
     const withRole = (isIn: boolean) => (old: readonly string[]) =>
       isIn ? [...old, role] : old.filter((other) => other !== role);
-    // Shown at once, and taken back if it is refused.
+    // Update optimistically, and roll back if the request fails.
     setRoles(withRole(isGiven));
     const isDone = await send({ do: isGiven ? "grant-role" : "revoke-role", user: name, role });
     if (!isDone) setRoles(withRole(!isGiven));
@@ -240,7 +240,7 @@ function ManageUser({ accounts, user, onClose, onChanged }: ManageUserProps): JS
           <small>{text().rolesHint}</small>
         </fieldset>
         <form class="stack" onSubmit={(event) => void setPassword(event)}>
-          {/* Password managers ask whose it is. */}
+          {/* Password managers need a username field. */}
           <input name="name" autocomplete="username" value={name} readOnly hidden />
           <Field label={text().newPassword} hint={text().newPasswordHint}>
             <input name="password" type="password" required autocomplete="new-password" />

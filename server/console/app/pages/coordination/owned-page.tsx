@@ -1,4 +1,4 @@
-// One lock, election or semaphore: who holds it, who waits, who had it before, and how to take it away.
+// Detail page of a lock, election or semaphore: holders, waiters, previous holders and forced release.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { shellQuote } from "../../../../lib/shell-quote.ts";
@@ -21,53 +21,53 @@ import { ReleaseDialog } from "./release-dialog.tsx";
 const text = texts({
   en: {
     coordination: "Coordination",
-    holders: "Who holds it",
-    waiters: "Who waits",
-    earlier: "Who had it before",
-    captions: { holders: "Holders", waiters: "The line", earlier: "Earlier holders" },
+    holders: "Current holders",
+    waiters: "Waiters",
+    earlier: "Previous holders",
+    captions: { holders: "Holders", waiters: "Wait queue", earlier: "Holder history" },
     who: "Who",
-    heldFor: "Holds it for",
-    waitsFor: "Waits for",
+    heldFor: "Held for",
+    waitsFor: "Wait time",
     token: "Fencing token",
     place: "Place",
     expires: "Expires in",
     release: "Release…",
-    releaseOf: (who: string) => `Release what ${who} holds`,
+    releaseOf: (who: string) => `Release the lock held by ${who}`,
     action: "Action",
-    nobodyWaits: "Nobody waits.",
-    noneEarlier: (age: string) => `Nobody has given it up since the console began to look, ${age} ago.`,
+    nobodyWaits: "No waiters.",
+    noneEarlier: (age: string) => `No releases observed since monitoring started ${age} ago.`,
     gone: "Until",
     ago: (age: string) => `${age} ago`,
-    permits: (held: string, all: string) => `${held} of ${all} permits are taken`,
+    permits: (held: string, all: string) => `${held} of ${all} permits in use`,
     more: (n: string) => `${n} more are not shown.`,
-    free: "It is free",
-    freeHint: "Nobody holds it, and nobody waits for it. To take it while a command runs:",
-    history: "What the store remembers",
+    free: "Not locked",
+    freeHint: "This lock has no holders or waiters. To hold it while a command runs:",
+    history: "Revision history",
   },
   zh: {
     coordination: "协调",
     holders: "当前持有者",
     waiters: "等待者",
-    earlier: "之前的持有者",
-    captions: { holders: "持有者列表", waiters: "等待队列", earlier: "历史持有者" },
-    who: "身份",
-    heldFor: "已持有",
-    waitsFor: "已等待",
-    token: "隔离令牌",
+    earlier: "历史持有者",
+    captions: { holders: "持有者列表", waiters: "等待队列", earlier: "持有者记录" },
+    who: "客户端",
+    heldFor: "持有时长",
+    waitsFor: "等待时长",
+    token: "防护令牌（fencing token）",
     place: "排队序号",
-    expires: "剩余租期",
+    expires: "剩余 TTL",
     release: "释放……",
-    releaseOf: (who) => `释放 ${who} 持有的内容`,
+    releaseOf: (who) => `释放 ${who} 持有的锁`,
     action: "操作",
     nobodyWaits: "没有等待者。",
-    noneEarlier: (age) => `自控制台开始观察（${age}前）以来，没有人放弃过它。`,
-    gone: "结束于",
+    noneEarlier: (age) => `自 ${age}前开始监控以来，未观察到释放。`,
+    gone: "释放时间",
     ago: (age) => `${age}前`,
     permits: (held, all) => `已占用 ${held} / ${all} 个许可`,
     more: (n) => `另有 ${n} 个未显示。`,
-    free: "当前空闲",
-    freeHint: "没有持有者，也没有等待者。要在命令运行期间持有它：",
-    history: "存储中的历史记录",
+    free: "未加锁",
+    freeHint: "此锁没有持有者和等待者。要在命令运行期间持有它：",
+    history: "修订历史",
   },
 });
 
@@ -111,7 +111,7 @@ export function OwnedPage({ name }: { readonly name: string }): JSX.Element {
   );
 }
 
-/** Who holds it and who waits, which the tables show live. */
+/** Codes of findings that duplicate the live holder and waiter tables. */
 const toldAbove =
   /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|takeAway)|election\.(?:none|leader|candidate)|line\.|holder\.)/;
 

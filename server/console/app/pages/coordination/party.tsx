@@ -1,4 +1,4 @@
-// Somebody who holds something, or waits for it.
+// Table cells that describe a holder or waiter.
 import type { JSX } from "preact";
 import type { OwnedKind, Party } from "../../../shared/coordination.ts";
 import { texts } from "../../lib/language.ts";
@@ -8,35 +8,35 @@ import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
-    process: (id: number) => `process ${id}`,
-    silent: "says nothing of itself",
+    process: (id: number) => `PID ${id}`,
+    silent: "no holder metadata",
     silentHint:
-      "Only the recipes of Quorate say who they are. etcdctl and other languages' clients store nothing there.",
+      "Only the Quorate recipes store holder metadata. etcdctl and other client libraries do not.",
     wants: { read: "reads", write: "writes" },
     kinds: { lock: "Lock", election: "Election", sharedLock: "Read-write lock", semaphore: "Semaphore" },
     atMost: (age: string) => `at most ${age}`,
     atLeast: (age: string) => `at least ${age}`,
-    heldHint: "The console saw how it got it.",
-    atMostHint: "It has been asking for so long, and held it already when the console looked for the first time.",
-    atLeastHint: "So long the console has seen it. It does not say itself when it came.",
+    heldHint: "Measured from when the console observed the acquisition.",
+    atMostHint: "Time since the lock was requested. It was already held when monitoring started.",
+    atLeastHint: "Time since the console first observed this client, which does not record its request time.",
   },
   zh: {
     process: (id) => `进程 ${id}`,
-    silent: "未提供身份信息",
-    silentHint: "只有 Quorate 的客户端库会说明身份。etcdctl 和其他语言的客户端不会写入此信息。",
+    silent: "无持有者元数据",
+    silentHint: "只有 Quorate 客户端库会写入持有者元数据，etcdctl 和其他客户端库不会。",
     wants: { read: "读", write: "写" },
     kinds: { lock: "锁", election: "选举", sharedLock: "读写锁", semaphore: "信号量" },
     atMost: (age) => `不超过 ${age}`,
     atLeast: (age) => `至少 ${age}`,
-    heldHint: "控制台观察到了它获得所有权的时刻。",
-    atMostHint: "这是自它开始请求以来的时间。控制台首次查看时，它已经持有。",
-    atLeastHint: "这是控制台观察到的时间。它自己没有说明何时开始等待。",
+    heldHint: "从控制台观察到加锁成功时起算。",
+    atMostHint: "从请求加锁时起算。开始监控时该锁已被持有。",
+    atLeastHint: "从控制台首次观察到该客户端时起算。该客户端未记录请求时间。",
   },
 });
 
 export const kindName = (kind: OwnedKind): string => text().kinds[kind];
 
-/** Who it is: what it proclaims, its machine and process, or else its lease. */
+/** Identifies a contender by its election value, its host and PID, or its lease ID. */
 export function Who({ party }: { readonly party: Party }): JSX.Element {
   const { host, processId, label, value, wants, leaseId } = party;
   const t = text();
@@ -65,7 +65,7 @@ export function Who({ party }: { readonly party: Party }): JSX.Element {
   );
 }
 
-/** For how long it has held it, as well as that can be known. */
+/** Shows how long the lock has been held, or a bound if the exact time is unknown. */
 export function HeldFor({ party, passedMs }: { readonly party: Party; readonly passedMs: number }): JSX.Element {
   const { heldMs, ageMs, isAgeSeen } = party;
   const t = text();
@@ -78,7 +78,6 @@ export function HeldFor({ party, passedMs }: { readonly party: Party; readonly p
   );
 }
 
-/** For how long it has been waiting. */
 export function WaitsFor({ party, passedMs }: { readonly party: Party; readonly passedMs: number }): JSX.Element {
   const age = duration(party.ageMs + passedMs);
   return party.isAgeSeen ? <span title={text().atLeastHint}>{text().atLeast(age)}</span> : <span>{age}</span>;

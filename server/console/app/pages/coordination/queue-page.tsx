@@ -1,4 +1,4 @@
-// One queue: how many items it has, who works at them, and what failed.
+// Detail page of a queue: item counts, consumers and dead letters.
 import type { JSX } from "preact";
 import { texts } from "../../lib/language.ts";
 import { Link } from "../../lib/router.tsx";
@@ -7,8 +7,8 @@ import { Badge, Page } from "../../ui/page.tsx";
 import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
-  en: { coordination: "Coordination", kind: "Queue", state: "How it stands" },
-  zh: { coordination: "协调", kind: "队列", state: "当前状态" },
+  en: { coordination: "Coordination", kind: "Queue", state: "Status" },
+  zh: { coordination: "协调", kind: "队列", state: "状态" },
 });
 
 export function QueuePage({ name }: { readonly name: string }): JSX.Element {

@@ -1,4 +1,4 @@
-// Takes something away from its holder, after a look at what else that ends.
+// Confirmation dialog for a forced release. Lists the other keys that revoking the lease would delete.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Party, ReleaseRequest } from "../../../shared/coordination.ts";
@@ -16,31 +16,31 @@ import { Who } from "./party.tsx";
 
 const text = texts({
   en: {
-    title: "Release by force",
-    danger: "Its holder may still be at work. The next one gets it at once, and both may believe that it is theirs.",
-    scope: "What to end",
-    key: (name: string) => `Only ${name}`,
-    keyHint: "Its holder hears at once that it has lost it. Everything else that it has stays.",
-    keyHintOthers: "This program is not known to watch its key, and may never notice.",
-    lease: "The whole session, by revoking its lease",
-    leaseHint: (n: string) => `Everything that hangs on it goes as well (${n}):`,
-    leaseAlone: "Nothing else hangs on it.",
-    leaseHidden: "Everything that hangs on it goes as well. Your account may not read all of it.",
+    title: "Force release",
+    danger: "The holder may still be running. The next waiter acquires the lock immediately, so both may act as the holder.",
+    scope: "Scope",
+    key: (name: string) => `Release only ${name}`,
+    keyHint: "The holder is notified immediately that it lost the lock. Its other keys are not affected.",
+    keyHintOthers: "This client may not watch its key, so it may never notice that it lost the lock.",
+    lease: "Revoke the holder's lease",
+    leaseHint: (n: string) => `Also deletes the other keys attached to the lease (${n}):`,
+    leaseAlone: "No other keys are attached to the lease.",
+    leaseHidden: "Also deletes all keys attached to the lease, including keys that you cannot read.",
     confirm: "Release",
     cancel: "Cancel",
     done: "Released",
   },
   zh: {
     title: "强制释放",
-    danger: "持有者可能仍在工作。下一个等待者会立即获得所有权，两者可能都认为自己是持有者。",
-    scope: "结束范围",
+    danger: "持有者可能仍在运行。下一个等待者会立即获得锁，两者可能同时以持有者身份工作。",
+    scope: "范围",
     key: (name) => `仅 ${name}`,
-    keyHint: "持有者会立即得知已失去所有权。它持有的其他内容不受影响。",
-    keyHintOthers: "无法确定该程序是否监视自己的键，它可能永远不会察觉。",
-    lease: "撤销租约，结束整个会话",
-    leaseHint: (n) => `附属于该租约的其他内容也会一并删除（${n} 项）：`,
-    leaseAlone: "没有其他内容附属于该租约。",
-    leaseHidden: "附属于该租约的所有内容都会一并删除。您的账户无权读取其中全部内容。",
+    keyHint: "持有者会立即收到锁丢失的通知，其他键不受影响。",
+    keyHintOthers: "该客户端可能没有监视自己的键，因此可能无法察觉锁已丢失。",
+    lease: "撤销持有者的租约",
+    leaseHint: (n) => `同时删除绑定到该租约的其他键（${n} 个）：`,
+    leaseAlone: "没有其他键绑定到该租约。",
+    leaseHidden: "同时删除绑定到该租约的所有键，包括您无权读取的键。",
     confirm: "释放",
     cancel: "取消",
     done: "已释放",
@@ -56,12 +56,12 @@ export interface ReleaseDialogProps {
 export function ReleaseDialog({ name, party, onClose }: ReleaseDialogProps): JSX.Element {
   const { key, token, leaseId, host } = party;
   const lease = useLoaded<LeaseView>(pathTo("leases", leaseId));
-  // Whoever says who it is is a recipe of ours, and those watch what they hold.
+  // Only the Quorate recipes store holder metadata, and they always watch their lock key.
   const isWatching = host !== undefined;
   const [scope, setScope] = useState<ReleaseRequest["scope"]>(isWatching ? "key" : "lease");
   const { isBusy, error, send } = useSending();
   const keys = (lease.value?.keys ?? []).filter((other) => other.key !== key);
-  // Where the person may not read all of them their number is not known.
+  // The count is unknown if the user cannot read all attached keys.
   const keyCount = lease.value?.keyCount === undefined ? undefined : lease.value.keyCount - 1;
   const t = text();
   const release = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-// What happens to the keys of a folder now, newest first.
+// Shows live watch events under a prefix, newest first.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { ChangeNews, KeyChange, KeyId } from "../../../shared/keys.ts";
@@ -13,44 +13,44 @@ import { toKey } from "./places.ts";
 
 const text = texts({
   en: {
-    title: "Changes now",
+    title: "Live events",
     start: "Watch",
     stop: "Stop watching",
-    hint: "Shows what happens to these keys while you look.",
-    beginning: "Waiting for the cluster…",
-    away: "The cluster does not answer. What changes meanwhile is shown when it does.",
-    interrupted: "Watching was interrupted: what changed meanwhile is missing here.",
-    waiting: "Nothing has changed since you began to watch.",
+    hint: "Start a watch to see changes to these keys in real time.",
+    beginning: "Connecting…",
+    away: "The cluster is unavailable. Missed events will appear when it recovers.",
+    interrupted: "The watch was interrupted. Some events may be missing.",
+    waiting: "No events since the watch started.",
     kinds: { create: "created", update: "written", delete: "deleted" },
     ago: (time: string) => `${time} ago`,
-    left: (changes: number) => `${count(changes)} more changes came faster than they can be shown.`,
+    left: (changes: number) => `Events dropped because of the high write rate: ${count(changes)}`,
   },
   zh: {
-    title: "实时更改",
+    title: "实时事件",
     start: "开始监视",
     stop: "停止监视",
-    hint: "在您查看时实时显示这些键的变化。",
-    beginning: "正在等待集群……",
-    away: "集群没有响应。其间的更改将在恢复后显示。",
-    interrupted: "监视曾经中断：其间的更改未在此显示。",
-    waiting: "开始监视以来没有任何更改。",
-    kinds: { create: "创建", update: "写入", delete: "删除" },
+    hint: "开始监视后，可实时查看这些键的变更。",
+    beginning: "正在连接……",
+    away: "集群不可用。错过的事件将在恢复后显示。",
+    interrupted: "监视曾中断，部分事件可能缺失。",
+    waiting: "开始监视以来没有事件。",
+    kinds: { create: "创建", update: "更新", delete: "删除" },
     ago: (time: string) => `${time}前`,
-    left: (changes: number) => `另有 ${count(changes)} 项更改发生过快，未能显示。`,
+    left: (changes: number) => `写入速率过高，已丢弃 ${count(changes)} 个事件。`,
   },
 });
 
 const changesMax = 200;
 
 interface SeenChange extends KeyChange {
-  /** When it came here. */
+  /** When the browser received the event. */
   readonly atMs: number;
 }
 
 interface Seen {
   readonly changes: readonly SeenChange[];
   readonly left: number;
-  /** How often the watch has begun. Each begins with what happens from then on. */
+  /** Number of times the watch has started. A restart does not replay missed events. */
   readonly starts: number;
   readonly isLive: boolean;
 }

@@ -1,14 +1,14 @@
-// What somebody has typed and not saved. It outlives the key's page, so that looking elsewhere loses nothing; it does not outlive
-// the login, or the open window: nothing of the cluster is kept in the browser.
+// Unsaved edits. A draft survives navigation within the console, but not a change of user or a page reload: cluster
+// data is never written to browser storage.
 import { effect } from "@preact/signals";
 import type { KeyId, StoredKey, ValueText } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 
 export interface Draft {
   text: string;
-  /** What it was made from: it is written only if the key is still so. */
+  /** The key as it was when editing began. The write is conditional on its mod revision. */
   base: StoredKey;
-  /** Whose kind it is typed in: text, its line ends, or bytes. */
+  /** The value that determines the editing format: text or hex, and the line ending style. */
   kind: ValueText;
 }
 
@@ -17,7 +17,7 @@ let owner: string | undefined;
 
 effect(() => {
   const user = session.value?.user;
-  // Whoever had no account, and needs one now, goes on.
+  // Keep the drafts when an anonymous user logs in after auth was enabled.
   if (owner !== undefined && user !== owner) drafts.clear();
   owner = user;
 });

@@ -1,4 +1,4 @@
-// A value as text that can be typed into, and back. Bytes are typed in hexadecimal.
+// Converts values to and from editor text. Binary values are edited as hex.
 import type { ValueText } from "../../../shared/keys.ts";
 import { toBytes } from "../../ui/value-view.tsx";
 
@@ -11,10 +11,10 @@ export function toEditable({ text, encoding }: ValueText): string {
     .trim();
 }
 
-/** `undefined`: it is not what the value wants to be. */
+/** Returns `undefined` if the value is binary and `typed` is not valid hex. */
 export function fromEditable(typed: string, base: ValueText): Pick<ValueText, "text" | "encoding"> | undefined {
   if (base.encoding === "utf-8") {
-    // A field for text knows one kind of line ends; the value keeps its own.
+    // A textarea normalizes line endings to LF, so restore CRLF if the original value used it.
     return { text: hasWindowsLines(base) ? typed.replace(/\n/g, "\r\n") : typed, encoding: "utf-8" };
   }
   const digits = typed.replace(/\s+/g, "");
@@ -26,6 +26,6 @@ export function fromEditable(typed: string, base: ValueText): Pick<ValueText, "t
 export const hasWindowsLines = ({ text }: ValueText): boolean =>
   text.includes("\r\n") && !/(?:^|[^\r])\n|\r(?!\n)/.test(text);
 
-/** Its line ends are of several kinds, and would become one. */
+/** Reports whether the value has mixed or CR-only line endings, which saving would normalize. */
 export const losesLineEnds = (value: ValueText): boolean =>
   value.encoding === "utf-8" && value.text.includes("\r") && !hasWindowsLines(value);

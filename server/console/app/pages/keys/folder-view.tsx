@@ -1,4 +1,4 @@
-// A folder, or all keys: how many there are, what changes in it now, and what can be done with all of it.
+// Detail panel of a prefix or of the whole keyspace: key count, live events, export, import and bulk delete.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { DeleteSomeAnswer, DeleteSomeOrder, FolderSize, KeyId } from "../../../shared/keys.ts";
@@ -16,43 +16,43 @@ const text = texts({
   en: {
     all: "All keys",
     export: "Export as",
-    import: "Import a file",
+    import: "Import",
     keys: (keys: number) => (keys === 1 ? "1 key" : `${count(keys)} keys`),
-    remove: "Delete the folder",
+    remove: "Delete prefix",
     removeTitle: (keys: number) => (keys === 1 ? "Delete 1 key?" : `Delete ${count(keys)} keys?`),
     removeHint:
-      "Everything below this folder goes, a thousand keys and less at a time. Keys that somebody writes meanwhile stay.",
-    cancel: "Keep them",
+      "All keys with this prefix are deleted in batches. Keys that are modified during the operation are kept.",
+    cancel: "Cancel",
     stop: "Stop",
     close: "Close",
     progress: (deleted: number, keys: number) => `${count(deleted)} of ${count(keys)} deleted`,
-    done: (deleted: number) => (deleted === 1 ? "1 key was deleted." : `${count(deleted)} keys were deleted.`),
-    stopped: "Stopped: the rest is still there.",
+    done: (deleted: number) => (deleted === 1 ? "Deleted 1 key." : `Deleted ${count(deleted)} keys.`),
+    stopped: "Stopped; the remaining keys were not deleted.",
     kept: (kept: number) =>
       kept === 1
-        ? "1 key was written meanwhile and is still there."
-        : `${count(kept)} keys were written meanwhile and are still there.`,
+        ? "1 key was kept because it was modified during the operation."
+        : `${count(kept)} keys were kept because they were modified during the operation.`,
   },
   zh: {
     all: "所有键",
     export: "导出为",
-    import: "导入文件",
+    import: "导入",
     keys: (keys: number) => `${count(keys)} 个键`,
-    remove: "删除文件夹",
+    remove: "删除前缀",
     removeTitle: (keys: number) => `删除 ${count(keys)} 个键？`,
-    removeHint: "此文件夹下的所有内容将分批删除，每批不超过一千个键。在此期间被写入的键会保留。",
-    cancel: "保留",
+    removeHint: "将分批删除此前缀下的所有键。操作期间被修改的键会保留。",
+    cancel: "取消",
     stop: "停止",
     close: "关闭",
     progress: (deleted: number, keys: number) => `已删除 ${count(deleted)} / ${count(keys)}`,
     done: (deleted: number) => `已删除 ${count(deleted)} 个键。`,
-    stopped: "已停止：其余的键仍然存在。",
-    kept: (kept: number) => `${count(kept)} 个键在此期间被写入，仍然保留。`,
+    stopped: "已停止，其余的键未删除。",
+    kept: (kept: number) => `${count(kept)} 个键在操作期间被修改，已保留。`,
   },
 });
 
 export interface FolderViewProps {
-  /** Empty for all keys. */
+  /** The prefix; empty for all keys. */
   readonly id: KeyId;
   onTreeChanged(): void;
 }
@@ -84,7 +84,7 @@ export function FolderView({ id, onTreeChanged }: FolderViewProps): JSX.Element 
           )
         }
       >
-        {/* Who may not read all is told so beside it. */}
+        {/* The key browser already reports missing permissions. */}
         {error?.code !== "FORBIDDEN" && <Trouble error={error} loadedAtMs={loadedAtMs} />}
         <p class="figure">{value === undefined ? " " : text().keys(value.keys)}</p>
         <div class="row">

@@ -1,4 +1,4 @@
-// Brings keys in from a file: says what would change, and afterwards what was done.
+// Import dialog: previews the changes, applies them and reports the result.
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { ApplyOrder, ImportAnswer, ImportKind, ImportOrder, TransferFormat } from "../../../shared/transfer.ts";
@@ -16,31 +16,31 @@ const text = texts({
     title: "Import keys",
     file: "File",
     fileHint:
-      "JSON lines or YAML, as this page exports them. Nothing is written before you have seen what would change.",
+      "A JSON Lines or YAML file exported from the console. You can preview the changes before anything is written.",
     reading: (share: string) => `Compared: ${share}`,
     writing: (share: string) => `Written: ${share}`,
-    kinds: { new: "New", different: "Different", same: "Same", leased: "On a lease", newer: "Newer here" },
+    kinds: { new: "New", different: "Different", same: "Same", leased: "Leased", newer: "Conflicts" },
     hints: {
-      new: "are created",
-      different: "lose their present value; it stays in their history until it is compacted",
-      same: "stay as they are",
-      leased: "belonged to a running program, and are left out",
-      newer: "were written since you looked, and stay",
+      new: "will be created",
+      different: "will be overwritten; old values stay in the history until compaction",
+      same: "already up to date",
+      leased: "had a lease when exported; skipped",
+      newer: "modified after the preview; skipped",
     },
-    others: "Keys that the file does not have stay.",
-    withLeased: "Bring those on a lease too: they stay until somebody deletes them",
-    examples: "Some of the keys that change",
+    others: "Keys that are not in the file are left unchanged.",
+    withLeased: "Also import leased keys (created without a lease, so they never expire)",
+    examples: "Sample of changed keys",
     apply: (keys: number) => (keys === 1 ? "Write 1 key" : `Write ${count(keys)} keys`),
-    nothing: "The cluster has all of it already.",
+    nothing: "All keys are already up to date.",
     noEnd:
-      "The file has no last line that says how many keys it has. It may have been cut off on its way, unless somebody wrote it by hand.",
-    missing: (keys: number, found: number) => `The file should have ${count(keys)} keys, and has ${count(found)}.`,
+      "The file has no key count trailer. Unless it was written by hand, it may be truncated.",
+    missing: (keys: number, found: number) => `Key count mismatch: expected ${count(keys)}, found ${count(found)}.`,
     stop: "Stop",
     close: "Close",
-    done: (written: number) => (written === 1 ? "1 key was written." : `${count(written)} keys were written.`),
+    done: (written: number) => (written === 1 ? "Wrote 1 key." : `Wrote ${count(written)} keys.`),
     brokeOff:
-      "It broke off before the end of the file. Import it again to go on: what is written already counts as the same.",
-    noText: "This file is no text.",
+      "The import did not finish. Import the file again to resume; keys that were already written are skipped.",
+    noText: "The file is not valid UTF-8 text.",
   },
   zh: {
     title: "导入键",
@@ -48,31 +48,31 @@ const text = texts({
     fileHint: "支持本页导出的 JSON Lines 或 YAML 格式。在您确认将要更改的内容之前，不会写入任何数据。",
     reading: (share: string) => `已比较：${share}`,
     writing: (share: string) => `已写入：${share}`,
-    kinds: { new: "新增", different: "不同", same: "相同", leased: "附带租约", newer: "此处较新" },
+    kinds: { new: "新增", different: "有变更", same: "无变更", leased: "带租约", newer: "冲突" },
     hints: {
       new: "将被创建",
-      different: "现有的值将被替换；历史记录压缩之前仍可找回",
+      different: "将被覆盖；旧值在压缩之前仍保留在历史记录中",
       same: "保持不变",
-      leased: "原属于运行中的程序，不会导入",
-      newer: "在您查看之后被写入，保持不变",
+      leased: "导出时绑定了租约，已跳过",
+      newer: "预览之后被修改，已跳过",
     },
     others: "文件中没有的键保持不变。",
-    withLeased: "同时导入附带租约的键：它们将一直保留，直到有人删除",
-    examples: "部分将要更改的键",
+    withLeased: "同时导入带租约的键（创建时不绑定租约，因此永不过期）",
+    examples: "变更的键（部分）",
     apply: (keys: number) => `写入 ${count(keys)} 个键`,
-    nothing: "集群中已包含全部内容。",
+    nothing: "所有键均已是最新。",
     noEnd: "文件末尾缺少标明键数量的一行。除非是手工编写的文件，否则它可能在传输中被截断。",
     missing: (keys: number, found: number) => `文件应包含 ${count(keys)} 个键，实际为 ${count(found)} 个。`,
     stop: "停止",
     close: "关闭",
     done: (written: number) => `已写入 ${count(written)} 个键。`,
     brokeOff: "导入在到达文件末尾之前中断。重新导入即可继续：已写入的键会视为相同。",
-    noText: "此文件不是文本文件。",
+    noText: "文件不是有效的 UTF-8 文本。",
   },
 });
 
 interface Report extends ImportAnswer {
-  /** From 0 to 1. */
+  /** Fraction of the file processed, from 0 to 1. */
   readonly progress: number;
   readonly error?: string | undefined;
 }
@@ -105,7 +105,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   const running = useRef<AbortController>(undefined);
   useEffect(() => () => running.current?.abort(), []);
 
-  /** Sends the file part by part, and adds up what is said to them. Returns whether all of it was. */
+  /** Uploads the file in chunks and sums the responses. Resolves to true if every chunk succeeded. */
   const send = async (
     given: File,
     order: (part: Pick<ImportOrder, "format" | "text">) => readonly [path: string, body: ImportOrder | ApplyOrder],

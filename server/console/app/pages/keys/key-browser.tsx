@@ -1,4 +1,4 @@
-// What there is: a tree of folders, or what a search has found.
+// The left panel of the keys page: a tree of prefixes, or search results.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { KeyId, NamedKey } from "../../../shared/keys.ts";
@@ -16,46 +16,46 @@ const text = texts({
   en: {
     search: "Search keys",
     hint: "/app/",
-    mode: "The name",
-    modes: { prefix: "begins with", contains: "contains" },
+    mode: "Match mode",
+    modes: { prefix: "Prefix", contains: "contains" },
     tree: "Keys",
-    found: "Found keys",
+    found: "Search results",
     more: "Loading…",
-    tooMany: "More than anybody scrolls through: search for the rest",
-    none: "No key has such a name.",
-    noKeys: "There are no keys yet.",
+    tooMany: "Too many keys to list; use search to find the rest",
+    none: "No matching keys.",
+    noKeys: "No keys.",
     foundSoFar: (keys: number) => (keys === 1 ? "1 key found" : `${count(keys)} keys found`),
     searching: (share: number) => `${percent(share)} searched`,
     stop: "Stop",
     stopped: "stopped",
-    full: "There are more: say more of the name",
-    limited: "Your account may read these places:",
-    nothingToRead: "Your account may not read any keys. Somebody who manages the accounts can grant it.",
+    full: "Result limit reached; refine the search",
+    limited: "You have read access to these keys and prefixes:",
+    nothingToRead: "You do not have read access to any keys. Ask a user with the root role to grant it.",
   },
   zh: {
     search: "搜索键",
     hint: "/app/",
-    mode: "键名",
-    modes: { prefix: "开头为", contains: "包含" },
+    mode: "匹配方式",
+    modes: { prefix: "前缀", contains: "包含" },
     tree: "键",
-    found: "找到的键",
+    found: "搜索结果",
     more: "正在加载…",
-    tooMany: "条目过多，无法逐一浏览：请通过搜索查找其余的键",
+    tooMany: "键过多，无法全部列出；请通过搜索查找其余的键",
     none: "没有匹配的键。",
-    noKeys: "还没有任何键。",
+    noKeys: "暂无键。",
     foundSoFar: (keys: number) => `找到 ${count(keys)} 个键`,
     searching: (share: number) => `已搜索 ${percent(share)}`,
     stop: "停止",
     stopped: "已停止",
-    full: "还有更多结果：请输入更完整的键名",
-    limited: "您的账户可以读取以下位置：",
-    nothingToRead: "您的账户无权读取任何键。请联系账户管理员授权。",
+    full: "已达结果上限，请缩小搜索范围",
+    limited: "您有权读取以下键和前缀：",
+    nothingToRead: "您无权读取任何键。请联系拥有 root 角色的用户授权。",
   },
 });
 
 export interface KeyBrowserProps {
   readonly tree: KeyTree;
-  /** What is shown beside it. */
+  /** The key or prefix shown in the detail panel. */
   readonly chosen: { readonly id: KeyId; readonly isFolder: boolean } | undefined;
 }
 
@@ -143,11 +143,11 @@ function RowContent({ tree, row }: { readonly tree: KeyTree; readonly row: KeyRo
   return <span class="quiet">{tree.isFull(row.folder) ? text().tooMany : text().more}</span>;
 }
 
-/** Where in a name the part begins that its folder does not have. */
+/** Returns the offset of the last path segment in `name`. */
 const nameOfFolder = (name: string, isFolder: boolean): number =>
   name.lastIndexOf("/", name.length - (isFolder ? 2 : 1)) + 1;
 
-/** What does not fit into a row need not be in the page. */
+/** Truncates long names, which would not fit in a row, to keep the DOM small. */
 const shortened = (name: string): string => (name.length > 300 ? `${name.slice(0, 300)}…` : name);
 
 interface FoundProps {
@@ -197,7 +197,7 @@ function Found({ wanted, mode, chosen }: FoundProps): JSX.Element {
   );
 }
 
-/** Begins near what was looked for. */
+/** Highlights the match. If the match is far into the name, the beginning is elided. */
 function FoundName({ named: { name }, wanted }: { readonly named: NamedKey; readonly wanted: string }): JSX.Element {
   const at = name.toLowerCase().indexOf(wanted.toLowerCase());
   if (at === -1) return <span class="key-name">{shortened(name)}</span>;

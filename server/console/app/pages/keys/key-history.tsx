@@ -1,4 +1,4 @@
-// What a key was before, how two versions differ, and the way back to one.
+// Revision history of a key, with a diff between two versions and restore.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { KeyHistory, KeyId, KeyVersion, PutOrder } from "../../../shared/keys.ts";
@@ -17,9 +17,9 @@ import { toEditable } from "./editable.ts";
 const text = texts({
   en: {
     history: "History",
-    compareHint: "Choose two versions to see how they differ.",
+    compareHint: "Select two versions to compare them.",
     revision: "Revision",
-    what: "What happened",
+    what: "Event",
     value: "Value",
     size: "Size",
     created: "created",
@@ -31,27 +31,27 @@ const text = texts({
     difference: (from: number, to: number) => `From revision ${from} to ${to}`,
     restore: "Restore",
     restoreTitle: (revision: number) => `Restore revision ${revision}?`,
-    restoreHint: "The key becomes again what it was. This is what would change:",
-    changed: "Somebody has written the key meanwhile. Close this and look at what it is now.",
+    restoreHint: "The key will be set to its value at this revision. Changes:",
+    changed: "The key was modified by another client. Close this dialog and review the current value.",
     restored: "Restored",
-    cancel: "Leave it as it is",
-    lookFurther: "Look for what was before it was created",
+    cancel: "Cancel",
+    lookFurther: "Load versions from before the key was last created",
     before: {
-      nothing: "That is the whole history.",
-      compacted: "What was before is forgotten: the store has been compacted.",
-      more: "There are older versions.",
-      unknown: "There may have been earlier versions.",
+      nothing: "End of history.",
+      compacted: "Older revisions have been compacted.",
+      more: "Older versions are not shown.",
+      unknown: "Older versions may exist.",
     },
   },
   zh: {
     history: "历史记录",
     compareHint: "选择两个版本即可查看差异。",
     revision: "修订版本",
-    what: "操作",
+    what: "事件",
     value: "值",
     size: "大小",
     created: "创建",
-    written: "写入",
+    written: "更新",
     deleted: "删除",
     now: "当前",
     compare: "比较",
@@ -60,14 +60,14 @@ const text = texts({
     restore: "恢复",
     restoreTitle: (revision: number) => `恢复到修订版本 ${revision}？`,
     restoreHint: "该键将恢复为当时的内容。将要更改的内容如下：",
-    changed: "在此期间有人修改了这个键。请关闭此窗口并查看当前内容。",
+    changed: "该键已被其他客户端修改。请关闭此对话框并查看当前值。",
     restored: "已恢复",
-    cancel: "保持不变",
-    lookFurther: "查找创建之前的历史",
+    cancel: "取消",
+    lookFurther: "加载该键最近一次创建之前的版本",
     before: {
       nothing: "以上是全部历史。",
-      compacted: "更早的历史已被压缩清除。",
-      more: "还有更早的版本。",
+      compacted: "更早的修订版本已被压缩。",
+      more: "更早的版本未显示。",
       unknown: "可能还有更早的版本。",
     },
   },
@@ -77,7 +77,7 @@ type Put = KeyVersion & { readonly kind: "put" };
 
 export interface KeyHistoryViewProps {
   readonly id: KeyId;
-  /** Where the key stands: a new one brings new history. 0: there is no such key. */
+  /** The key's current mod revision, or 0 if it does not exist. The history reloads when this changes. */
   readonly revision: number | undefined;
   onRestored(): void;
 }
@@ -87,7 +87,7 @@ export function KeyHistoryView({ id, revision, onRestored }: KeyHistoryViewProps
   const wanted = isOpen || revision === 0;
   const query = new URLSearchParams({ key: id, now: String(revision) });
   const path = wanted && revision !== undefined ? `/keys/history?${query}` : undefined;
-  // Lives that the key had before are looked for when somebody wants to know, or when there is nothing else.
+  // Earlier generations of the key are loaded only on request, or if the key no longer exists.
   const [isAll, setAll] = useState(false);
   const life = useLoaded<KeyHistory>(path);
   const all = useLoaded<KeyHistory>(path !== undefined && (isAll || revision === 0) ? `${path}&all` : undefined);
@@ -218,7 +218,7 @@ function VersionDiff({ label, before, after }: VersionDiffProps): JSX.Element {
 }
 
 interface RestoreProps extends Pick<VersionsProps, "id" | "onRestored"> {
-  /** What it is now, if it is there. */
+  /** The current version, if the key exists. */
   readonly current: Put | undefined;
   readonly wanted: Put;
   onClose(): void;

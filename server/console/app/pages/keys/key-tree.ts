@@ -1,4 +1,4 @@
-// The folders that are open, and what was loaded of them.
+// State of the key tree: which prefixes are expanded, and the children loaded so far.
 import { batch, computed, signal } from "@preact/signals";
 import type { FolderEntry, FolderPage, KeyId } from "../../../shared/keys.ts";
 import { get, type RequestError, toRequestError } from "../../lib/api.ts";
@@ -15,14 +15,14 @@ interface Folder {
 export type KeyRow = TreeRow &
   (
     | { readonly kind: "entry"; readonly entry: FolderEntry; readonly folder: KeyId }
-    /** More is coming, or could not be had. */
+    /** Placeholder row for a page that is not loaded yet or failed to load. */
     | { readonly kind: "more"; readonly folder: KeyId; readonly error: RequestError | undefined }
   );
 
-/** More rows in one folder nobody scrolls through; then a search leads on. */
+/** Maximum number of children loaded per prefix. Users find the rest by search. */
 const folderEntriesMax = 50_000;
 
-/** A key and a folder may have the same name. */
+/** Includes the row type, because a key and a prefix can have the same name. */
 export const rowKey = (id: KeyId, isFolder: boolean): string => `${isFolder ? "folder" : "key"} ${id}`;
 
 export class KeyTree {
@@ -53,7 +53,7 @@ export class KeyTree {
   start(): void {
     if (this.root.value !== undefined) return;
     void this.#load("");
-    // Where most stores have everything: it is there as soon as its own folder.
+    // Most keyspaces are rooted at "/", so load it in parallel with the top level.
     this.open("/");
   }
 
@@ -69,7 +69,7 @@ export class KeyTree {
     if (!this.#folders.value.has(id)) void this.#load(id);
   }
 
-  /** Opens all that a key lies in, or that a folder is. */
+  /** Expands every prefix on the path to `id`. */
   reveal(id: KeyId): void {
     if (id.startsWith("base64url:")) return;
     for (let end = id.indexOf("/"); end !== -1; end = id.indexOf("/", end + 1)) {
@@ -77,7 +77,7 @@ export class KeyTree {
     }
   }
 
-  /** Loads what comes next in a folder. */
+  /** Loads the next page of children. */
   loadMore(id: KeyId): void {
     const folder = this.#folders.value.get(id);
     if (folder === undefined || folder.isLoading || this.isFull(id)) return;
@@ -88,7 +88,7 @@ export class KeyTree {
     return (this.#folders.value.get(id)?.entries.length ?? 0) >= folderEntriesMax;
   }
 
-  /** Looks again at what is open. */
+  /** Reloads the expanded prefixes and discards the collapsed ones. */
   async refresh(): Promise<void> {
     const known = [...this.#folders.value.keys()];
     const seen = known.filter((id) => id === "" || this.#open.value.has(id));
@@ -113,7 +113,7 @@ export class KeyTree {
     try {
       const page = await get<FolderPage>(`/keys/folder?${query}`);
       this.#set(id, (old) => ({ ...join(old, page, from !== undefined), isLimited: page.isLimited, isLoading: false }));
-      // One folder, and hardly anything else: most will want to go on there.
+      // If a prefix has one child prefix and few keys, expand that child automatically.
       const [only, second] = page.entries.filter(({ isFolder }) => isFolder);
       const isAlone = only !== undefined && second === undefined && page.entries.length <= 5;
       if (isAlone && old === undefined) this.open(only.id);
@@ -124,7 +124,7 @@ export class KeyTree {
   }
 }
 
-/** Adds a page, or puts the first one in the place of what it shows anew: what was loaded behind it stays. */
+/** Appends a page, or replaces the first page on refresh while keeping the pages loaded after it. */
 function join(old: Folder | undefined, page: FolderPage, isMore: boolean): Pick<Folder, "entries" | "next"> {
   if (old === undefined) return page;
   if (isMore) return { entries: [...old.entries, ...page.entries], next: page.next };

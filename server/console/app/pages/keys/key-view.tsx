@@ -1,4 +1,4 @@
-// One key: its value, what is known of it, what it was before, and what can be done with it.
+// Detail panel of a key: value, metadata, history, edit and delete.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { DeleteOrder, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
@@ -25,44 +25,44 @@ const text = texts({
     size: "Size",
     version: "Written",
     times: (times: number) => (times === 1 ? "once" : `${count(times)} times`),
-    changed: "Changed in revision",
-    created: "Created in revision",
+    changed: "Mod revision",
+    created: "Create revision",
     lease: "Lease",
-    left: (time: string) => `ends in ${time} unless it is kept alive`,
-    noLease: "none: the key stays",
+    left: (time: string) => `expires in ${time} unless renewed`,
+    noLease: "None",
     edit: "Edit",
-    copy: "Copy the value",
+    copy: "Copy value",
     remove: "Delete",
     removeTitle: "Delete this key?",
     removeHint:
-      "Programs that read it will not find it any more. While its history is kept, you can restore it from here.",
-    removeChanged: "Somebody has written it since you looked. Look at its new value first.",
+      "You can restore the key from its history until that revision is compacted.",
+    removeChanged: "The key was modified by another client. Review the new value before deleting it.",
     removed: "Deleted",
-    cancel: "Keep it",
-    gone: "This key does not exist (any more).",
+    cancel: "Cancel",
+    gone: "Key not found.",
     up: "Folder",
     history: "History",
-    showHistory: "Show the history",
+    showHistory: "Show history",
   },
   zh: {
     size: "大小",
-    version: "写入次数",
+    version: "版本",
     times: (times: number) => `${count(times)} 次`,
-    changed: "最近修改的修订版本",
+    changed: "修改时的修订版本",
     created: "创建时的修订版本",
     lease: "租约",
-    left: (time: string) => `若不续约，${time}后到期`,
-    noLease: "无（键长期保留）",
+    left: (time: string) => `若不续约，${time}后过期`,
+    noLease: "无",
     edit: "编辑",
     copy: "复制值",
     remove: "删除",
     removeTitle: "删除这个键？",
-    removeHint: "读取它的程序将无法再找到它。只要历史记录仍然保留，您可以在这里恢复它。",
-    removeChanged: "在您查看之后，有人修改了这个键。请先查看新的值。",
+    removeHint: "在该修订版本被压缩之前，可以从历史记录中恢复此键。",
+    removeChanged: "该键已被其他客户端修改。请先查看新值再删除。",
     removed: "已删除",
-    cancel: "保留",
-    gone: "这个键不存在（或已被删除）。",
-    up: "所在文件夹",
+    cancel: "取消",
+    gone: "键不存在。",
+    up: "前缀",
     history: "历史记录",
     showHistory: "显示历史记录",
   },
@@ -72,7 +72,7 @@ const lookAgainMs = 3_000;
 
 export interface KeyViewProps {
   readonly id: KeyId;
-  /** Keys have come or gone. */
+  /** Called after a key was created or deleted. */
   onTreeChanged(): void;
 }
 
@@ -80,23 +80,23 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const query = new URLSearchParams({ key: id });
   const { value: stored, error, loadedAtMs, reload } = useLoaded<StoredKey>(`/keys/key?${query}`);
   const [isEditing, setEditing] = useState(() => draftOf(id) !== undefined);
-  // As it was when the question was put: what is written behind the dialog nobody has seen.
+  // The key as it was when the dialog opened, so that a write the user has not seen makes the delete fail.
   const [removed, setRemoved] = useState<StoredKey>();
   const looked = useLoaded<KeyRevision>(`/keys/revision?${query}`, { everyMs: lookAgainMs });
   const latest = looked.value?.revision;
   const isGone = error?.code === "NOT_FOUND";
   const shownRevision = isGone ? 0 : stored?.modRevision;
-  // What was asked for before the last write may come after it.
+  // Compare with `>` rather than `!==`: a poll sent before the last write can complete after it.
   const isOld =
     latest !== undefined &&
     shownRevision !== undefined &&
     (latest > shownRevision || (latest === 0 && shownRevision > 0));
   useEffect(() => {
-    // A large value is fetched again only when it is another one.
+    // Refetch the value, which may be large, only when its revision has changed.
     if (isOld && !isEditing) reload();
   }, [latest, isOld, isEditing]);
   useEffect(() => {
-    // The cluster answers again.
+    // A revision poll succeeded, so retry the failed request.
     if (error !== undefined && !isGone) reload();
   }, [looked.loadedAtMs]);
   const trouble =
@@ -108,7 +108,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
     setEditing(false);
     reload();
   };
-  // Somebody may have deleted what is being edited.
+  // Fall back to the draft, because another client may have deleted the key during the edit.
   const edited = isEditing ? (stored ?? draftOf(id)?.base) : undefined;
   const { mayWrite } = session.value!;
   const folder = folderOf(id);

@@ -17,7 +17,7 @@ const text = texts({
 });
 
 export function KeysPage(): JSX.Element {
-  // Another account sees other keys.
+  // Reset the tree when the user changes, because permissions differ.
   const user = session.value?.user;
   const tree = useMemo(() => new KeyTree(), [user]);
   const [isCreating, setCreating] = useState(false);

@@ -11,15 +11,15 @@ const text = texts({
   en: {
     title: "New key",
     name: "Name",
-    nameHint: "Slashes make folders.",
+    nameHint: "Use slashes to group keys in the tree.",
     value: "Value",
     create: "Create",
-    exists: "There is such a key already. Open it to change it.",
+    exists: "The key already exists. Open it to edit its value.",
   },
   zh: {
     title: "新建键",
     name: "键名",
-    nameHint: "使用斜杠划分文件夹。",
+    nameHint: "使用斜杠可在树中对键分组。",
     value: "值",
     create: "创建",
     exists: "已存在同名的键。请打开它进行修改。",

@@ -1,4 +1,4 @@
-// What a search has found so far.
+// Hook that runs a key search and accumulates the results.
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { KeyPage, NamedKey, SearchNews } from "../../../shared/keys.ts";
 import { get, lines, loginCount, type RequestError, toRequestError } from "../../lib/api.ts";
@@ -8,14 +8,14 @@ export type SearchMode = "prefix" | "contains";
 export interface Search {
   readonly keys: readonly NamedKey[];
   readonly state: "searching" | "done" | "full" | "stopped";
-  /** From 0 to 1. */
+  /** Fraction of keys scanned, from 0 to 1. */
   readonly progress: number;
   readonly error: RequestError | undefined;
   stop(): void;
   loadMore(): void;
 }
 
-/** Whoever types quickly is asked for at the end. */
+/** Debounce delay for each search mode. */
 const pauseMs = { prefix: 120, contains: 350 } as const;
 
 type State = Pick<Search, "keys" | "state" | "progress" | "error"> & { readonly next?: string | undefined };
@@ -73,7 +73,7 @@ export function useSearch(wanted: string, mode: SearchMode): Search {
       const page = await get<KeyPage>(`/keys/list?${query}`, { signal });
       if (!signal.aborted) setState((old) => ({ ...old, keys: [...old.keys, ...page.keys], next: page.next }));
     } catch {
-      // Scrolling on asks again.
+      // The next scroll retries the request.
     } finally {
       isLoading.current = false;
     }

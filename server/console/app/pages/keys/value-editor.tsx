@@ -1,4 +1,4 @@
-// Changes one value: typed, looked at as a difference, and written if nobody else was quicker.
+// Value editor: edit, review the diff, and save with a compare-and-swap on the mod revision.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { Collision, PutOrder, PutWireResponse, StoredKey } from "../../../shared/keys.ts";
@@ -14,52 +14,52 @@ import { fromEditable, losesLineEnds, toEditable } from "./editable.ts";
 const text = texts({
   en: {
     value: "New value",
-    hex: "New value, in hexadecimal",
+    hex: "New value (hex)",
     format: "Format JSON",
-    noJson: "This is no JSON that could be formatted",
-    review: "Review the change",
-    back: "Back to the text",
+    noJson: "The value is not valid JSON.",
+    review: "Review changes",
+    back: "Back to editor",
     cancel: "Discard",
     save: "Save",
     saved: "Saved",
-    difference: "What would change",
-    badHex: "Bytes are written as pairs of hexadecimal digits, such as 0a ff.",
-    newer: "Somebody has written this key since you began to type. Saving shows you the difference first.",
-    lineEnds: "Lines of this value end in different ways. Saved from here, all end in the same.",
+    difference: "Changes",
+    badHex: "Enter each byte as two hex digits, such as 0a ff.",
+    newer: "The key was modified after you started editing. You can review the conflict when you save.",
+    lineEnds: "This value has mixed line endings. Saving will normalize them.",
     collision:
-      "Somebody else has written this key while you were typing. Nothing of yours is lost. This is what they changed:",
-    gone: "Somebody else has deleted this key while you were typing. Nothing of yours is lost: saving creates it again.",
-    theirs: "What they changed",
-    keepMine: "Go on with my text",
-    takeTheirs: "Take their value",
-    notSent: (why: string) => `Not saved: ${why}. Your text is still here.`,
+      "Another client modified this key while you were editing. Your draft is preserved. Their changes:",
+    gone: "Another client deleted this key while you were editing. Your draft is preserved, and saving will recreate the key.",
+    theirs: "Conflicting changes",
+    keepMine: "Keep my draft",
+    takeTheirs: "Use current value",
+    notSent: (why: string) => `Failed to save: ${why}. Your draft is preserved.`,
   },
   zh: {
     value: "新值",
     hex: "新值（十六进制）",
     format: "格式化 JSON",
     noJson: "内容不是有效的 JSON，无法格式化",
-    review: "检查更改",
+    review: "预览变更",
     back: "返回编辑",
     cancel: "放弃",
     save: "保存",
     saved: "已保存",
-    difference: "将要更改的内容",
+    difference: "变更内容",
     badHex: "字节以成对的十六进制数字表示，例如 0a ff。",
-    newer: "在您开始编辑之后，有人修改了这个键。保存前会先显示差异。",
+    newer: "该键在您开始编辑后已被修改。保存时可查看冲突。",
     lineEnds: "此值的换行符不一致。从这里保存后将统一为一种。",
-    collision: "在您编辑期间，其他人修改了这个键。您输入的内容没有丢失。对方的更改如下：",
-    gone: "在您编辑期间，其他人删除了这个键。您输入的内容没有丢失：保存时会重新创建该键。",
-    theirs: "对方的更改",
-    keepMine: "继续使用我的文本",
-    takeTheirs: "采用对方的值",
-    notSent: (why: string) => `未保存：${why}。您输入的内容仍然保留。`,
+    collision: "编辑期间，其他客户端修改了该键。您的草稿已保留。对方的变更如下：",
+    gone: "编辑期间，其他客户端删除了该键。您的草稿已保留，保存时会重新创建该键。",
+    theirs: "冲突的变更",
+    keepMine: "保留我的草稿",
+    takeTheirs: "使用当前值",
+    notSent: (why: string) => `保存失败：${why}。您的草稿已保留。`,
   },
 });
 
 export interface ValueEditorProps {
   readonly stored: StoredKey;
-  /** Where the key stands now, as far as that is known; 0: it is gone. */
+  /** The key's last known mod revision; 0 if it was deleted. */
   readonly latest: number | undefined;
   onSaved(): void;
   onCancel(): void;
@@ -112,7 +112,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     } catch (error) {
       const { code, message, details } = error as RequestError;
       if (code === "CHANGED") setCollision(details as Collision);
-      // The login dialog says the rest.
+      // The login dialog handles an expired session.
       else if (code !== "LOGIN_NEEDED") setProblem(text().notSent(message));
     } finally {
       setBusy(false);
@@ -187,7 +187,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
         onInput={({ currentTarget }) => type(currentTarget.value)}
         spellcheck={false}
         autocomplete="off"
-        // Where to break a line of a megabyte takes the browser seconds to find out.
+        // Soft-wrapping a megabyte-long line takes the browser several seconds.
         wrap={draft.current.text.length > wrappedMax ? "off" : "soft"}
       />
       {problem !== undefined && <Notice level="problem">{problem}</Notice>}

@@ -1,16 +1,16 @@
-// What is left of a lease, second by second between two answers of the server.
+// Counts down a lease's remaining TTL locally between polls.
 import type { JSX } from "preact";
 import { texts } from "../../lib/language.ts";
 import { duration, now } from "../../lib/time.ts";
 
 const text = texts({
-  en: { ending: "about to end", ago: (age: string) => `${age} ago` },
-  zh: { ending: "即将到期", ago: (age) => `${age}前` },
+  en: { ending: "expiring", ago: (age: string) => `${age} ago` },
+  zh: { ending: "即将过期", ago: (age) => `${age}前` },
 });
 
 export interface CountdownProps {
   readonly remainingMs: number;
-  /** When the server said so. */
+  /** When `remainingMs` was received. */
   readonly loadedAtMs: number;
 }
 
@@ -22,7 +22,7 @@ export function Countdown(props: CountdownProps): JSX.Element {
   return <span class="countdown">{left < 1_000 ? text().ending : duration(left)}</span>;
 }
 
-/** A lease has its whole time again with each sign of life of its owner. */
+/** Shows the time since the last keepalive, derived from the fact that each keepalive resets the remaining TTL. */
 export function LastSign({ ttlMs, ...props }: CountdownProps & { readonly ttlMs: number }): JSX.Element {
   return <span class="countdown">{text().ago(duration(Math.max(0, ttlMs - leftMs(props))))}</span>;
 }

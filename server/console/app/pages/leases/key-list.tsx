@@ -9,7 +9,7 @@ const text = texts({
   zh: { keys: "键", more: (some) => `另有 ${some} 个` },
 });
 
-/** Every key of a lease by its whole name, as far as the server has sent them. */
+/** Lists the full names of the attached keys that the server returned. */
 export function KeyList({ lease: { keys, keyCount = 0 } }: { readonly lease: LeaseView }): JSX.Element | null {
   if (keys.length === 0) return null;
   return (

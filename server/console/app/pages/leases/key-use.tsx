@@ -31,13 +31,13 @@ const text = texts({
       member: "组成员",
       item: "队列任务",
       message: "消息",
-      receipt: "回执",
+      receipt: "幂等键",
       key: "键",
     },
   },
 });
 
-/** Where one sees more of it. */
+/** Returns the path of the detail page for the key, if there is one. */
 function pathOf({ use, exactName }: LeasedKey): string | undefined {
   if (exactName === undefined) return undefined;
   switch (use) {
@@ -55,7 +55,7 @@ function pathOf({ use, exactName }: LeasedKey): string | undefined {
   }
 }
 
-/** What hangs on a lease, by what it means rather than by how it is stored. */
+/** Shows an attached key as the resource that it represents, such as a lock or a service instance. */
 export function KeyUse({ leased }: { readonly leased: LeasedKey }): JSX.Element {
   const { key, use, name, owner } = leased;
   const path = pathOf(leased);

@@ -19,50 +19,50 @@ import { RevokeDialog } from "./revoke-dialog.tsx";
 const text = texts({
   en: {
     title: "Leases",
-    find: "Find by lease id or by how a key begins",
+    find: "Search by lease ID or key prefix",
     lease: "Lease",
-    left: "Ends in",
-    ttl: "Time to live",
+    left: "Remaining TTL",
+    ttl: "Granted TTL",
     sign: "Last renewed",
-    holds: "What goes with it",
+    holds: "Attached keys",
     nothing: "nothing",
-    hidden: "keys that your account may not read",
+    hidden: "permission denied",
     more: (some: string) => `and ${some} more`,
     revoke: "Revoke",
     revokeOf: (id: string) => `Revoke lease ${id}`,
     total: (total: string) => `Leases: ${total}`,
     found: (found: string, total: string) => `Found: ${found} of ${total}`,
-    partial: "Only the first keys that begin like this were looked at. Type more of the key.",
-    denied: "Your account may not read keys that begin like this: only ids were searched.",
-    none: "There are no leases",
-    noneHint: "Locks, registered instances and group members each hold one while they live. To see one here:",
-    notFound: "No lease has this in its id, and no key with a lease begins like this",
+    partial: "Too many keys match this prefix, so the results are incomplete. Enter a longer prefix.",
+    denied: "You do not have read access to this prefix. Only lease IDs were searched.",
+    none: "No leases",
+    noneHint: "Locks, service instances and group members hold a lease while they are active. To create one, run:",
+    notFound: "No lease matches this ID or key prefix",
   },
   zh: {
     title: "租约",
-    find: "按租约 ID 或键的开头查找",
+    find: "按租约 ID 或键前缀搜索",
     lease: "租约",
-    left: "剩余时间",
-    ttl: "有效期",
+    left: "剩余 TTL",
+    ttl: "授予的 TTL",
     sign: "上次续约",
-    holds: "随之删除的内容",
+    holds: "绑定的键",
     nothing: "无",
-    hidden: "您的账户无权读取的键",
+    hidden: "权限不足",
     more: (some) => `另有 ${some} 个`,
     revoke: "撤销",
     revokeOf: (id) => `撤销租约 ${id}`,
     total: (total) => `租约总数：${total}`,
     found: (found, total) => `找到 ${found} 个，共 ${total} 个`,
-    partial: "仅检查了以此开头的前一部分键。请输入更多字符。",
-    denied: "您的账户无权读取以此开头的键：仅搜索了租约 ID。",
-    none: "没有租约",
-    noneHint: "锁、已注册的服务实例和组成员在存活期间各持有一个租约。要在此处看到租约：",
-    notFound: "没有租约的 ID 包含此内容，也没有带租约的键以此开头",
+    partial: "匹配此前缀的键过多，结果不完整。请输入更长的前缀。",
+    denied: "您无权读取此前缀，仅搜索了租约 ID。",
+    none: "暂无租约",
+    noneHint: "锁、服务实例和组成员在存活期间都持有租约。运行以下命令可创建一个：",
+    notFound: "没有与此 ID 或键前缀匹配的租约",
   },
 });
 
 const refreshMs = 5_000;
-/** A search begins when the typing rests. */
+/** Debounce delay of the search field. */
 const typingMs = 300;
 
 export function LeaseList(): JSX.Element {
@@ -70,7 +70,7 @@ export function LeaseList(): JSX.Element {
   const page = query.value.get("page") ?? "0";
   const loaded = useLoaded<LeasePage>(`/leases?${new URLSearchParams({ find, page })}`, { everyMs: refreshMs });
   const { error, loadedAtMs } = loaded;
-  // While one types, the last list stays until the next is there.
+  // Keep showing the previous results until the next search completes.
   const last = useRef<LeasePage | undefined>(undefined);
   if (loaded.value !== undefined || error !== undefined) last.current = loaded.value;
   const value = last.current;

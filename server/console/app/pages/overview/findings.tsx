@@ -6,11 +6,11 @@ import { Command } from "../../ui/command.tsx";
 import { Notice } from "../../ui/notice.tsx";
 
 const text = texts({
-  en: { well: "All is well.", checked: (some: string) => `Checks passed: ${some}` },
-  zh: { well: "一切正常。", checked: (some) => `检查正常的项目：${some}` },
+  en: { well: "The cluster is healthy.", checked: (some: string) => `Checks passed: ${some}` },
+  zh: { well: "集群健康。", checked: (some) => `通过的检查：${some}` },
 });
 
-/** What is wrong and what to type, above everything else; what is in order for those who want to know. */
+/** Shows failed health checks with their suggested commands. Passed checks are collapsed. */
 export function Findings({ findings }: { readonly findings: readonly OverviewFinding[] }): JSX.Element {
   const good = findings.filter(({ level }) => level === "good");
   const others = findings.filter(({ level }) => level !== "good");

@@ -6,22 +6,22 @@ import { Section } from "../../ui/page.tsx";
 
 const text = texts({
   en: {
-    title: "Changes of the leader",
-    none: (age: string) => `None since the console began to watch, ${age} ago.`,
-    some: (age: string) => `Seen since the console began to watch, ${age} ago.`,
+    title: "Leader changes",
+    none: (age: string) => `No changes since monitoring started ${age} ago.`,
+    some: (age: string) => `Changes since monitoring started ${age} ago.`,
     ago: (age: string) => `${age} ago`,
-    took: (from: string, to: string) => `${to} took over from ${from}`,
+    took: (from: string, to: string) => `Leader changed from ${from} to ${to}`,
     came: (to: string) => `${to} became leader`,
-    lost: (from: string) => `${from} was leader no more, and nobody else was`,
+    lost: (from: string) => `${from} lost leadership; no leader elected`,
   },
   zh: {
     title: "领导者变更",
-    none: (age) => `自控制台 ${age}前开始观察以来没有变更。`,
-    some: (age) => `控制台 ${age}前开始观察以来看到的变更。`,
+    none: (age) => `自 ${age}前开始监控以来没有变更。`,
+    some: (age) => `自 ${age}前开始监控以来的变更。`,
     ago: (age) => `${age}前`,
-    took: (from, to) => `${to} 接替了 ${from}`,
+    took: (from, to) => `领导者从 ${from} 变更为 ${to}`,
     came: (to) => `${to} 成为领导者`,
-    lost: (from) => `${from} 不再是领导者，且暂无继任者`,
+    lost: (from) => `${from} 失去领导权，尚未选出新的领导者`,
   },
 });
 

@@ -12,35 +12,35 @@ import { Badge, Section } from "../../ui/page.tsx";
 const text = texts({
   en: {
     title: "Members",
-    caption: "How each member is",
+    caption: "Member status",
     name: "Member",
     roles: { leader: "leader", follower: "follower", learner: "learner" },
     address: "Address",
     version: "Version",
-    answer: "Answers within",
-    silent: "No answer",
+    answer: "Response time",
+    silent: "Unreachable",
     lasted: (age: string, isOlder: boolean) => (isOlder ? `for at least ${age}` : `for ${age}`),
-    lag: "Entries behind",
+    lag: "Apply lag",
     store: "Store",
     ofQuota: (size: string, quota: string) => `${size} of ${quota}`,
   },
   zh: {
     title: "成员",
-    caption: "各成员的状态",
+    caption: "成员状态",
     name: "成员",
     roles: { leader: "领导者", follower: "跟随者", learner: "学习者" },
     address: "地址",
     version: "版本",
     answer: "响应时间",
-    silent: "无响应",
+    silent: "不可达",
     lasted: (age, isOlder) => (isOlder ? `至少已 ${age}` : `已 ${age}`),
-    lag: "落后条目",
-    store: "存储",
+    lag: "待应用条目",
+    store: "数据库大小",
     ofQuota: (size, quota) => `${size} / ${quota}`,
   },
 });
 
-/** Until it has started for the first time, a member has an id only. */
+/** A member has no name until it first starts, so fall back to its ID. */
 export const nameOf = ({ name, id }: OverviewMember): string => name || id;
 
 export function Members({ members }: { readonly members: readonly OverviewMember[] }): JSX.Element {
@@ -51,7 +51,7 @@ export function Members({ members }: { readonly members: readonly OverviewMember
       cell: (member) => (
         <span class="row">
           {nameOf(member)}
-          {/* What a silent one is nobody knows. */}
+          {/* Whether an unreachable voter is the leader or a follower is unknown. */}
           {(member.silence === undefined || member.role === "learner") && (
             <span class={member.role === "leader" ? "badge leading" : "badge"}>{roles[member.role]}</span>
           )}

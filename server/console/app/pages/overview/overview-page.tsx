@@ -1,4 +1,4 @@
-// Is the cluster well, and if not, what is to be done?
+// The overview page: health checks, key figures, charts and member status.
 import type { JSX } from "preact";
 import type { Overview, OverviewMember } from "../../../shared/overview.ts";
 import { texts } from "../../lib/language.ts";
@@ -15,41 +15,41 @@ import { Trends } from "./trends.tsx";
 const text = texts({
   en: {
     title: "Overview",
-    loading: "Asking the members how they are…",
+    loading: "Loading cluster status…",
     leader: "Leader",
     noLeader: "none",
     leads: (age: string) => `for at least ${age}`,
     leadsSince: (age: string) => `for ${age}`,
-    members: "Members that answer",
+    members: "Reachable members",
     ofAll: (some: string, all: string) => `${some} of ${all}`,
-    mayFail: (spare: string) => `${spare} more may fail`,
-    noneMayFail: "none may fail",
-    noQuorum: "too few to write",
+    mayFail: (spare: string) => `failure tolerance: ${spare}`,
+    noneMayFail: "failure tolerance: 0",
+    noQuorum: "quorum lost",
     keys: "Keys",
-    keysUnknown: "no member tells",
+    keysUnknown: "metrics unavailable",
     revision: "Revision",
-    store: "Fullest store",
-    storeUnknown: "the quota is not told",
-    ofQuota: "of its quota",
+    store: "Quota usage",
+    storeUnknown: "quota unknown",
+    ofQuota: "highest of all members",
   },
   zh: {
     title: "概览",
-    loading: "正在询问各成员的状态……",
+    loading: "正在加载集群状态……",
     leader: "领导者",
     noLeader: "无",
     leads: (age) => `至少已 ${age}`,
     leadsSince: (age) => `已 ${age}`,
-    members: "有响应的成员",
+    members: "可达成员",
     ofAll: (some, all) => `${some} / ${all}`,
-    mayFail: (spare) => `还可容忍 ${spare} 个成员故障`,
-    noneMayFail: "不能再有成员故障",
-    noQuorum: "成员不足，无法写入",
+    mayFail: (spare) => `可容忍故障数：${spare}`,
+    noneMayFail: "可容忍故障数：0",
+    noQuorum: "已失去法定人数",
     keys: "键",
-    keysUnknown: "没有成员提供此数据",
+    keysUnknown: "指标不可用",
     revision: "修订版本",
-    store: "最满的存储",
-    storeUnknown: "未提供配额",
-    ofQuota: "占其配额",
+    store: "配额使用率",
+    storeUnknown: "配额未知",
+    ofQuota: "各成员中的最高值",
   },
 });
 
@@ -114,7 +114,7 @@ function Figures({ overview }: { readonly overview: Overview }): JSX.Element {
 const max = (a: number | undefined, b: number | undefined): number | undefined =>
   a === undefined || b === undefined ? (a ?? b) : Math.max(a, b);
 
-/** Learners have no say. */
+/** Shows reachable voters and failure tolerance. Learners do not count toward quorum. */
 function Quorum({ members }: { readonly members: readonly OverviewMember[] }): JSX.Element {
   const voters = members.filter(({ role }) => role !== "learner");
   const answering = voters.filter(({ silence }) => silence === undefined).length;

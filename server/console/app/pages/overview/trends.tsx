@@ -1,4 +1,5 @@
-// How the last minutes were. Where members do not tell, it is said why, rather than shown as nothing happening.
+// Charts of the last few minutes. Members without metrics are named, so that missing data is not mistaken for an idle
+// cluster.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { OverviewMember, Timeline } from "../../../shared/overview.ts";
@@ -10,28 +11,28 @@ import { nameOf } from "./members.tsx";
 
 const text = texts({
   en: {
-    requests: "Requests a second",
-    requestsHint: "all members together",
+    requests: "Request rate",
+    requestsHint: "per second, all members",
     latency: "Latency",
-    latencyHint: "99 of 100 calls took at most this",
-    answer: "Time to answer",
-    answerHint: "the slowest member, asked from here",
-    disk: "Writing to the disk",
-    diskHint: "99 of 100 syncs of the log took at most this",
+    latencyHint: "slowest member",
+    answer: "Response time",
+    answerHint: "Status RPC, slowest member",
+    disk: "WAL fsync latency (p99)",
+    diskHint: "slowest member",
     untold: (names: string) =>
-      `No metrics from ${names}: the page /metrics cannot be had at the address for clients. Members that were started with --listen-client-http-urls or --listen-metrics-urls may have it elsewhere.`,
+      `No metrics from ${names}: /metrics is not available on the client URL. Members started with --listen-client-http-urls or --listen-metrics-urls may serve it on another address.`,
   },
   zh: {
-    requests: "每秒请求数",
-    requestsHint: "所有成员合计",
-    latency: "延迟",
-    latencyHint: "99% 的调用不超过此值",
+    requests: "请求速率",
+    requestsHint: "每秒，所有成员合计",
+    latency: "请求延迟（p99）",
+    latencyHint: "最慢的成员",
     answer: "响应时间",
-    answerHint: "从这里询问时最慢的成员",
-    disk: "写入磁盘",
-    diskHint: "99% 的日志同步不超过此值",
+    answerHint: "Status RPC，最慢的成员",
+    disk: "WAL fsync 延迟（p99）",
+    diskHint: "最慢的成员",
     untold: (names) =>
-      `未获得 ${names} 的指标：无法在其客户端地址读取 /metrics 页面。以 --listen-client-http-urls 或 --listen-metrics-urls 启动的成员可能在其他地址提供该页面。`,
+      `未获得 ${names} 的指标：客户端 URL 上的 /metrics 端点不可用。以 --listen-client-http-urls 或 --listen-metrics-urls 启动的成员可能在其他地址提供该端点。`,
   },
 });
 
@@ -47,7 +48,8 @@ export function Trends({ timeline, members }: TrendsProps): JSX.Element {
   const untold = members.filter(({ silence, hasMetrics }) => silence === undefined && !hasMetrics);
   const isKnown = (values: readonly (number | null)[]): boolean => values.some((value) => value !== null);
   const tellsMetrics = members.some(({ hasMetrics }) => hasMetrics) || isKnown(requestsPerSecond);
-  // Not every etcd counts how long calls take; what the console measures itself is there always.
+  // Some etcd configurations export no request latency histogram. Fall back to the response time that the console
+  // measures.
   const tellsLatency = isKnown(latencyMs);
   return (
     <>

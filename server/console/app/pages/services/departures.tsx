@@ -1,4 +1,4 @@
-// Who has left a service, and how.
+// Lists the recently removed instances of a service and why they were removed.
 import type { JSX } from "preact";
 import type { Departure, ServiceNews } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
@@ -9,38 +9,38 @@ import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
-    title: "Who has left",
-    caption: "Instances that are gone",
+    title: "Removed instances",
+    caption: "Recently removed instances",
     address: "Address",
     how: "How",
-    hows: { farewell: "Said farewell", vanished: "Vanished" },
+    hows: { farewell: "Deregistered", vanished: "Vanished" },
     hints: {
-      farewell: "It took itself off the list, as an orderly end or a drain does.",
-      vanished: "Its lease ran out because its process died or was cut off, or somebody deleted its key.",
+      farewell: "The instance deregistered itself during a graceful shutdown or drain.",
+      vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
     when: "When",
     ago: (age: string) => `${age} ago`,
     atRevision: (revision: string) => `at revision ${revision}`,
     version: "Version",
     zone: "Zone",
-    none: (age: string) => `Nobody has left since the console began to look, ${age} ago.`,
+    none: (age: string) => `No instances removed since monitoring started ${age} ago.`,
   },
   zh: {
-    title: "已离开的实例",
-    caption: "已不在列表中的实例",
+    title: "已移除的实例",
+    caption: "最近移除的实例",
     address: "地址",
-    how: "方式",
-    hows: { farewell: "正常退出", vanished: "突然消失" },
+    how: "原因",
+    hows: { farewell: "已注销", vanished: "已过期或被删除" },
     hints: {
-      farewell: "实例主动将自己移出列表，例如正常停止或摘除流量时。",
-      vanished: "进程终止或失去连接导致租约到期，或者有人删除了它的键。",
+      farewell: "实例在优雅关闭或摘除流量时主动注销。",
+      vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
     when: "时间",
     ago: (age) => `${age}前`,
     atRevision: (revision) => `修订版本 ${revision}`,
     version: "版本",
     zone: "可用区",
-    none: (age) => `自控制台开始观察（${age}前）以来，没有实例离开。`,
+    none: (age) => `自 ${age}前开始监控以来，没有实例被移除。`,
   },
 });
 

@@ -1,4 +1,4 @@
-// Takes an instance off the list, after a word on what that means for it.
+// Confirmation dialog for draining an instance.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { InstanceOrder, InstanceRow, OrderAnswer } from "../../../shared/services.ts";
@@ -11,37 +11,37 @@ import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
-    title: "Drain an instance",
+    title: "Drain instance",
     of: "of",
-    what: "It is taken off the list, so no new calls come. Its process goes on and finishes what it has begun. You can put it back from here; it also comes back when it is started again.",
+    what: "The instance is deregistered and receives no new requests. Its process keeps running and finishes in-flight work. You can resume it from the console, and it registers again if it restarts.",
     whatOthers:
-      "Its program does not use the library of Quorate, so it cannot be told. Its key is deleted: it stays away until the program registers it again, and cannot be put back from here.",
-    last: "It is the last one. Whoever calls this service will find nobody.",
+      "This instance was not registered with the Quorate SDK, so it cannot be notified. Its key will be deleted. It cannot be resumed from the console; the application must register it again.",
+    last: "This is the last instance. The service will have no available endpoints.",
     confirm: "Drain",
     cancel: "Cancel",
     close: "Close",
-    done: (address: string) => `${address} is off the list`,
+    done: (address: string) => `Drained ${address}`,
     results: {
       unconfirmed:
-        "Its process did not answer: it stands still, or uses a version of the library that does not know how to drain. Callers pass it over all the same, until the process writes its key again. To be sure, stop it.",
-      notFound: "It has left already.",
+        "The process did not confirm the drain: it is unresponsive, or its SDK version does not support draining. Clients skip the instance until the process rewrites its key. Stop the process to be sure.",
+      notFound: "The instance is no longer registered.",
     },
   },
   zh: {
     title: "摘除实例",
     of: "所属服务：",
-    what: "实例将从列表中移除，不再接收新的调用。其进程会继续运行并完成已开始的工作。您可以在此处将其恢复；重新启动后它也会自动恢复。",
+    what: "实例将被注销，不再接收新请求。其进程继续运行并完成处理中的工作。您可以在控制台恢复它；进程重启后也会重新注册。",
     whatOthers:
-      "该程序没有使用 Quorate 的客户端库，因此无法通知它。它的键将被删除：在程序重新注册之前不会再出现，也无法在此处恢复。",
-    last: "这是最后一个实例。摘除后，此服务的调用方将找不到任何实例。",
+      "该实例不是通过 Quorate SDK 注册的，因此无法通知它。它的键将被删除，且无法在控制台恢复，必须由应用重新注册。",
+    last: "这是最后一个实例。摘除后该服务将没有可用端点。",
     confirm: "摘除",
     cancel: "取消",
     close: "关闭",
-    done: (address) => `${address} 已从列表中移除`,
+    done: (address) => `已摘除 ${address}`,
     results: {
       unconfirmed:
-        "其进程没有响应：可能已停滞，或者使用的客户端库版本不支持摘除。在该进程重新写入它的键之前，调用方仍会跳过它。如需确保，请停止该进程。",
-      notFound: "该实例已经离开。",
+        "进程未确认摘除：它可能无响应，或其 SDK 版本不支持摘除。在该进程重写它的键之前，客户端会跳过此实例。如需确保摘除，请停止该进程。",
+      notFound: "该实例已不在注册表中。",
     },
   },
 });

@@ -1,4 +1,4 @@
-// Instances that were taken off the list from here, and the way back.
+// Lists the instances drained through this console, each with a Resume button.
 import type { JSX } from "preact";
 import type { Drained, ServiceNews } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
@@ -11,15 +11,15 @@ import { PutBackButton } from "./put-back-button.tsx";
 
 const text = texts({
   en: {
-    title: "Drained from here",
-    caption: "Instances that can be put back",
+    title: "Drained instances",
+    caption: "Instances that can be resumed",
     address: "Address",
     when: "When",
     ago: (age: string) => `${age} ago`,
     action: "Action",
   },
   zh: {
-    title: "从此处摘除的实例",
+    title: "已摘除的实例",
     caption: "可以恢复的实例",
     address: "地址",
     when: "时间",

@@ -1,4 +1,4 @@
-// All that is known of one instance.
+// Dialog that shows an instance's key, lease and metadata.
 import type { JSX } from "preact";
 import type { InstanceRow } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
@@ -13,16 +13,16 @@ const text = texts({
     key: "Key",
     lease: "Lease",
     noLease: "none",
-    revision: "Revision of its last change",
+    revision: "Mod revision",
     metadata: "Metadata",
-    none: "It says nothing of itself.",
-    cut: "This is only the beginning. In a terminal, `quorate get KEY` shows all of it.",
+    none: "No metadata.",
+    cut: "The metadata is truncated. Run `quorate get KEY` to see all of it.",
   },
   zh: {
     key: "键",
     lease: "租约",
     noLease: "无",
-    revision: "最近变更的修订版本",
+    revision: "修改时的修订版本",
     metadata: "元数据",
     none: "该实例没有提供元数据。",
     cut: "内容过长，仅显示开头。在终端中运行 `quorate get KEY` 可查看全部。",

@@ -7,16 +7,16 @@ import { toast } from "../../ui/toasts.tsx";
 
 const text = texts({
   en: {
-    resume: "Put back",
-    resumeOf: (address: string) => `Put ${address} back`,
-    done: (address: string) => `${address} is on the list again`,
+    resume: "Resume",
+    resumeOf: (address: string) => `Resume ${address}`,
+    done: (address: string) => `Resumed ${address}`,
     unconfirmed: (address: string) =>
-      `${address} does not answer: it has ended, or registers itself when it is started`,
+      `${address} did not respond. If it has exited, it registers again when it restarts.`,
   },
   zh: {
     resume: "恢复",
     resumeOf: (address) => `恢复 ${address}`,
-    done: (address) => `${address} 已重新加入列表`,
+    done: (address) => `已恢复 ${address}`,
     unconfirmed: (address) => `${address} 没有响应：进程可能已结束，重新启动后会自动注册`,
   },
 });
@@ -26,7 +26,7 @@ export interface PutBackButtonProps {
   readonly instance: InstanceOrder;
 }
 
-/** Has an instance listed again that was drained. */
+/** Button that re-registers a drained instance. */
 export function PutBackButton({ service, instance }: PutBackButtonProps): JSX.Element {
   const [isBusy, setBusy] = useState(false);
   const { key, address, instanceId } = instance;

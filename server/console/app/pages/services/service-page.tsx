@@ -1,4 +1,4 @@
-// One service: who serves, how each of them is, and who has left.
+// Detail page of a service: its instances, their health, and recently removed instances.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { shellQuote } from "../../../../lib/shell-quote.ts";
@@ -27,69 +27,69 @@ const text = texts({
   en: {
     services: "Services",
     instances: "Instances",
-    caption: "How each instance is",
+    caption: "Instance status",
     alive: "Alive",
     newest: "Youngest",
-    newestHint: "since it registered",
+    newestHint: "since registration",
     weight: "Weight",
     health: "Health",
     healths: { alive: "Alive", silent: "Silent", unbound: "No lease", leaving: "Leaving" },
     healthHints: {
-      alive: "It has renewed its lease in time.",
+      alive: "The lease is being renewed on time.",
       silent:
-        "It has not renewed its lease for more than half of its time. Without a sign of life it goes when that is over.",
-      unbound: "It was registered without a lease, so it stays on the list whatever becomes of its process.",
-      leaving: "It is being taken off the list.",
+        "More than half of the TTL has elapsed since the last renewal. The instance is removed if its lease expires.",
+      unbound: "The instance has no lease, so it stays registered even if its process exits.",
+      leaving: "The instance is being deregistered.",
     },
     age: "Registered",
     ago: (age: string) => `${age} ago`,
     expires: "Expires in",
     version: "Version",
     zone: "Zone",
-    details: "Show all that is known of it",
+    details: "Show details",
     versions: "Versions",
-    history: "What the store remembers",
+    history: "Revision history",
     address: "Address",
     action: "Action",
     drain: "Drain…",
     drainOf: (address: string) => `Drain ${address}`,
-    none: "Nobody is registered for this service now",
-    noneHint: "Whoever resolves it gets an empty list. To run a program and list it:",
-    stale: (age: string) => `The cluster does not answer. This is how it was ${age} ago.`,
+    none: "No registered instances",
+    noneHint: "Clients that resolve this service get no endpoints. To run a command and register it:",
+    stale: (age: string) => `The cluster is unavailable. Showing data from ${age} ago.`,
     leftOut: (n: string) =>
-      `${n} more instances are not shown. In a terminal, quorate service list NAME shows them all.`,
+      `${n} more instances are not shown. Run quorate service list NAME to see all of them.`,
   },
   zh: {
     services: "服务",
     instances: "实例",
-    caption: "各实例的状态",
-    alive: "存活",
+    caption: "实例状态",
+    alive: "健康",
     newest: "最新实例",
     newestHint: "自注册以来",
     weight: "权重",
     health: "健康状况",
-    healths: { alive: "存活", silent: "无响应", unbound: "无租约", leaving: "正在离开" },
+    healths: { alive: "健康", silent: "续约逾期", unbound: "无租约", leaving: "摘除中" },
     healthHints: {
       alive: "实例按时续约。",
-      silent: "实例已超过一半租期没有续约。如果一直没有响应，租期结束时将被移除。",
-      unbound: "注册时没有使用租约，因此无论其进程状态如何，都会留在列表中。",
-      leaving: "正在从列表中移除。",
+      silent: "距上次续约已超过 TTL 的一半。租约过期后实例将被移除。",
+      unbound: "实例没有绑定租约，即使进程退出也会保持注册。",
+      leaving: "实例正在注销。",
     },
     age: "注册时间",
     ago: (age) => `${age}前`,
-    expires: "剩余租期",
+    expires: "剩余 TTL",
     version: "版本",
     zone: "可用区",
     details: "查看详情",
     versions: "版本分布",
-    history: "存储中的历史记录",
+    history: "修订历史",
     address: "地址",
     action: "操作",
     drain: "摘除……",
     drainOf: (address) => `摘除 ${address}`,
     none: "此服务目前没有已注册的实例",
     noneHint: "解析此服务的客户端会得到空列表。要启动程序并注册它：",
-    stale: (age) => `集群没有响应。所示为 ${age}前的状态。`,
+    stale: (age) => `集群不可用。显示的是 ${age}前的数据。`,
     leftOut: (n) => `另有 ${n} 个实例未显示。在终端中运行 quorate service list NAME 可查看全部。`,
   },
 });
@@ -101,7 +101,7 @@ const levels: { readonly [health in InstanceRow["health"]]: Level } = {
   leaving: "note",
 };
 
-/** Who is there, which the table shows live. */
+/** Codes of findings that duplicate the live instance table. */
 const toldAbove = /^service\.(?:none|instance|permanent|leaving)/;
 
 const unknownAgeMs = 3_000;
@@ -194,7 +194,7 @@ function columnsOf(
     title: t.action,
     isTitleHidden: true,
     cell: (instance) =>
-      // Asked to leave, and its process has not answered.
+      // A drain was requested but the process has not confirmed it.
       instance.health === "leaving" ? (
         <PutBackButton service={service} instance={instance} />
       ) : (
@@ -219,7 +219,7 @@ function columnsOf(
   ];
 }
 
-/** Where it is, with what it calls itself and what others should know at a glance. */
+/** Shows an instance's address, ID and tags. */
 function Place({ instance, onOpen }: { readonly instance: InstanceRow; readonly onOpen: () => void }): JSX.Element {
   const { address, id, tags } = instance;
   return (
@@ -260,7 +260,7 @@ interface LeaseProps {
   readonly passedMs: number;
 }
 
-/** Runs down by itself between two looks. */
+/** Shows the remaining TTL, counted down locally between updates. */
 function Lease({ remainingMs, ttlMs, passedMs }: LeaseProps): ComponentChildren {
   if (remainingMs === undefined || ttlMs === undefined) return "—";
   const leftMs = Math.max(0, remainingMs - passedMs);

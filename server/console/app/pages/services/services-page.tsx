@@ -1,4 +1,4 @@
-// All services, live; one of them where the address names it.
+// Lists all services with live updates, or shows the one that the URL names.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { ServiceRow, ServicesNews } from "../../../shared/services.ts";
@@ -21,7 +21,7 @@ const text = texts({
   en: {
     title: "Services",
     search: "Search services",
-    caption: "Services that have instances",
+    caption: "Registered services",
     name: "Service",
     instances: "Instances",
     versions: "Versions",
@@ -29,27 +29,27 @@ const text = texts({
     change: "Last change",
     ago: (age: string) => `${age} ago`,
     changeHints: {
-      seen: "The console saw it.",
+      seen: "Observed by the console.",
       registered:
-        "Its youngest instance registered then. The console was not looking yet, so somebody may have left later.",
-      watched: "Nothing has happened since the console began to look.",
+        "Registration time of the newest instance. Instances removed before monitoring started are not taken into account.",
+      watched: "No changes since monitoring started.",
     },
     total: (services: string, instances: string) => `Services: ${services}, instances: ${instances}`,
-    none: "No service is registered",
-    noneHint: "Programs register themselves with the library. Any other program can be run and listed from a terminal:",
-    noMatch: "No service matches",
-    noMatchHint: "The search looks at names, versions and zones.",
-    clear: "Show all",
-    shown: (n: string, all: string) => `${n} of ${all} are shown: search for the others.`,
+    none: "No services registered",
+    noneHint: "Applications register through the SDK. To run and register any other program:",
+    noMatch: "No matching services",
+    noMatchHint: "The search matches names, versions and zones.",
+    clear: "Clear search",
+    shown: (n: string, all: string) => `Showing ${n} of ${all}. Use search to find the rest.`,
     leftOut: (n: string) =>
-      `${n} more services are not shown here. Add ?prefix=… to the address to see those whose names begin so.`,
-    stale: (age: string) => `The cluster does not answer. This is how it was ${age} ago.`,
-    mayRead: "Your account may read:",
+      `${n} more services are not shown. Add ?prefix=… to the URL to filter by name prefix.`,
+    stale: (age: string) => `The cluster is unavailable. Showing data from ${age} ago.`,
+    mayRead: "You have read access to:",
   },
   zh: {
     title: "服务",
     search: "搜索服务",
-    caption: "有实例的服务",
+    caption: "已注册的服务",
     name: "服务",
     instances: "实例",
     versions: "版本",
@@ -58,32 +58,32 @@ const text = texts({
     ago: (age) => `${age}前`,
     changeHints: {
       seen: "由控制台观察到。",
-      registered: "最新的实例在此时注册。当时控制台尚未开始观察，此后可能有实例离开。",
-      watched: "自控制台开始观察以来没有变化。",
+      registered: "最新实例的注册时间。未计入开始监控之前移除的实例。",
+      watched: "开始监控以来没有变更。",
     },
     total: (services, instances) => `服务：${services}，实例：${instances}`,
     none: "尚未注册任何服务",
-    noneHint: "程序可通过客户端库自行注册。其他程序可以在终端中启动并注册：",
+    noneHint: "应用通过 SDK 注册。要运行并注册其他程序：",
     noMatch: "没有匹配的服务",
     noMatchHint: "搜索范围包括名称、版本和可用区。",
-    clear: "显示全部",
+    clear: "清除搜索",
     shown: (n, all) => `共 ${all} 个，显示 ${n} 个：请通过搜索查找其余服务。`,
-    leftOut: (n) => `另有 ${n} 个服务未显示。在地址后加 ?prefix=… 可查看以此开头的服务。`,
-    stale: (age) => `集群没有响应。所示为 ${age}前的状态。`,
-    mayRead: "您的账户可以读取：",
+    leftOut: (n) => `另有 ${n} 个服务未显示。在 URL 后添加 ?prefix=… 可按名称前缀筛选。`,
+    stale: (age) => `集群不可用。显示的是 ${age}前的数据。`,
+    mayRead: "您有权读取：",
   },
 });
 
 const rowsMax = 300;
 const unknownAgeMs = 3_000;
 
-/** `rest`: the name of a service, in as many parts as it has slashes. */
+/** `rest` is the service name, split at slashes. */
 export function ServicesPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
   return rest.length === 0 ? <ServiceList /> : <ServicePage name={rest.join("/")} />;
 }
 
 interface Known extends ServiceRow {
-  /** By this browser's clock. */
+  /** Timestamp on the browser's clock. */
   readonly changedAtMs: number;
 }
 
@@ -171,7 +171,7 @@ function Change({ changedAtMs, changeSource }: Pick<Known, "changedAtMs" | "chan
   return <span title={changeHints[changeSource]}>{changeSource === "watched" ? `> ${age}` : ago(age)}</span>;
 }
 
-/** Whoever may not read all of the store goes on from what they may. */
+/** Links to the readable prefixes when the user cannot list all services. */
 function Places({ error }: { readonly error: RequestError | undefined }): JSX.Element | null {
   const { prefixes = [] } = (error?.details ?? {}) as { readonly prefixes?: readonly string[] };
   if (prefixes.length === 0) return null;

@@ -4,7 +4,7 @@ import { count } from "../../lib/number.ts";
 import { Badge } from "../../ui/page.tsx";
 import { Word } from "../../ui/truncated-text.tsx";
 
-/** What instances say of themselves, and how many say so where they do not agree. */
+/** Shows versions or zones as badges, with instance counts if there is more than one value. */
 export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.Element {
   return (
     <span class="shares">
