@@ -1,224 +1,199 @@
-// Who looks, and with whose rights. Without accounts in the cluster everybody is nobody in particular; with them everybody
-// logs in, and each acts through a client of their own.
+// Authenticates console users. If auth is disabled, all requests share one anonymous client. If it is enabled, each
+// session has its own client with the user's credentials.
 import { setMaxListeners } from "node:events";
-import type { IncomingMessage } from "node:http";
 import { type Client, ClientError, type ClientOptions, type Credentials } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import { sleep } from "../lib/sleep.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
-import { type Login, type LoginRules, Logins } from "./sessions.ts";
+import { type SessionLimits, SessionStore } from "./sessions.ts";
 
 export type Identity = Pick<ClientOptions, "credentials" | "token">;
 
 /**
- * A call without a token has the rights of the account that the console's own certificate names. This one is passed over by a
- * cluster without accounts, and refused by one that has some. etcd before 3.5.10 refuses it always, so it is sent only
- * where it is needed.
+ * A request without a token is authenticated as the user named in the console's client certificate. To prevent that,
+ * anonymous requests carry this invalid token, which the cluster ignores if auth is disabled and rejects otherwise.
+ * etcd before 3.5.10 always rejects it, so it is sent only if a certificate is configured.
  */
-const nobody: Identity = { token: "nobody" };
+const anonymous: Identity = { token: "nobody" };
 
-export interface VisitorsOptions {
-  /** A client that says so who it is. It need not wait for the cluster. */
+export interface AuthenticatorOptions {
+  /** Creates a client with the given identity. It may connect lazily. */
   connect(identity: Identity): Promise<Client>;
-  /** Whether those clients may show the cluster a certificate. */
+  /** Whether those clients may present a TLS client certificate. */
   readonly hasCertificate: boolean;
-  readonly cookieName: string;
-  readonly isSecure: boolean;
-  readonly rules: LoginRules;
+  readonly limits: SessionLimits;
   readonly clock: Clock;
 }
 
-export interface Visitor {
+/** The user behind a request. `user` is `undefined` if auth is disabled. */
+export interface Principal {
   readonly client: Client;
   readonly user: string | undefined;
 }
 
-/** For so long it is not asked again whether the cluster has accounts. */
-const accountsKnownMs = 5_000;
-/** The cluster has so long to answer, and then one member alone. */
-const accountsDeadlineMs = 2_000;
-/** So long a page waits to hear it again. */
-const accountsWaitMs = 500;
-/** A guess of a password costs its guesser this much, and the cluster nothing. */
-const failedLoginMs = 1_000;
-/** From one address: whoever guesses there keeps nobody out who comes from elsewhere. */
-const loginsAtOnceMax = 5;
-const loginsAtOnceInAllMax = 50;
-/** A cluster without a quorum cannot tell whether a password is right. */
-const loginDeadlineMs = 10_000;
+/** How long the cluster's auth status is cached. */
+const authStatusTtlMs = 5_000;
+/** Timeout of the auth status request, and of its single-member fallback. */
+const authStatusTimeoutMs = 2_000;
+/** How long a request waits for a refresh before it uses the cached auth status. */
+const authStatusWaitMs = 500;
+/** Delay before a failed login is reported, to slow down password guessing. */
+const failedLoginDelayMs = 1_000;
+/** Concurrent logins are limited per address, so that one attacker cannot lock out other users. */
+const maxLoginsPerAddress = 5;
+const maxLogins = 50;
+/** A cluster without quorum cannot verify a password, so logins need a timeout. */
+const loginTimeoutMs = 10_000;
 
-const tooOld = "the cluster is too old: the console needs etcd 3.5, and 3.5.10 where it is started with --cert";
+const versionRequirement = "the console requires etcd 3.5 or later, or 3.5.10 or later with --cert";
 
-/** What a page sends that asks by itself, without somebody who did something. */
-export const background = "background";
+export class Authenticator {
+  readonly #options: AuthenticatorOptions;
+  readonly #sessions: SessionStore;
+  readonly #anonymousClient: Promise<Client>;
+  #refresh: Promise<boolean> | undefined;
+  #authStatus: { readonly isEnabled: boolean; readonly atMs: number } | undefined;
+  /** The remote address of each login in flight. */
+  readonly #pendingLogins: string[] = [];
+  readonly #abort = new AbortController();
 
-export class Visitors {
-  readonly #options: VisitorsOptions;
-  readonly #logins: Logins;
-  readonly #anybody: Promise<Client>;
-  #asking: Promise<boolean> | undefined;
-  #accounts: { readonly areOn: boolean; readonly atMs: number } | undefined;
-  /** The address of each. */
-  readonly #loginsUnderWay: string[] = [];
-  readonly #ending = new AbortController();
-
-  constructor(options: VisitorsOptions) {
+  constructor(options: AuthenticatorOptions) {
     this.#options = options;
-    // Every request that waits listens to it, for a moment.
-    setMaxListeners(0, this.#ending.signal);
-    this.#logins = new Logins(options.clock, options.rules);
-    this.#anybody = options.connect(options.hasCertificate ? nobody : {});
-    this.#anybody.catch(() => undefined);
+    // Every waiting request adds a short-lived listener.
+    setMaxListeners(0, this.#abort.signal);
+    this.#sessions = new SessionStore(options.clock, options.limits);
+    this.#anonymousClient = options.connect(options.hasCertificate ? anonymous : {});
+    this.#anonymousClient.catch(() => undefined);
   }
 
-  /** @throws {ApiError} `LOGIN_NEEDED` */
-  async identify(request: IncomingMessage, isTouched: boolean): Promise<Visitor> {
-    const login = this.#loginOf(request, isTouched);
-    if (login !== undefined) return login;
-    if (await this.haveAccounts()) throw new ApiError("LOGIN_NEEDED", "log in to see the cluster");
-    return { client: await this.#anybody, user: undefined };
+  /** @throws {ApiError} `LOGIN_REQUIRED` if auth is enabled and there is no valid session. */
+  async authenticate(sessionId: string | undefined, isUserActivity: boolean): Promise<Principal> {
+    const session = this.#sessions.find(sessionId, isUserActivity);
+    if (session !== undefined) return session;
+    if (await this.isAuthEnabled()) throw new ApiError("LOGIN_REQUIRED", "authentication required; log in");
+    return { client: await this.#anonymousClient, user: undefined };
   }
 
-  /** Whether the cluster asks for a login. Without a quorum it cannot tell, and that is when people must see it. */
-  async haveAccounts(): Promise<boolean> {
+  /** Falls back to the cached status if the cluster is slow, because the console must stay usable without quorum. */
+  async isAuthEnabled(): Promise<boolean> {
     const { clock } = this.#options;
-    const known = this.#accounts;
-    if (known !== undefined && clock.nowMs() - known.atMs < accountsKnownMs) return known.areOn;
-    this.#asking ??= this.#askForAccounts().finally(() => {
-      this.#asking = undefined;
+    const cached = this.#authStatus;
+    if (cached !== undefined && clock.nowMs() - cached.atMs < authStatusTtlMs) return cached.isEnabled;
+    this.#refresh ??= this.#fetchAuthStatus().finally(() => {
+      this.#refresh = undefined;
     });
-    if (known === undefined) return this.#asking;
-    // Should it have changed, the cluster itself refuses whoever is nobody.
-    this.#asking.catch(() => undefined);
-    return Promise.race([this.#asking, sleep(clock, accountsWaitMs, this.#ending.signal).then(() => known.areOn)]);
+    if (cached === undefined) return this.#refresh;
+    // A stale status is safe: if auth was enabled since, the cluster itself rejects anonymous requests.
+    this.#refresh.catch(() => undefined);
+    const fallback = sleep(clock, authStatusWaitMs, this.#abort.signal).then(() => cached.isEnabled);
+    return Promise.race([this.#refresh, fallback]);
   }
 
-  async #askForAccounts(): Promise<boolean> {
-    const areOn = await isAccountNeeded(await this.#anybody);
-    this.#accounts = { areOn, atMs: this.#options.clock.nowMs() };
-    return areOn;
+  async #fetchAuthStatus(): Promise<boolean> {
+    const isEnabled = await probeAuth(await this.#anonymousClient);
+    this.#authStatus = { isEnabled, atMs: this.#options.clock.nowMs() };
+    return isEnabled;
   }
 
-  /** Whether somebody who follows something may not be told more: the login has ended, or the cluster has accounts by now. */
-  isOver({ client, user }: Visitor): boolean {
+  /** Reports whether an open stream must end, because its session has ended or auth has been enabled. */
+  isRevoked({ client, user }: Principal): boolean {
     if (user !== undefined) return client.status === "closed";
-    // Nobody waits for it: the answer counts the next time.
-    this.haveAccounts().catch(() => undefined);
-    return this.#accounts?.areOn === true;
+    // Refresh in the background; the result applies to the next call.
+    this.isAuthEnabled().catch(() => undefined);
+    return this.#authStatus?.isEnabled === true;
   }
 
-  userOf(request: IncomingMessage): string | undefined {
-    return this.#loginOf(request, false)?.user;
+  userOf(sessionId: string | undefined): string | undefined {
+    return this.#sessions.find(sessionId, false)?.user;
   }
 
-  /** Returns the cookie that stands for the login. Without accounts there is none: nobody would have checked its password. */
-  async logIn(request: IncomingMessage, body: unknown): Promise<string> {
-    const { username: name, password } = readCredentials(body);
-    const address = request.socket.remoteAddress ?? "";
-    const underWay = this.#loginsUnderWay;
-    const fromThere = underWay.filter((one) => one === address).length;
-    if (fromThere >= loginsAtOnceMax || underWay.length >= loginsAtOnceInAllMax) {
-      throw new ApiError("UNAVAILABLE", "too many logins at once: try again");
+  /**
+   * Verifies credentials and returns the ID of a new session, which replaces `previousId`. Returns `undefined` if auth
+   * is disabled, because the cluster would not have checked the password.
+   */
+  async logIn(credentials: Credentials, address: string, previousId?: string): Promise<string | undefined> {
+    const pending = this.#pendingLogins;
+    if (pending.filter((other) => other === address).length >= maxLoginsPerAddress || pending.length >= maxLogins) {
+      throw new ApiError("UNAVAILABLE", "too many concurrent logins; try again");
     }
-    underWay.push(address);
+    pending.push(address);
     try {
-      // Before and after the password is sent: accounts may be switched either way meanwhile.
-      if (!(await this.#askForAccounts())) return this.logOut(request);
-      const client = await this.#options.connect({ credentials: { username: name, password } });
+      // Auth can be toggled at any time, so its status is checked both here and in `verifyLogin`.
+      if (!(await this.#fetchAuthStatus())) {
+        this.logOut(previousId);
+        return undefined;
+      }
+      const client = await this.#options.connect({ credentials });
       try {
-        await prove(client);
+        await verifyLogin(client);
       } catch (error) {
         await client.close();
-        if (toApiError(error)?.code !== "LOGIN_NEEDED") throw error;
-        await sleep(this.#options.clock, failedLoginMs, this.#ending.signal);
-        throw new ApiError("LOGIN_FAILED", "no account has this name and password");
+        if (toApiError(error)?.code !== "LOGIN_REQUIRED") throw error;
+        await sleep(this.#options.clock, failedLoginDelayMs, this.#abort.signal);
+        throw new ApiError("LOGIN_FAILED", "failed to log in: invalid username or password");
       }
-      // The browser forgets the one that it had.
-      const before = this.#loginOf(request, false);
-      if (before !== undefined) this.#logins.end(before.id);
-      return this.#cookie(this.#logins.add(name, client).id, "");
+      if (previousId !== undefined) this.#sessions.delete(previousId);
+      return this.#sessions.add(credentials.username, client).id;
     } finally {
-      underWay.splice(underWay.indexOf(address), 1);
+      pending.splice(pending.indexOf(address), 1);
     }
   }
 
-  /** Returns the cookie that takes the other away. */
-  logOut(request: IncomingMessage): string {
-    const login = this.#loginOf(request, false);
-    if (login !== undefined) this.#logins.end(login.id);
-    // Or off: then nobody has to log in again.
-    this.#accounts = undefined;
-    return this.#cookie("", "; Max-Age=0");
+  logOut(sessionId: string | undefined): void {
+    if (sessionId !== undefined) this.#sessions.delete(sessionId);
+    // The user may have just disabled auth, in which case no login is required any more.
+    this.#authStatus = undefined;
   }
 
-  /** The cluster does not take a login any more: its password was changed, or the account is gone. */
-  forget(request: IncomingMessage): void {
-    const login = this.#loginOf(request, false);
-    if (login === undefined) return;
-    this.#logins.end(login.id);
-    this.#accounts = undefined;
+  /** Ends a session whose credentials the cluster rejected, because the password changed or the user was deleted. */
+  invalidate(sessionId: string | undefined): void {
+    if (this.userOf(sessionId) !== undefined) this.logOut(sessionId);
   }
 
   async close(): Promise<void> {
-    this.#ending.abort();
-    await this.#logins.close();
-    await this.#anybody.then(
+    this.#abort.abort();
+    await this.#sessions.close();
+    await this.#anonymousClient.then(
       (client) => client.close(),
       () => undefined,
     );
   }
-
-  #loginOf({ headers }: IncomingMessage, isTouched: boolean): Login | undefined {
-    const start = `${this.#options.cookieName}=`;
-    const cookie = (headers.cookie ?? "").split(/;\s*/).find((text) => text.startsWith(start));
-    return this.#logins.find(cookie?.slice(start.length), isTouched);
-  }
-
-  #cookie(value: string, more: string): string {
-    const { cookieName, isSecure } = this.#options;
-    return `${cookieName}=${value}; Path=/ui; HttpOnly; SameSite=Strict${isSecure ? "; Secure" : ""}${more}`;
-  }
 }
 
-function readCredentials(body: unknown): Credentials {
-  const { name, password } = (body ?? {}) as { readonly [field: string]: unknown };
-  if (typeof name !== "string" || typeof password !== "string" || name === "" || password === "") {
-    throw new ApiError("INVALID", "a login needs a name and a password");
-  }
-  return { username: name, password };
-}
-
-/** Whoever may not ask for the state of the accounts is known nevertheless. */
-async function prove(client: Client): Promise<void> {
+/** `PERMISSION_DENIED` counts as success: it means that the user authenticated but lacks the root role. */
+async function verifyLogin(client: Client): Promise<void> {
   try {
-    const { isEnabled } = await client.auth.status({ timeout: loginDeadlineMs });
-    if (!isEnabled)
-      throw new ApiError("LOGIN_FAILED", `the cluster has no accounts: load the page again. If this stays, ${tooOld}`);
+    if ((await client.auth.status({ timeout: loginTimeoutMs })).isEnabled) return;
+    const remedy = `reload the page. If the error persists, note that ${versionRequirement}`;
+    throw new ApiError("LOGIN_FAILED", `failed to log in: authentication is not enabled; ${remedy}`);
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
   }
 }
 
-/** Only a cluster with accounts refuses to say whether it has some. */
-async function isAccountNeeded(client: Client): Promise<boolean> {
+/** Determines whether auth is enabled. A cluster rejects the anonymous request only if it is. */
+async function probeAuth(client: Client): Promise<boolean> {
   try {
-    return (await client.auth.status({ timeout: accountsDeadlineMs })).isEnabled;
+    return (await client.auth.status({ timeout: authStatusTimeoutMs })).isEnabled;
   } catch (error) {
-    if (isRefusal(error)) return true;
-    if (error instanceof ClientError && error.code === "UNIMPLEMENTED") throw new ApiError("FAILED", tooOld);
+    if (isRejection(error)) return true;
+    if (error instanceof ClientError && error.code === "UNIMPLEMENTED") {
+      throw new ApiError("FAILED", `unsupported server version: ${versionRequirement}`);
+    }
     if (toApiError(error)?.code !== "UNAVAILABLE") throw error;
   }
   try {
-    // This a member tells without the others; with accounts, not to nobody. Its status would not do: older etcds tell it to all.
-    await client.kv.count("/", { serializable: true, timeout: accountsDeadlineMs });
+    // A serializable read needs no quorum but does require authentication. The Status RPC would not work here, because
+    // older etcd versions serve it to anonymous clients.
+    await client.kv.count("/", { serializable: true, timeout: authStatusTimeoutMs });
     return false;
   } catch (error) {
-    if (isRefusal(error)) return true;
+    if (isRejection(error)) return true;
     throw error;
   }
 }
 
-function isRefusal(error: unknown): boolean {
+function isRejection(error: unknown): boolean {
   const code = toApiError(error)?.code;
-  return code === "FORBIDDEN" || code === "LOGIN_NEEDED" || code === "INVALID";
+  return code === "FORBIDDEN" || code === "LOGIN_REQUIRED" || code === "INVALID";
 }

@@ -1,153 +1,145 @@
-// The console: pages for people, and what those ask for. Everything that they see comes from the cluster through a client with
-// the rights of whoever looks.
-import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from "node:http";
+// The web console's HTTP server: the UI and its JSON API. It reads the cluster as a client, with each user's credentials.
+import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo } from "node:net";
+import { getRequestListener, type HttpBindings } from "@hono/node-server";
+import { Hono } from "hono";
+import { secureHeaders } from "hono/secure-headers";
 import type { Client, TlsSource } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import { type Identity, Visitors } from "./auth.ts";
-import { HealthWatch } from "./health/health-watch.ts";
+import { Authenticator, type Identity } from "./auth.ts";
+import { HealthMonitor } from "./health/health-monitor.ts";
+import { ConsoleApi } from "./http/api.ts";
 import { Assets } from "./http/assets.ts";
-import { type HostNames, strangeHost } from "./http/request-guard.ts";
-import { Answering } from "./http/request-handler.ts";
+import { disallowedHost, type HostNames } from "./http/request-guard.ts";
 
 export interface ConsoleOptions {
-  /** A client of the cluster that says so who it is. */
+  /** Creates a cluster client with the given identity. */
   connect(identity: Identity): Promise<Client>;
-  /** As the clients connect. Members' pages of metrics are asked for in the same way. */
+  /** The TLS settings of those clients. Also used to scrape the members' metrics endpoints. */
   readonly clusterTls: TlsSource | undefined;
   readonly host: string;
-  /** 0 for a free one. */
+  /** 0 selects a free port. */
   readonly port: number;
-  /** Certificate and key, PEM; without them the console speaks plain HTTP. */
+  /** Certificate and key in PEM format. If omitted, the console serves plain HTTP. */
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
-  /** Names beside addresses and `localhost` under which people open it. */
+  /** Host names allowed in the `Host` header, in addition to IP addresses and `localhost`. */
   readonly hostNames: HostNames;
-  /** Whether anything can be changed. */
-  readonly mayWrite: boolean;
-  /** Where the build has put the pages. */
-  readonly assetsFolder: string;
+  /** If false, the console is read-only. */
+  readonly canWrite: boolean;
+  /** Directory that contains the built UI. */
+  readonly assetsDir: string;
   readonly version: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** How long a login lasts without anybody touching the page. Default: half an hour. */
-  readonly loginIdleMsMax?: number;
+  /** How long a session lasts without user activity. Default: 30 minutes. */
+  readonly sessionIdleTimeoutMs?: number;
 }
 
-const home = "/ui";
-const loginIdleMsMaxDefault = 30 * 60_000;
-const loginAgeMsMax = 12 * 3_600_000;
-const connectionsMax = 2_000;
-/** Addresses name keys, and those may be long. */
-const headerBytesMax = 64 * 1024;
+const basePath = "/ui";
+const defaultSessionIdleTimeoutMs = 30 * 60_000;
+const maxSessionAgeMs = 12 * 3_600_000;
+const maxConnections = 2_000;
+/** URLs contain keys, which can be long. */
+const maxHeaderSize = 64 * 1024;
 
-/** Nothing from elsewhere, nothing written into the page, in no frame of others. */
-const securityHeaders = {
-  "content-security-policy":
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
-    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
-  "cross-origin-opener-policy": "same-origin",
-  "cross-origin-resource-policy": "same-origin",
-  "referrer-policy": "no-referrer",
-  "x-content-type-options": "nosniff",
-  "x-frame-options": "DENY",
-} as const;
+/** Allows only same-origin resources, and forbids framing and assigning strings to DOM sinks such as `innerHTML`. */
+const securityHeaders = secureHeaders({
+  contentSecurityPolicy: {
+    defaultSrc: ["'none'"],
+    scriptSrc: ["'self'"],
+    styleSrc: ["'self'"],
+    imgSrc: ["'self'", "data:"],
+    connectSrc: ["'self'"],
+    formAction: ["'self'"],
+    baseUri: ["'none'"],
+    frameAncestors: ["'none'"],
+    requireTrustedTypesFor: ["'script'"],
+    trustedTypes: ["'none'"],
+  },
+  xFrameOptions: "DENY",
+  // HSTS would force HTTPS on every other port and subdomain of the host.
+  strictTransportSecurity: false,
+});
 
 export class ConsoleServer {
   readonly url: string;
   readonly #server: Server;
-  readonly #visitors: Visitors;
-  readonly #health: HealthWatch;
-  readonly #answering: Answering;
+  readonly #authenticator: Authenticator;
+  readonly #health: HealthMonitor;
+  readonly #api: ConsoleApi;
 
-  private constructor(server: Server, visitors: Visitors, health: HealthWatch, answering: Answering, url: string) {
+  private constructor(server: Server, assets: Assets, options: ConsoleOptions) {
+    const { host, tls, clock, logger, sessionIdleTimeoutMs = defaultSessionIdleTimeoutMs } = options;
+    const { port } = server.address() as AddressInfo;
+    this.url = `${tls === undefined ? "http" : "https"}://${host.includes(":") ? `[${host}]` : host}:${port}${basePath}/`;
     this.#server = server;
-    this.#visitors = visitors;
-    this.#health = health;
-    this.#answering = answering;
-    this.url = url;
+    this.#authenticator = new Authenticator({
+      connect: (identity) => options.connect(identity),
+      hasCertificate: hasCertificate(options.clusterTls),
+      limits: { idleTimeoutMs: sessionIdleTimeoutMs, maxAgeMs: maxSessionAgeMs },
+      clock,
+    });
+    this.#health = new HealthMonitor({ clock, tls: options.clusterTls, logger: logger.child("console/health") });
+    this.#api = new ConsoleApi({
+      authenticator: this.#authenticator,
+      health: this.#health,
+      // Cookies are not scoped by port, so the name keeps two consoles on one host apart.
+      cookieName: `quorate-console-${port}`,
+      isSecure: tls !== undefined,
+      canWrite: options.canWrite,
+      version: options.version,
+      clock,
+      logger: logger.child("console/api"),
+    });
+    const app = createApp(options.hostNames, assets, this.#api);
+    // By default the adapter replaces the global Request and Response, which would affect an embedding process.
+    server.on("request", getRequestListener(app.fetch, { overrideGlobalObjects: false }));
   }
 
   static async start(options: ConsoleOptions): Promise<ConsoleServer> {
-    const { host, port, tls, clock, logger, loginIdleMsMax = loginIdleMsMaxDefault } = options;
-    const assets = new Assets(options.assetsFolder);
-    let listener: RequestListener = (_, response) => void response.writeHead(503).end();
-    const listen: RequestListener = (request, response) => listener(request, response);
-    const limits = { maxHeaderSize: headerBytesMax };
-    const server = tls === undefined ? createServer(limits, listen) : createTlsServer({ ...limits, ...tls }, listen);
-    server.maxConnections = connectionsMax;
+    const { host, port, tls } = options;
+    const assets = new Assets(options.assetsDir);
+    const server = tls === undefined ? createServer({ maxHeaderSize }) : createTlsServer({ maxHeaderSize, ...tls });
+    server.maxConnections = maxConnections;
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen(port, host, resolve);
     });
-    const { port: boundPort } = server.address() as AddressInfo;
-    const visitors = new Visitors({
-      connect: (identity) => options.connect(identity),
-      hasCertificate: hasCertificate(options.clusterTls),
-      // Cookies know no ports: two consoles on one machine keep apart by the name.
-      cookieName: `quorate-console-${boundPort}`,
-      isSecure: tls !== undefined,
-      rules: { idleMsMax: loginIdleMsMax, ageMsMax: loginAgeMsMax },
-      clock,
-    });
-    const health = new HealthWatch({ clock, tls: options.clusterTls, logger: logger.child("console/health") });
-    const answering = new Answering({
-      visitors,
-      health,
-      mayWrite: options.mayWrite,
-      version: options.version,
-      clock,
-      logger: logger.child("console/answering"),
-    });
-    listener = (request, response) => respond(request, response, options.hostNames, assets, answering);
-    const shownHost = host.includes(":") ? `[${host}]` : host;
-    const url = `${tls === undefined ? "http" : "https"}://${shownHost}:${boundPort}${home}/`;
-    return new ConsoleServer(server, visitors, health, answering, url);
+    return new ConsoleServer(server, assets, options);
   }
 
-  /** Ends what pages are waiting for; what is being written has so long to end. */
+  /** Stops listening, aborts in-flight requests and waits up to `timeoutMs` for them to finish. */
   async close(timeoutMs: number): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     this.#server.closeIdleConnections();
-    await this.#answering.close(timeoutMs);
+    await this.#api.close(timeoutMs);
     this.#server.closeAllConnections();
     await closed;
     await this.#health.close();
-    await this.#visitors.close();
+    await this.#authenticator.close();
   }
 }
 
 const hasCertificate = (tls: TlsSource | undefined): boolean =>
   typeof tls === "function" || (tls?.cert ?? tls?.certFile) !== undefined;
 
-function respond(
-  request: IncomingMessage,
-  response: ServerResponse,
-  hostNames: HostNames,
-  assets: Assets,
-  answering: Answering,
-): void {
-  for (const [name, value] of Object.entries(securityHeaders)) response.setHeader(name, value);
-  const strange = strangeHost(request, hostNames);
-  if (strange !== undefined) {
-    const name = JSON.stringify(strange);
-    end(response, 421, `This console is not known as ${name}. If it should be, start it with --allowed-hosts=NAME`);
-    return;
-  }
-  const [path = "/"] = (request.url ?? "/").split("?");
-  if (path === "/" || path === home) {
-    response.writeHead(302, { location: `${home}/` }).end();
-  } else if (path.startsWith(`${home}/api/`)) {
-    answering.answer(request, response, path.slice(`${home}/api`.length));
-  } else if (!path.startsWith(`${home}/`)) {
-    end(response, 404, `There is nothing here: the console is at ${home}/`);
-  } else if (request.method !== "GET" && request.method !== "HEAD") {
-    response.setHeader("allow", "GET, HEAD");
-    end(response, 405, "A page can only be read");
-  } else assets.send(path.slice(home.length + 1), request, response);
-}
-
-function end(response: ServerResponse, status: number, text: string): void {
-  response.writeHead(status, { "content-type": "text/plain; charset=utf-8" }).end(`${text}\n`);
+function createApp(hostNames: HostNames, assets: Assets, api: ConsoleApi) {
+  // Route on the encoded path. Names may contain any character, and a decoded newline would not match a wildcard.
+  const app = new Hono<{ Bindings: HttpBindings }>({ getPath: ({ url }) => new URL(url).pathname });
+  app.use(securityHeaders, async (c, next) => {
+    const host = disallowedHost(c.env.incoming, hostNames);
+    if (host === undefined) return next();
+    return c.text(
+      `Host ${JSON.stringify(host)} is not allowed. To allow it, start the console with --allowed-hosts=NAME.\n`,
+      421,
+    );
+  });
+  for (const path of ["/", basePath]) app.all(path, (c) => c.redirect(`${basePath}/`));
+  app.route(`${basePath}/api`, api.app);
+  app.get(`${basePath}/*`, (c) => assets.serve(c, c.req.path.slice(basePath.length + 1)));
+  app.all(`${basePath}/*`, (c) => c.text("Method not allowed.\n", 405, { allow: "GET, HEAD" }));
+  app.notFound((c) => c.text(`Not found. The console is at ${basePath}/\n`, 404));
+  return app;
 }

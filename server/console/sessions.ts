@@ -4,99 +4,100 @@ import { randomBytes } from "node:crypto";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 
-export interface Login {
+export interface Session {
   readonly id: string;
   readonly user: string;
   readonly client: Client;
 }
 
-interface Kept extends Login {
+interface StoredSession extends Session {
   readonly sinceMs: number;
   usedAtMs: number;
 }
 
-export interface LoginRules {
+export interface SessionLimits {
   /** A session expires after this long without user activity. */
-  readonly idleMsMax: number;
+  readonly idleTimeoutMs: number;
   /** A session expires this long after login, regardless of activity. */
-  readonly ageMsMax: number;
+  readonly maxAgeMs: number;
 }
 
 /** Large enough for a team, and small enough that the connections do not burden the cluster. */
-const loginsMax = 200;
+const maxSessions = 200;
 /** Per-user limit, so that repeated logins evict only that user's own sessions. */
-const loginsOfUserMax = 20;
+const maxSessionsPerUser = 20;
 const sweepMs = 30_000;
 const idBytes = 32;
 
-export class Logins {
+export class SessionStore {
   readonly #clock: Clock;
-  readonly #rules: LoginRules;
-  readonly #logins = new Map<string, Kept>();
+  readonly #limits: SessionLimits;
+  readonly #sessions = new Map<string, StoredSession>();
   #sweeper: Timer;
 
-  constructor(clock: Clock, rules: LoginRules) {
+  constructor(clock: Clock, limits: SessionLimits) {
     this.#clock = clock;
-    this.#rules = rules;
+    this.#limits = limits;
     this.#sweeper = this.#startSweeper();
   }
 
-  add(user: string, client: Client): Login {
+  add(user: string, client: Client): Session {
     const nowMs = this.#clock.nowMs();
-    const login: Kept = {
+    const session: StoredSession = {
       id: randomBytes(idBytes).toString("base64url"),
       user,
       client,
       sinceMs: nowMs,
       usedAtMs: nowMs,
     };
-    const own = [...this.#logins.values()].filter((one) => one.user === user);
-    if (own.length >= loginsOfUserMax) this.end(leastUsed(own).id);
-    else if (this.#logins.size >= loginsMax) this.end(leastUsed([...this.#logins.values()]).id);
-    this.#logins.set(login.id, login);
-    return login;
+    const own = [...this.#sessions.values()].filter((one) => one.user === user);
+    if (own.length >= maxSessionsPerUser) this.delete(leastRecentlyUsed(own).id);
+    else if (this.#sessions.size >= maxSessions) this.delete(leastRecentlyUsed([...this.#sessions.values()]).id);
+    this.#sessions.set(session.id, session);
+    return session;
   }
 
   /**
    * Returns the session unless it has expired. `isUserActivity` resets the idle timeout; it is false for background
    * polling.
    */
-  find(id: string | undefined, isTouched: boolean): Login | undefined {
-    const login = id === undefined ? undefined : this.#logins.get(id);
-    if (login === undefined) return undefined;
-    if (this.#isOver(login)) {
-      this.end(login.id);
+  find(id: string | undefined, isUserActivity: boolean): Session | undefined {
+    const session = id === undefined ? undefined : this.#sessions.get(id);
+    if (session === undefined) return undefined;
+    if (this.#isExpired(session)) {
+      this.delete(session.id);
       return undefined;
     }
-    if (isTouched) login.usedAtMs = this.#clock.nowMs();
-    return login;
+    if (isUserActivity) session.usedAtMs = this.#clock.nowMs();
+    return session;
   }
 
   /** Deletes the session and closes its client, which cancels its requests and watches. */
-  end(id: string): void {
-    const login = this.#logins.get(id);
-    this.#logins.delete(id);
-    void login?.client.close();
+  delete(id: string): void {
+    const session = this.#sessions.get(id);
+    this.#sessions.delete(id);
+    void session?.client.close();
   }
 
   async close(): Promise<void> {
     this.#sweeper.cancel();
-    const clients = [...this.#logins.values()].map(({ client }) => client);
-    this.#logins.clear();
+    const clients = [...this.#sessions.values()].map(({ client }) => client);
+    this.#sessions.clear();
     await Promise.all(clients.map((client) => client.close()));
   }
 
-  #isOver({ sinceMs, usedAtMs }: Kept): boolean {
+  #isExpired({ sinceMs, usedAtMs }: StoredSession): boolean {
     const nowMs = this.#clock.nowMs();
-    return nowMs - usedAtMs > this.#rules.idleMsMax || nowMs - sinceMs > this.#rules.ageMsMax;
+    return nowMs - usedAtMs > this.#limits.idleTimeoutMs || nowMs - sinceMs > this.#limits.maxAgeMs;
   }
 
   #startSweeper(): Timer {
     return this.#clock.setTimer(sweepMs, () => {
-      for (const login of [...this.#logins.values()]) if (this.#isOver(login)) this.end(login.id);
+      for (const session of [...this.#sessions.values()]) if (this.#isExpired(session)) this.delete(session.id);
       this.#sweeper = this.#startSweeper();
     });
   }
 }
 
-const leastUsed = (logins: readonly Kept[]): Kept => logins.reduce((a, b) => (a.usedAtMs <= b.usedAtMs ? a : b));
+const leastRecentlyUsed = (sessions: readonly StoredSession[]): StoredSession =>
+  sessions.reduce((a, b) => (a.usedAtMs <= b.usedAtMs ? a : b));

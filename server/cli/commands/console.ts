@@ -13,7 +13,7 @@ import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 /** The build writes the console's static assets here. */
-const assetsFolder = fileURLToPath(new URL("../../console/assets", import.meta.url));
+const assetsDir = fileURLToPath(new URL("../../console/assets", import.meta.url));
 
 export const commands: readonly Command[] = [
   {
@@ -63,12 +63,12 @@ async function run(context: CommandContext): Promise<void> {
       port,
       tls,
       hostNames: new Set(flags.list("allowed-hosts").map((name) => name.toLowerCase())),
-      mayWrite: flags.boolean("console-write"),
-      assetsFolder,
+      canWrite: flags.boolean("console-write"),
+      assetsDir,
       version: productVersion,
       clock: systemClock,
       logger,
-      loginIdleMsMax: flags.durationMs("session-idle-timeout"),
+      sessionIdleTimeoutMs: flags.durationMs("session-idle-timeout"),
     });
     await context.out.write(`Console listening on ${server.url}\n`);
     await context.out.flush();

@@ -1,53 +1,62 @@
 // API routes for locks, elections, semaphores and queues: listing holders and waiters, and forced release.
+import { z } from "zod";
 import { type Client, compare, formatLeaseId, op } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { Route, Visit } from "../http/routes.ts";
-import type { Contender, Owned } from "../live/lock-scan.ts";
-import { type OwnedView, takeOwnedView } from "../live/owned-view.ts";
-import type { Coordination, OwnedDetail, OwnedRow, Party, ReleaseRequest } from "../shared/coordination.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
+import type { Contender, LockState } from "../live/lock-scan.ts";
+import { acquireLockView, type LockView } from "../live/lock-view.ts";
+import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
 
-const rowsMax = 2_000;
+const maxRows = 2_000;
 /** Maximum number of holders included in a list row. */
-const holdersMax = 3;
+const maxHolders = 3;
 const longWaitMs = 60_000;
-const partiesMax = 300;
+const maxContenders = 300;
+
+const releaseSchema = z.object({
+  key: nonEmptyString,
+  token: z.string().regex(/^\d{1,19}$/, "expected a create revision"),
+  leaseId: leaseIdSchema,
+  scope: z.enum(["key", "lease"]),
+});
 
 export const coordinationRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/coordination",
-    answer: (visit): Promise<Coordination> =>
-      withView(visit, async (view) => {
-        const [look, { queues, isCut }] = await Promise.all([view.all.get(), view.queues.get()]);
-        const owned = look.owned.map((one) => toRow(view, one, visit.clock));
+    read: (context): Promise<Coordination> =>
+      withView(context, async (view) => {
+        const [scan, { queues, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
+        const locks = scan.locks.map((one) => toRow(view, one, context.clock));
         return {
-          owned: owned.sort(byUrgency).slice(0, rowsMax),
+          locks: locks.sort(byUrgency).slice(0, maxRows),
           queues,
-          isCut: look.isCut || look.owned.length > rowsMax || isCut,
-          isHidden: look.isHidden,
+          isTruncated: scan.isTruncated || scan.locks.length > maxRows || isTruncated,
+          isHidden: scan.isHidden,
         };
       }),
   },
   {
     method: "GET",
-    path: "/coordination/names/*name",
-    answer: (visit): Promise<OwnedDetail> =>
-      withView(visit, async (view) => {
-        const { clock, signal } = visit;
-        const name = visit.params["name"]!;
-        const lines = await view.lookAt(name, signal);
-        const party = (contender: Contender): Party => toParty(view, name, contender, clock);
+    path: "/coordination/names/:name{.+}",
+    read: (context): Promise<LockDetail> =>
+      withView(context, async (view) => {
+        const { clock, signal } = context;
+        const name = context.params["name"]!;
+        const lines = await view.scan(name, signal);
+        const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
         return {
           lines: lines.map(({ kind, permits, holders, waiters }) => ({
             kind,
             ...(permits === undefined ? {} : { permits }),
-            holders: holders.slice(0, partiesMax).map(party),
-            waiters: waiters.slice(0, partiesMax).map(party),
-            leftOut: Math.max(0, holders.length - partiesMax) + Math.max(0, waiters.length - partiesMax),
+            holders: holders.slice(0, maxContenders).map(describe),
+            waiters: waiters.slice(0, maxContenders).map(describe),
+            omitted: Math.max(0, holders.length - maxContenders) + Math.max(0, waiters.length - maxContenders),
           })),
-          earlier: view.earlierOf(name).map(({ contender, goneAtMs }) => ({
-            party: party(contender),
+          earlier: view.previousHoldersOf(name).map(({ contender, goneAtMs }) => ({
+            contender: describe(contender),
             goneMs: clock.nowMs() - goneAtMs,
           })),
           watchedMs: clock.nowMs() - view.sinceMs,
@@ -57,20 +66,20 @@ export const coordinationRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/coordination/release",
-    async change({ client, body }): Promise<object> {
-      await release(client, readRelease(body));
+    async write({ client, body }): Promise<object> {
+      await release(client, validate(releaseSchema, body));
       return {};
     },
   },
 ];
 
 /** Sorts entries with a long-blocked waiter first, because they may be stuck, and the rest by name. */
-const byUrgency = (a: OwnedRow, b: OwnedRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
+const byUrgency = (a: LockRow, b: LockRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
 
-const stuckMs = ({ longestWaitMs = 0 }: OwnedRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
+const stuckMs = ({ longestWaitMs = 0 }: LockRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
 
-async function withView<T>({ client, user, clock }: Visit, work: (view: OwnedView) => Promise<T>): Promise<T> {
-  const { shared, release } = await takeOwnedView(client, user, clock);
+async function withView<T>({ client, user, clock }: RequestContext, work: (view: LockView) => Promise<T>): Promise<T> {
+  const { shared, release } = await acquireLockView(client, user, clock);
   try {
     return await work(shared);
   } finally {
@@ -78,24 +87,24 @@ async function withView<T>({ client, user, clock }: Visit, work: (view: OwnedVie
   }
 }
 
-function toRow(view: OwnedView, owned: Owned, clock: Clock): OwnedRow {
-  const { kind, name, permits, holders, waiters } = owned;
-  const party = (contender: Contender): Party => toParty(view, name, contender, clock);
+function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
+  const { kind, name, permits, holders, waiters } = locks;
+  const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
   const [next] = waiters;
   return {
     kind,
     name,
     ...(permits === undefined ? {} : { permits }),
-    holders: holders.slice(0, holdersMax).map(party),
+    holders: holders.slice(0, maxHolders).map(describe),
     held: holders.length,
     waiting: waiters.length,
-    ...(next === undefined ? {} : { longestWaitMs: party(next).ageMs }),
+    ...(next === undefined ? {} : { longestWaitMs: describe(next).ageMs }),
   };
 }
 
-function toParty(view: OwnedView, name: string, contender: Contender, clock: Clock): Party {
+function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
   const { key, leaseId, token, since, host, processId, label, value, wants, remainingMs, ttlMs } = contender;
-  const sighting = view.sightingOf(name, contender);
+  const sighting = view.observationOf(name, contender);
   const nowMs = clock.nowMs();
   return {
     key,
@@ -107,7 +116,7 @@ function toParty(view: OwnedView, name: string, contender: Contender, clock: Clo
     ...(value === undefined ? {} : { value }),
     ...(wants === undefined ? {} : { wants }),
     ageMs: since === undefined ? nowMs - (sighting?.firstMs ?? nowMs) : Math.max(0, clock.wallMs() - since.getTime()),
-    isAgeSeen: since === undefined,
+    isAgeObserved: since === undefined,
     ...(sighting?.heldSinceMs === undefined ? {} : { heldMs: nowMs - sighting.heldSinceMs }),
     remainingMs,
     ttlMs,
@@ -115,25 +124,9 @@ function toParty(view: OwnedView, name: string, contender: Contender, clock: Clo
 }
 
 /** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
-async function release(client: Client, { key, token, leaseId, scope }: ReleaseRequest): Promise<void> {
+async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>): Promise<void> {
   const isStillHere = client.txn().if(compare(key).createRevision("==", BigInt(token)));
   const { succeeded } = await (scope === "key" ? isStillHere.then(op.delete(key)) : isStillHere).commit();
-  if (!succeeded) throw new ApiError("CHANGED", "failed to release: the holder has already released the key");
-  if (scope === "lease") await client.lease.revoke(readLeaseId(leaseId));
-}
-
-function readRelease(body: unknown): ReleaseRequest {
-  const { key, token, leaseId, scope } = (body ?? {}) as { readonly [field: string]: unknown };
-  const isWhole = typeof key === "string" && key !== "" && typeof token === "string" && /^\d{1,19}$/.test(token);
-  if (!isWhole || typeof leaseId !== "string" || (scope !== "key" && scope !== "lease")) {
-    throw new ApiError("INVALID", "a release needs a key, its token, its lease, and what to end: `key` or `lease`");
-  }
-  return { key, token, leaseId, scope };
-}
-
-function readLeaseId(text: string): bigint {
-  if (!/^[0-9a-f]{1,16}$/.test(text)) {
-    throw new ApiError("INVALID", "a lease is named by up to 16 hexadecimal digits");
-  }
-  return BigInt.asIntN(64, BigInt(`0x${text}`));
+  if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
+  if (scope === "lease") await client.lease.revoke(leaseId);
 }

@@ -1,19 +1,19 @@
 // API route that returns the output of `quorate explain`, including recent MVCC history.
+import { z } from "zod";
 import { explain, translate } from "../../diagnostics/index.ts";
-import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
-import type { ExplainedKind, ExplanationNews } from "../shared/explanation.ts";
+import { validate } from "../http/validate.ts";
+import type { Explanation } from "../shared/explanation.ts";
 
-const kinds: ReadonlySet<string> = new Set(["lock", "election", "queue", "service"] satisfies ExplainedKind[]);
+const paramsSchema = z.object({ kind: z.enum(["lock", "election", "queue", "service"]), name: z.string() });
 
 export const explanationRoutes: readonly Route[] = [
   {
     method: "GET",
-    path: "/explanations/:kind/*name",
-    async answer({ client, user, signal, language, params }): Promise<ExplanationNews> {
-      const kind = params["kind"]!;
-      if (!kinds.has(kind)) throw new ApiError("INVALID", `nothing is known of the kind ${JSON.stringify(kind)}`);
-      const { findings } = await explain(client, kind as ExplainedKind, params["name"]!, { signal, user });
+    path: "/explanations/:kind/:name{.+}",
+    async read({ client, user, signal, language, params }): Promise<Explanation> {
+      const { kind, name } = validate(paramsSchema, params);
+      const { findings } = await explain(client, kind, name, { signal, user });
       return {
         findings: findings.map((finding) => {
           const { code, level, advice } = finding;

@@ -1,11 +1,11 @@
 // The route table of the console API.
 import type { Route } from "../http/routes.ts";
-import { accountRoutes } from "./accounts.ts";
 import { coordinationRoutes } from "./coordination.ts";
 import { explanationRoutes } from "./explanations.ts";
 import { keyRoutes } from "./keys.ts";
 import { leaseRoutes } from "./leases.ts";
 import { overviewRoutes } from "./overview.ts";
+import { rbacRoutes } from "./rbac.ts";
 import { serviceRoutes } from "./services.ts";
 import { transferRoutes } from "./transfer.ts";
 
@@ -17,5 +17,5 @@ export const routes: readonly Route[] = [
   leaseRoutes,
   keyRoutes,
   transferRoutes,
-  accountRoutes,
+  rbacRoutes,
 ].flat();

@@ -1,62 +1,73 @@
 // API routes for browsing, searching, watching and editing keys.
 
+import { z } from "zod";
 import { readHistory } from "../../diagnostics/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
-import { type Root, readableRoots, spanOfRoot } from "../accounts/own-rights.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";
-import type { Route, Visit } from "../http/routes.ts";
-import { deleteGuarded, deleteSome, putGuarded } from "../keys/change-keys.ts";
-import { followChanges } from "../keys/changes.ts";
-import { readChildren } from "../keys/folder.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { revisionSchema, validate } from "../http/validate.ts";
+import { deleteBatch, deleteGuarded, putGuarded } from "../keys/change-keys.ts";
+import { watchChanges } from "../keys/changes.ts";
+import { readChildren } from "../keys/children.ts";
 import { keyId, keyOf, named, textToKey } from "../keys/key-id.ts";
 import { after, readKeys, spanOf } from "../keys/key-span.ts";
 import { measure, searchNames } from "../keys/search.ts";
-import { readStoredKey, readValue } from "../keys/stored-key.ts";
+import { readStoredKey } from "../keys/stored-key.ts";
+import { type Root, readableRoots, spanOfRoot } from "../rbac/readable-roots.ts";
 import type {
-  DeleteSomeAnswer,
-  FolderPage,
-  FolderSize,
+  ChildrenPage,
+  DeleteBatchResponse,
   KeyHistory,
   KeyPage,
   KeyRevision,
-  PutWireResponse,
-  SearchNews,
+  PrefixSize,
+  PutResponse,
+  SearchUpdate,
   StoredKey,
 } from "../shared/keys.ts";
 
-const pageMax = 200;
+const maxPageSize = 200;
+
+const putSchema = z.object({
+  key: z.string().optional(),
+  name: z.string().optional(),
+  value: z.object({ text: z.string(), encoding: z.enum(["utf-8", "base64"]) }),
+  revision: revisionSchema,
+});
+const deleteSchema = z.object({ key: z.string(), revision: revisionSchema });
+const deleteBatchSchema = z.object({ prefix: z.string(), from: z.string().optional(), revision: revisionSchema });
 
 export const keyRoutes: readonly Route[] = [
-  { method: "GET", path: "/keys/folder", answer: listFolder },
-  { method: "GET", path: "/keys/list", answer: listKeys },
-  { method: "GET", path: "/keys/folder-size", answer: measureFolder },
-  { method: "GET", path: "/keys/search", lines: search },
-  { method: "GET", path: "/keys/changes", lines: follow },
-  { method: "GET", path: "/keys/key", answer: showKey },
-  { method: "GET", path: "/keys/revision", answer: showRevision },
-  { method: "GET", path: "/keys/history", answer: showHistory },
-  { method: "POST", path: "/keys/put", change: put },
-  { method: "POST", path: "/keys/delete", change: remove },
-  { method: "POST", path: "/keys/delete-some", change: removeSome },
+  { method: "GET", path: "/keys/children", read: listChildren },
+  { method: "GET", path: "/keys/list", read: listKeys },
+  { method: "GET", path: "/keys/count", read: countPrefix },
+  { method: "GET", path: "/keys/search", stream: search },
+  { method: "GET", path: "/keys/changes", stream: watchPrefix },
+  { method: "GET", path: "/keys/key", read: getKey },
+  { method: "GET", path: "/keys/revision", read: getRevision },
+  { method: "GET", path: "/keys/history", read: getHistory },
+  { method: "POST", path: "/keys/put", write: put },
+  { method: "POST", path: "/keys/delete", write: remove },
+  { method: "POST", path: "/keys/delete-batch", write: removeBatch },
 ];
 
-const idIn = ({ query }: Visit, name: string): ByteString => keyOf(query.get(name) ?? "", name);
+const idIn = ({ query }: RequestContext, name: string): ByteString => keyOf(query.get(name) ?? "");
 
-const optionalIdIn = (visit: Visit, name: string): ByteString | undefined =>
-  visit.query.has(name) ? idIn(visit, name) : undefined;
+const optionalIdIn = (context: RequestContext, name: string): ByteString | undefined =>
+  context.query.has(name) ? idIn(context, name) : undefined;
 
-async function listFolder(visit: Visit): Promise<FolderPage> {
-  const { client, signal } = visit;
-  const folder = idIn(visit, "folder");
-  const from = optionalIdIn(visit, "from");
-  const read = async (): Promise<FolderPage> => {
-    const { children, next } = await readChildren(client, folder, { from, limit: pageMax, signal });
+async function listChildren(context: RequestContext): Promise<ChildrenPage> {
+  const { client, signal } = context;
+  const prefix = idIn(context, "prefix");
+  const from = optionalIdIn(context, "from");
+  const read = async (): Promise<ChildrenPage> => {
+    const { children, next } = await readChildren(client, prefix, { from, limit: maxPageSize, signal });
     // A key that equals the listed prefix is shown as a key, not as a child prefix.
-    const entries = children.map((key) => ({ ...named(key), isFolder: key.endsWith("/") && key !== folder }));
+    const entries = children.map((key) => ({ ...named(key), isPrefix: key.endsWith("/") && key !== prefix }));
     return { entries, ...(next === undefined ? {} : { next: keyId(next) }) };
   };
-  return orWithin(visit, folder, read, async (roots) => ({
-    entries: roots.map(({ key, isPrefix }) => ({ ...named(key), isFolder: isPrefix })),
+  return withPermissionFallback(context, prefix, read, async (roots) => ({
+    entries: roots.map(({ key, isPrefix }) => ({ ...named(key), isPrefix })),
     isLimited: true,
   }));
 }
@@ -65,8 +76,8 @@ async function listFolder(visit: Visit): Promise<FolderPage> {
  * Calls `all`. If permission is denied, calls `within` with the keys and prefixes under `prefix` that the user can
  * read.
  */
-async function orWithin<T>(
-  { client, user, signal }: Visit,
+async function withPermissionFallback<T>(
+  { client, user, signal }: RequestContext,
   prefix: ByteString,
   all: () => Promise<T>,
   within: (roots: readonly Root[]) => Promise<T>,
@@ -81,100 +92,94 @@ async function orWithin<T>(
   }
 }
 
-async function listKeys(visit: Visit): Promise<KeyPage> {
-  const { client, query, signal } = visit;
+async function listKeys(context: RequestContext): Promise<KeyPage> {
+  const { client, query, signal } = context;
   const prefix = textToKey(query.get("prefix") ?? "");
   const { from, to } = spanOf(prefix);
   const read = async (): Promise<KeyPage> => {
-    const span = { from: optionalIdIn(visit, "from") ?? from, to };
-    const { keys, count } = await readKeys(client, span, { limit: pageMax, signal });
+    const span = { from: optionalIdIn(context, "from") ?? from, to };
+    const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
     return { keys: keys.map(named), ...(keys.length < count ? { next: keyId(after(keys.at(-1)!)) } : {}) };
   };
-  return orWithin(visit, prefix, read, async (roots) => {
+  return withPermissionFallback(context, prefix, read, async (roots) => {
     const keys: ByteString[] = [];
     for (const root of roots) {
-      const limit = pageMax - keys.length;
+      const limit = maxPageSize - keys.length;
       if (limit > 0) keys.push(...(await readKeys(client, spanOfRoot(root), { limit, signal })).keys);
     }
     return { keys: keys.map(named) };
   });
 }
 
-async function measureFolder(visit: Visit): Promise<FolderSize> {
-  const folder = idIn(visit, "folder");
-  const { count, revision } = await readKeys(visit.client, spanOf(folder), { limit: 0, signal: visit.signal });
-  return { ...named(folder), keys: count, revision };
+async function countPrefix(context: RequestContext): Promise<PrefixSize> {
+  const prefix = idIn(context, "prefix");
+  const { count, revision } = await readKeys(context.client, spanOf(prefix), { limit: 0, signal: context.signal });
+  return { ...named(prefix), keys: count, revision };
 }
 
-function search(visit: Visit): AsyncIterable<SearchNews> {
-  const text = visit.query.get("text") ?? "";
+function search(context: RequestContext): AsyncIterable<SearchUpdate> {
+  const text = context.query.get("text") ?? "";
   if (text === "") throw new ApiError("INVALID", "invalid text: expected a non-empty search string");
-  return searchIn(visit, textToKey(text), idIn(visit, "folder"));
+  return searchIn(context, textToKey(text), idIn(context, "prefix"));
 }
 
-async function* searchIn(visit: Visit, text: ByteString, folder: ByteString): AsyncGenerator<SearchNews> {
-  const { client, signal } = visit;
-  const grounds = await orWithin(
-    visit,
-    folder,
-    async () => [await measure(client, spanOf(folder), signal)],
+async function* searchIn(context: RequestContext, text: ByteString, prefix: ByteString): AsyncGenerator<SearchUpdate> {
+  const { client, signal } = context;
+  const ranges = await withPermissionFallback(
+    context,
+    prefix,
+    async () => [await measure(client, spanOf(prefix), signal)],
     (roots) => Promise.all(roots.map((root) => measure(client, spanOfRoot(root), signal))),
   );
-  yield* searchNames(client, text, grounds, signal);
+  yield* searchNames(client, text, ranges, signal);
 }
 
-function follow(visit: Visit) {
-  return followChanges(visit.client, idIn(visit, "prefix"), visit.clock, visit.signal);
+function watchPrefix(context: RequestContext) {
+  return watchChanges(context.client, idIn(context, "prefix"), context.clock, context.signal);
 }
 
-async function showKey(visit: Visit): Promise<StoredKey> {
-  const key = await readStoredKey(visit.client, nonEmpty(idIn(visit, "key")), visit.signal);
+async function getKey(context: RequestContext): Promise<StoredKey> {
+  const key = await readStoredKey(context.client, nonEmpty(idIn(context, "key")), context.signal);
   if (key === undefined) throw new ApiError("NOT_FOUND", "key not found");
   return key;
 }
 
-async function showRevision(visit: Visit): Promise<KeyRevision> {
-  const [key] = await visit.client.kv.keys(bytesOf(nonEmpty(idIn(visit, "key"))), { signal: visit.signal });
+async function getRevision(context: RequestContext): Promise<KeyRevision> {
+  const [key] = await context.client.kv.keys(bytesOf(nonEmpty(idIn(context, "key"))), { signal: context.signal });
   return { revision: Number(key?.modRevision ?? 0n) };
 }
 
-function showHistory(visit: Visit): Promise<KeyHistory> {
+function getHistory(context: RequestContext): Promise<KeyHistory> {
   const bytesMax = 4 * 1024 * 1024;
-  const onlySinceCreation = !visit.query.has("all");
-  const key = bytesOf(nonEmpty(idIn(visit, "key")));
-  return readHistory(visit.client, key, { signal: visit.signal, bytesMax, onlySinceCreation });
+  const onlySinceCreation = !context.query.has("all");
+  const key = bytesOf(nonEmpty(idIn(context, "key")));
+  return readHistory(context.client, key, { signal: context.signal, bytesMax, onlySinceCreation });
 }
 
-async function put({ client, body, signal }: Visit): Promise<PutWireResponse> {
-  const { key: id, name, value, revision } = fieldsOf(body);
-  const key = nonEmpty(id === undefined && typeof name === "string" ? textToKey(name) : keyOf(id));
-  return { ...named(key), revision: await putGuarded(client, key, readValue(value), revisionOf(revision), signal) };
+async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {
+  const { key: id, name, value, revision } = validate(putSchema, body);
+  const key = nonEmpty(id === undefined ? textToKey(name ?? "") : keyOf(id));
+  const bytes = Buffer.from(value.text, value.encoding);
+  return { ...named(key), revision: await putGuarded(client, key, bytes, revision, signal) };
 }
 
-async function remove({ client, body, signal }: Visit): Promise<object> {
-  const { key, revision } = fieldsOf(body);
-  await deleteGuarded(client, nonEmpty(keyOf(key)), revisionOf(revision), signal);
+async function remove({ client, body, signal }: RequestContext): Promise<object> {
+  const { key, revision } = validate(deleteSchema, body);
+  await deleteGuarded(client, nonEmpty(keyOf(key)), revision, signal);
   return {};
 }
 
-async function removeSome({ client, body, signal }: Visit): Promise<DeleteSomeAnswer> {
-  const { folder: id, revision, from } = fieldsOf(body);
-  const folder = keyOf(id, "folder");
-  const span = spanOf(folder);
-  const start = from === undefined ? span.from : keyOf(from, "from");
-  if (!start.startsWith(folder)) throw new ApiError("INVALID", "invalid from: expected a key under the prefix");
-  const { next, ...done } = await deleteSome(client, { ...span, from: start }, revisionOf(revision), signal);
+async function removeBatch({ client, body, signal }: RequestContext): Promise<DeleteBatchResponse> {
+  const { prefix: id, revision, from } = validate(deleteBatchSchema, body);
+  const prefix = keyOf(id);
+  const span = spanOf(prefix);
+  const start = from === undefined ? span.from : keyOf(from);
+  if (!start.startsWith(prefix)) throw new ApiError("INVALID", "invalid from: expected a key under the prefix");
+  const { next, ...done } = await deleteBatch(client, { ...span, from: start }, revision, signal);
   return { ...done, ...(next === undefined ? {} : { next: keyId(next) }) };
 }
-
-const fieldsOf = (body: unknown): { readonly [field: string]: unknown } => (body ?? {}) as { [field: string]: unknown };
 
 function nonEmpty(key: ByteString): ByteString {
   if (key === "") throw new ApiError("INVALID", "invalid key: expected a non-empty string");
   return key;
-}
-
-function revisionOf(value: unknown): number {
-  if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
-  throw new ApiError("INVALID", "revision: expected a whole number");
 }

@@ -1,38 +1,46 @@
 // API routes for listing, inspecting and revoking leases.
+import { z } from "zod";
 import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { Route, Visit } from "../http/routes.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { leaseIdSchema, validate } from "../http/validate.ts";
 import { LeaseReader } from "../leases/lease-reader.ts";
+import { isDenied } from "../live/denied.ts";
 import type { LeasePage, LeaseView } from "../shared/leases.ts";
 
 const pageSize = 50;
 const keysInList = 3;
 const keysInDetail = 200;
 /** Maximum number of keys that a prefix search scans. */
-const keysSearchedMax = 1_000;
-const findLengthMax = 1_000;
+const maxKeysSearched = 1_000;
+const maxFindLength = 1_000;
 
 export const leaseRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/leases",
-    async answer(visit): Promise<LeasePage> {
-      const reader = readerOf(visit);
-      const find = visit.query.get("find") ?? "";
-      if (find.length > findLengthMax) throw new ApiError("INVALID", `invalid find: expected at most ${findLengthMax} characters, got ${find.length}`);
+    async read(context): Promise<LeasePage> {
+      const reader = readerOf(context);
+      const find = context.query.get("find") ?? "";
+      if (find.length > maxFindLength)
+        throw new ApiError("INVALID", `invalid find: expected at most ${maxFindLength} characters, got ${find.length}`);
       const all = await listIfAllowed(reader);
       if (all === undefined && find === "") {
-        const way = "search by key prefix instead";
-        throw new ApiError("FORBIDDEN", `permission denied: listing leases requires read access to all leased keys; ${way}`);
+        const remedy = "search by key prefix instead";
+        throw new ApiError(
+          "FORBIDDEN",
+          `permission denied: listing leases requires read access to all leased keys; ${remedy}`,
+        );
       }
       const { ids, keySearch } =
-        find === "" ? ({ ids: all!, keySearch: "whole" } as const) : await search(visit, all ?? [], find);
-      const wanted = Number(visit.query.get("page") ?? 0);
-      if (!Number.isSafeInteger(wanted) || wanted < 0) throw new ApiError("INVALID", `invalid page: expected a non-negative integer, got ${wanted}`);
-      const page = Math.min(wanted, Math.max(0, Math.ceil(ids.length / pageSize) - 1));
-      const shown = ids.slice(page * pageSize, (page + 1) * pageSize);
-      const leases = await Promise.all(shown.map((id) => reader.read(id, keysInList)));
+        find === "" ? ({ ids: all!, keySearch: "whole" } as const) : await search(context, all ?? [], find);
+      const requested = Number(context.query.get("page") ?? 0);
+      if (!Number.isSafeInteger(requested) || requested < 0)
+        throw new ApiError("INVALID", `invalid page: expected a non-negative integer, got ${requested}`);
+      const page = Math.min(requested, Math.max(0, Math.ceil(ids.length / pageSize) - 1));
+      const pageIds = ids.slice(page * pageSize, (page + 1) * pageSize);
+      const leases = await Promise.all(pageIds.map((id) => reader.read(id, keysInList)));
       return {
         total: all?.length ?? ids.length,
         found: ids.length,
@@ -46,24 +54,24 @@ export const leaseRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/leases/:id",
-    async answer(visit): Promise<LeaseView> {
-      const lease = await readerOf(visit).readAnew(idOf(visit), keysInDetail);
-      if (lease === undefined) throw gone(visit);
+    async read(context): Promise<LeaseView> {
+      const lease = await readerOf(context).readUncached(idOf(context), keysInDetail);
+      if (lease === undefined) throw notFound(context);
       return lease;
     },
   },
   {
     method: "POST",
     path: "/leases/:id/revoke",
-    async change(visit): Promise<Record<string, never>> {
-      const id = idOf(visit);
+    async write(context): Promise<Record<string, never>> {
+      const id = idOf(context);
       try {
-        await visit.client.lease.revoke(id, { signal: visit.signal });
+        await context.client.lease.revoke(id, { signal: context.signal });
       } catch (error) {
-        if (error instanceof ClientError && error.code === "LEASE_NOT_FOUND") throw gone(visit);
+        if (error instanceof ClientError && error.code === "LEASE_NOT_FOUND") throw notFound(context);
         throw error;
       } finally {
-        readerOf(visit).forget(id);
+        readerOf(context).forget(id);
       }
       return {};
     },
@@ -73,21 +81,15 @@ export const leaseRoutes: readonly Route[] = [
 /** One reader per client, so that requests with the same permissions share a cache. */
 const readers = new WeakMap<Client, LeaseReader>();
 
-function readerOf({ client, clock }: Visit): LeaseReader {
+function readerOf({ client, clock }: RequestContext): LeaseReader {
   const reader = readers.get(client) ?? new LeaseReader(client, clock);
   readers.set(client, reader);
   return reader;
 }
 
-function idOf({ params }: Visit): bigint {
-  const text = params["id"] ?? "";
-  if (!/^[0-9a-f]{1,16}$/i.test(text)) {
-    throw new ApiError("INVALID", "a lease id is up to 16 hexadecimal digits, as quorate lease list shows them");
-  }
-  return BigInt.asIntN(64, BigInt(`0x${text}`));
-}
+const idOf = ({ params }: RequestContext): bigint => validate(z.object({ id: leaseIdSchema }), params).id;
 
-const gone = ({ params }: Visit): ApiError =>
+const notFound = ({ params }: RequestContext): ApiError =>
   new ApiError("NOT_FOUND", `lease ${params["id"]} not found: it expired or was revoked`);
 
 async function listIfAllowed(reader: LeaseReader): Promise<readonly bigint[] | undefined> {
@@ -99,11 +101,9 @@ async function listIfAllowed(reader: LeaseReader): Promise<readonly bigint[] | u
   }
 }
 
-const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
-
 /** Finds leases by a substring of the lease ID or by a prefix of an attached key. */
 async function search(
-  { client, signal }: Visit,
+  { client, signal }: RequestContext,
   all: readonly bigint[],
   find: string,
 ): Promise<{ readonly ids: readonly bigint[]; readonly keySearch: LeasePage["keySearch"] }> {
@@ -111,7 +111,7 @@ async function search(
   const found = new Set(part === "" ? [] : all.filter((id) => formatLeaseId(id).includes(part)));
   let keySearch: LeasePage["keySearch"] = "whole";
   try {
-    const { keys, next } = await listKeyLeases(client, { prefix: find }, { limit: keysSearchedMax, signal });
+    const { keys, next } = await listKeyLeases(client, { prefix: find }, { limit: maxKeysSearched, signal });
     for (const { leaseId } of keys) if (leaseId !== 0n) found.add(leaseId);
     if (next !== undefined) keySearch = "partial";
   } catch (error) {

@@ -10,25 +10,25 @@ export const overviewRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/overview",
-    async answer({ client, user, health, clock, signal, language }): Promise<Overview> {
-      if (user !== undefined) await prove(client, clock.nowMs(), signal);
-      const { findings, ...shown } = await health.show(client);
+    async read({ client, user, health, clock, signal, language }): Promise<Overview> {
+      if (user !== undefined) await authorize(client, clock.nowMs(), signal);
+      const { findings, ...status } = await health.snapshot(client);
       const translated = findings.map((finding): OverviewFinding => {
         const { code, level, advice } = finding;
         return { code, level, text: translate(finding, language), advice };
       });
-      return { ...shown, findings: translated };
+      return { ...status, findings: translated };
     },
   },
 ];
 
 /** How long a successful authorization is cached. */
-const provenMs = 30_000;
-const provenAtMs = new WeakMap<Client, number>();
+const authorizationTtlMs = 30_000;
+const authorizedAtMs = new WeakMap<Client, number>();
 
-async function prove(client: Client, nowMs: number, signal: AbortSignal): Promise<void> {
-  const lastMs = provenAtMs.get(client);
-  if (lastMs !== undefined && nowMs - lastMs < provenMs) return;
+async function authorize(client: Client, nowMs: number, signal: AbortSignal): Promise<void> {
+  const lastMs = authorizedAtMs.get(client);
+  if (lastMs !== undefined && nowMs - lastMs < authorizationTtlMs) return;
   try {
     await client.maintenance.status({ signal });
   } catch (error) {
@@ -40,5 +40,5 @@ async function prove(client: Client, nowMs: number, signal: AbortSignal): Promis
     // outage.
     if (lastMs === undefined || (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED")) throw error;
   }
-  provenAtMs.set(client, nowMs);
+  authorizedAtMs.set(client, nowMs);
 }

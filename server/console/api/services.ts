@@ -1,57 +1,68 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
-import type { Endpoint, InstanceInspection, InstanceRef } from "../../../recipes/index.ts";
+import { z } from "zod";
+import type { Endpoint, InstanceInspection } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
-import { readablePrefixes } from "../accounts/readable-prefixes.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { Route, Visit } from "../http/routes.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { validate } from "../http/validate.ts";
+import { ChangeSet } from "../live/change-set.ts";
 import { isDenied } from "../live/denied.ts";
-import { type ServiceView, takeServiceView, takeViewOf } from "../live/service-view.ts";
-import { Touched } from "../live/touched.ts";
+import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
+import { readablePrefixes } from "../rbac/readable-prefixes.ts";
 import type {
   Departure,
+  DrainResponse,
   InstanceRow,
-  OrderAnswer,
-  ServiceNews,
+  ServiceListUpdate,
   ServiceRow,
-  ServicesNews,
+  ServiceUpdate,
   Share,
 } from "../shared/services.ts";
 
 /** Maximum number of services per stream. Clients narrow a longer list with the `prefix` parameter. */
-const servicesMax = 5_000;
-const instancesMax = 500;
-const sharesMax = 4;
-const metadataLengthMax = 32_768;
+const maxServices = 5_000;
+const maxInstances = 500;
+const maxShares = 4;
+const maxMetadataLength = 32_768;
 /** Versions, zones and tags are truncated to this length for display in tables. */
-const wordLengthMax = 80;
-const tagsMax = 12;
+const maxWordLength = 80;
+const maxTags = 12;
 
 /** Minimum interval between two updates on a stream. */
-const newsEveryMs = 300;
-const ageEveryMs = 5_000;
+const minUpdateIntervalMs = 300;
+const idleUpdateIntervalMs = 5_000;
 /**
  * Remaining TTLs change without a watch event, so they are polled. Each lease costs an RPC, so the interval grows with
  * the number of instances.
  */
-const leasesEveryMs = 3_000;
+const leasePollIntervalMs = 3_000;
 const leaseMs = 20;
+
+const instanceSchema = z
+  .object({ service: z.string(), key: z.string(), address: z.string(), instanceId: z.string().optional() })
+  .refine(({ service, key }) => key.startsWith(`${service}/`), {
+    path: ["key"],
+    error: "expected a key of the service",
+  });
 
 export const serviceRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/services",
-    async *lines(visit): AsyncGenerator<ServicesNews> {
-      const { client, clock, signal, query } = visit;
+    async *stream(context): AsyncGenerator<ServiceListUpdate> {
+      const { client, clock, signal, query } = context;
       const prefix = query.get("prefix") ?? "";
-      const { shared: view, release } = await takeServiceView(client, prefix, clock).catch(async (error: unknown) => {
-        throw await withPlaces(error, visit);
-      });
-      const touched = new Touched();
-      const unlisten = view.listen(touched);
+      const { shared: view, release } = await acquireServiceView(client, prefix, clock).catch(
+        async (error: unknown) => {
+          throw await withReadablePrefixes(error, context);
+        },
+      );
+      const changes = new ChangeSet();
+      const unlisten = view.listen(changes);
       try {
-        yield* followList(view, touched, { clock, signal });
+        yield* streamServiceList(view, changes, { clock, signal });
       } finally {
         unlisten();
         release();
@@ -60,18 +71,18 @@ export const serviceRoutes: readonly Route[] = [
   },
   {
     method: "GET",
-    path: "/services/*name",
-    async *lines({ client, clock, signal, params }): AsyncGenerator<ServiceNews> {
+    path: "/services/:name{.+}",
+    async *stream({ client, clock, signal, params }): AsyncGenerator<ServiceUpdate> {
       const name = params["name"]!;
-      const { shared: view, release } = await takeViewOf(client, name, clock);
-      const touched = new Touched();
-      const unlisten = view.listen(touched);
+      const { shared: view, release } = await acquireViewOf(client, name, clock);
+      const changes = new ChangeSet();
+      const unlisten = view.listen(changes);
       try {
         while (!signal.aborted) {
-          const news = await serviceNews(view, name, clock);
-          yield news;
-          const count = news.instances.length + news.leftOut;
-          await untilTouched(touched, name, Math.max(leasesEveryMs, count * leaseMs), { clock, signal });
+          const update = await serviceUpdate(view, name, clock);
+          yield update;
+          const count = update.instances.length + update.omitted;
+          await waitForChange(changes, name, Math.max(leasePollIntervalMs, count * leaseMs), { clock, signal });
         }
       } finally {
         unlisten();
@@ -79,20 +90,20 @@ export const serviceRoutes: readonly Route[] = [
       }
     },
   },
-  order("/service-orders/drain", "drain"),
-  order("/service-orders/resume", "resume"),
+  drainRoute("/instances/drain", "drain"),
+  drainRoute("/instances/resume", "resume"),
 ];
 
 /** Builds a drain or resume route. The result is recorded in the view that all requests of the same client share. */
-function order(path: string, work: "drain" | "resume"): Route {
+function drainRoute(path: string, work: "drain" | "resume"): Route {
   return {
     method: "POST",
     path,
-    async change({ client, clock, body }): Promise<OrderAnswer> {
-      const { service, ...instance } = readOrder(body);
-      const { shared: view, release } = await takeViewOf(client, service, clock);
+    async write({ client, clock, body }): Promise<DrainResponse> {
+      const { service, key, address, instanceId } = validate(instanceSchema, body);
+      const { shared: view, release } = await acquireViewOf(client, service, clock);
       try {
-        return { result: await view[work](service, instance) };
+        return { result: await view[work](service, { key, address, instanceId }) };
       } finally {
         release();
       }
@@ -100,66 +111,57 @@ function order(path: string, work: "drain" | "resume"): Route {
   };
 }
 
-function readOrder(body: unknown): InstanceRef & { readonly service: string } {
-  const { service, key, address, instanceId } = (body ?? {}) as { readonly [field: string]: unknown };
-  const isWhole = typeof service === "string" && typeof key === "string" && typeof address === "string";
-  if (!isWhole || !key.startsWith(`${service}/`) || (instanceId !== undefined && typeof instanceId !== "string")) {
-    throw new ApiError("INVALID", "name an instance by its service, key and address, and the id of its registration");
-  }
-  return { service, key, address, instanceId };
-}
+type WaitOptions = Pick<RequestContext, "clock" | "signal">;
 
-type Waiting = Pick<Visit, "clock" | "signal">;
-
-async function* followList(
+async function* streamServiceList(
   view: ServiceView,
-  touched: Touched,
-  { clock, signal }: Waiting,
-): AsyncGenerator<ServicesNews> {
-  const { catalogue } = view;
-  const { services } = catalogue;
-  const shown = new Set(services.slice(0, servicesMax));
+  changes: ChangeSet,
+  { clock, signal }: WaitOptions,
+): AsyncGenerator<ServiceListUpdate> {
+  const { catalog } = view;
+  const { services } = catalog;
+  const shown = new Set(services.slice(0, maxServices));
   const row = (name: string): ServiceRow => toServiceRow(view, name, clock);
-  const news = (isWhole: boolean, names: Iterable<string>): ServicesNews => {
+  const update = (isWhole: boolean, names: Iterable<string>): ServiceListUpdate => {
     const known = [...names].filter((name) => shown.has(name));
     return {
       isWhole,
-      services: known.filter((name) => catalogue.endpoints(name).length > 0).map(row),
-      gone: known.filter((name) => catalogue.endpoints(name).length === 0),
-      leftOut: Math.max(0, catalogue.services.length - shown.size),
-      staleMs: catalogue.staleForMs(),
+      services: known.filter((name) => catalog.endpoints(name).length > 0).map(row),
+      gone: known.filter((name) => catalog.endpoints(name).length === 0),
+      omitted: Math.max(0, catalog.services.length - shown.size),
+      staleMs: catalog.staleForMs(),
     };
   };
-  yield news(true, shown);
+  yield update(true, shown);
   while (!signal.aborted) {
-    const names = await touched.next(clock, ageEveryMs, signal);
+    const names = await changes.next(clock, idleUpdateIntervalMs, signal);
     if (signal.aborted) return;
-    for (const name of names) if (shown.size < servicesMax) shown.add(name);
-    const line = news(false, names);
+    for (const name of names) if (shown.size < maxServices) shown.add(name);
+    const line = update(false, names);
     for (const name of line.gone) shown.delete(name);
     yield line;
     // Changes that arrive during the delay are batched into the next update.
-    await sleep(clock, newsEveryMs, signal);
+    await sleep(clock, minUpdateIntervalMs, signal);
   }
 }
 
 /** Waits until the service changes or `timeoutMs` elapses. */
-async function untilTouched(touched: Touched, name: string, patienceMs: number, waiting: Waiting): Promise<void> {
-  const { clock, signal } = waiting;
-  const endMs = clock.nowMs() + patienceMs;
-  await sleep(clock, newsEveryMs, signal);
+async function waitForChange(changes: ChangeSet, name: string, timeoutMs: number, options: WaitOptions): Promise<void> {
+  const { clock, signal } = options;
+  const endMs = clock.nowMs() + timeoutMs;
+  await sleep(clock, minUpdateIntervalMs, signal);
   while (!signal.aborted && clock.nowMs() < endMs) {
-    if ((await touched.next(clock, endMs - clock.nowMs(), signal)).has(name)) return;
+    if ((await changes.next(clock, endMs - clock.nowMs(), signal)).has(name)) return;
   }
 }
 
 function toServiceRow(view: ServiceView, name: string, clock: Clock): ServiceRow {
-  const endpoints = view.catalogue.endpoints(name);
+  const endpoints = view.catalog.endpoints(name);
   return {
     name,
     instances: endpoints.length,
     versions: sharesOf(endpoints.map(({ metadata }) => versionOf(metadata))),
-    zones: sharesOf(endpoints.map(({ zone }) => short(zone))),
+    zones: sharesOf(endpoints.map(({ zone }) => truncate(zone))),
     ...changeOf(view, name, endpoints, clock),
   };
 }
@@ -174,34 +176,34 @@ function changeOf(view: ServiceView, name: string, endpoints: readonly Endpoint[
   return { unchangedMs: clock.nowMs() - view.sinceMs, changeSource: "watched" };
 }
 
-async function serviceNews(view: ServiceView, name: string, clock: Clock): Promise<ServiceNews> {
+async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Promise<ServiceUpdate> {
   // Read departures first. Otherwise an instance that is removed during `inspect` could appear in both lists.
   const departures = view.departures(name);
   const instances = await view.inspect(name);
   const nowMs = clock.nowMs();
   return {
-    instances: instances.slice(0, instancesMax).map((instance) => toInstanceRow(name, instance, clock.wallMs())),
+    instances: instances.slice(0, maxInstances).map((instance) => toInstanceRow(name, instance, clock.wallMs())),
     versions: sharesOf(instances.map(({ metadata }) => versionOf(metadata))),
-    leftOut: Math.max(0, instances.length - instancesMax),
+    omitted: Math.max(0, instances.length - maxInstances),
     drained: view
       .drained(name)
       .flatMap(({ instance: { key, address, instanceId }, atMs }) =>
         instanceId === undefined ? [] : [{ key, address, instanceId, sinceMs: nowMs - atMs }],
       ),
-    departures: departures.map(({ endpoint, isFarewell, atMs, revision }): Departure => {
+    departures: departures.map(({ endpoint, isDeregistered, atMs, revision }): Departure => {
       const { address, id, metadata, zone } = endpoint;
       return {
         address,
         id,
-        ...given("version", versionOf(metadata)),
-        ...given("zone", short(zone)),
-        how: isFarewell ? "farewell" : "vanished",
+        ...optional("version", versionOf(metadata)),
+        ...optional("zone", truncate(zone)),
+        how: isDeregistered ? "deregistered" : "vanished",
         goneMs: nowMs - atMs,
         revision: revision.toString(),
       };
     }),
     watchedMs: nowMs - view.sinceMs,
-    staleMs: view.catalogue.staleForMs(),
+    staleMs: view.catalog.staleForMs(),
   };
 }
 
@@ -210,21 +212,21 @@ function toInstanceRow(service: string, instance: InstanceInspection, wallMs: nu
   const text = JSON.stringify(metadata ?? null);
   return {
     key,
-    ...given("instanceId", instanceId),
+    ...optional("instanceId", instanceId),
     address,
     // Strip the suffix that distinguishes processes registered under the same address.
     id: key.slice(service.length + 1).replace(/#[0-9a-f]{8}$/, ""),
     health: healthOf(instance),
-    ...given("ageMs", since === undefined ? undefined : Math.max(0, wallMs - since.getTime())),
-    ...given("remainingMs", remainingMs),
-    ...given("ttlMs", ttlMs),
-    ...given("leaseId", leaseId === 0n ? undefined : formatLeaseId(leaseId)),
+    ...optional("ageMs", since === undefined ? undefined : Math.max(0, wallMs - since.getTime())),
+    ...optional("remainingMs", remainingMs),
+    ...optional("ttlMs", ttlMs),
+    ...optional("leaseId", leaseId === 0n ? undefined : formatLeaseId(leaseId)),
     weight,
-    ...given("version", versionOf(metadata)),
-    ...given("zone", short(zone)),
+    ...optional("version", versionOf(metadata)),
+    ...optional("zone", truncate(zone)),
     tags: tagsOf(metadata),
-    metadata: text.slice(0, metadataLengthMax),
-    isMetadataCut: text.length > metadataLengthMax,
+    metadata: text.slice(0, maxMetadataLength),
+    isMetadataTruncated: text.length > maxMetadataLength,
     revision: revision.toString(),
   };
 }
@@ -232,14 +234,14 @@ function toInstanceRow(service: string, instance: InstanceInspection, wallMs: nu
 function healthOf({ state, remainingMs, ttlMs }: InstanceInspection): InstanceRow["health"] {
   if (state === "leaving") return "leaving";
   if (remainingMs === undefined || ttlMs === undefined) return "unbound";
-  return remainingMs < ttlMs / 2 ? "silent" : "alive";
+  return remainingMs < ttlMs / 2 ? "overdue" : "alive";
 }
 
-const given = <K extends string, V>(name: K, value: V | undefined): { readonly [name in K]?: V } =>
+const optional = <K extends string, V>(name: K, value: V | undefined): { readonly [name in K]?: V } =>
   (value === undefined ? {} : { [name]: value }) as { readonly [name in K]?: V };
 
-function short(word: string | undefined): string | undefined {
-  return word === undefined || word.length <= wordLengthMax ? word : `${word.slice(0, wordLengthMax)}…`;
+function truncate(text: string | undefined): string | undefined {
+  return text === undefined || text.length <= maxWordLength ? text : `${text.slice(0, maxWordLength)}…`;
 }
 
 const fieldOf = (metadata: unknown, name: string): unknown =>
@@ -249,7 +251,7 @@ const fieldOf = (metadata: unknown, name: string): unknown =>
 
 function versionOf(metadata: unknown): string | undefined {
   const version = fieldOf(metadata, "version");
-  return typeof version === "string" || typeof version === "number" ? short(String(version)) : undefined;
+  return typeof version === "string" || typeof version === "number" ? truncate(String(version)) : undefined;
 }
 
 function tagsOf(metadata: unknown): readonly string[] {
@@ -257,8 +259,8 @@ function tagsOf(metadata: unknown): readonly string[] {
   if (!Array.isArray(tags)) return [];
   return tags
     .filter((tag) => typeof tag === "string")
-    .slice(0, tagsMax)
-    .map((tag) => short(tag)!);
+    .slice(0, maxTags)
+    .map((tag) => truncate(tag)!);
 }
 
 function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
@@ -267,12 +269,14 @@ function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
   return [...counts]
     .map(([name, count]) => ({ name, count }))
     .sort((a, b) => b.count - a.count || (a.name < b.name ? -1 : 1))
-    .slice(0, sharesMax);
+    .slice(0, maxShares);
 }
 
 /** Adds the user's readable prefixes to a permission error, so that the UI can link to them. */
-async function withPlaces(error: unknown, { client, user, signal }: Visit): Promise<unknown> {
+async function withReadablePrefixes(error: unknown, { client, user, signal }: RequestContext): Promise<unknown> {
   if (!isDenied(error) || user === undefined) return error;
   const prefixes = await readablePrefixes(client, user, signal);
-  return new ApiError("FORBIDDEN", "permission denied: listing all services requires read access to all keys", { prefixes });
+  return new ApiError("FORBIDDEN", "permission denied: listing all services requires read access to all keys", {
+    prefixes,
+  });
 }

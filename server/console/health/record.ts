@@ -7,32 +7,32 @@ interface Point {
   readonly atMs: number;
   readonly requestsPerSecond: number | null;
   readonly latencyMs: number | null;
-  readonly diskSyncMs: number | null;
-  readonly answerMs: number | null;
+  readonly walFsyncMs: number | null;
+  readonly responseTimeMs: number | null;
 }
 
 interface Change extends Omit<LeaderChange, "ageMs"> {
   readonly atMs: number;
 }
 
-const changesMax = 20;
+const maxChanges = 20;
 /** Interval between retained full reports. */
-const reportEveryMs = 60_000;
+const reportIntervalMs = 60_000;
 
 export class HealthRecord {
   readonly #startedAtMs: number;
-  readonly #keepMs: number;
+  readonly #retentionMs: number;
   #points: readonly Point[] = [];
   #changes: readonly Change[] = [];
   #reports: readonly { readonly report: ClusterReport; readonly atMs: number }[] = [];
   /** Time at which each unreachable member first failed to respond, by member ID. */
-  #silentSince: ReadonlyMap<string, number> = new Map();
+  #unreachableSince: ReadonlyMap<string, number> = new Map();
   #last: { readonly report: ClusterReport; readonly atMs: number } | undefined;
 
   /** @param retentionMs How much history the charts retain. */
-  constructor(nowMs: number, keepMs: number) {
+  constructor(nowMs: number, retentionMs: number) {
     this.#startedAtMs = nowMs;
-    this.#keepMs = keepMs;
+    this.#retentionMs = retentionMs;
   }
 
   /** The latest report. */
@@ -43,31 +43,31 @@ export class HealthRecord {
   /** Returns the oldest retained report if it is old enough to serve as a baseline for rates. */
   reportBefore(nowMs: number): ClusterReport | undefined {
     const [oldest] = this.#reports;
-    return oldest !== undefined && nowMs - oldest.atMs >= reportEveryMs ? oldest.report : undefined;
+    return oldest !== undefined && nowMs - oldest.atMs >= reportIntervalMs ? oldest.report : undefined;
   }
 
   add(report: ClusterReport, atMs: number): void {
     const before = this.report;
-    const kept = this.#reports.filter((one) => atMs - one.atMs <= this.#keepMs);
-    const isDue = atMs - (kept.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY) >= reportEveryMs;
+    const kept = this.#reports.filter((one) => atMs - one.atMs <= this.#retentionMs);
+    const isDue = atMs - (kept.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY) >= reportIntervalMs;
     this.#reports = isDue ? [...kept, { report, atMs }] : kept;
     const isFirst = before === undefined;
     this.#points = [
-      ...this.#points.filter((point) => atMs - point.atMs <= this.#keepMs),
+      ...this.#points.filter((point) => atMs - point.atMs <= this.#retentionMs),
       pointOf(before, report, atMs),
     ];
     if (!isFirst && before.leaderId !== report.leaderId) {
       const change = { atMs, from: nameOf(before, before.leaderId), to: nameOf(report, report.leaderId) };
-      this.#changes = [change, ...this.#changes].slice(0, changesMax);
+      this.#changes = [change, ...this.#changes].slice(0, maxChanges);
     }
-    const silent = report.members.filter(isSilent);
+    const unreachable = report.members.filter(isUnreachable);
     const sinceMs = isFirst ? Number.NEGATIVE_INFINITY : atMs;
-    this.#silentSince = new Map(silent.map(({ id }) => [id, this.#silentSince.get(id) ?? sinceMs]));
+    this.#unreachableSince = new Map(unreachable.map(({ id }) => [id, this.#unreachableSince.get(id) ?? sinceMs]));
     this.#last = { report, atMs };
   }
 
   /** Returns the overview without findings. Requires at least one earlier call to `add`. */
-  show(nowMs: number): Omit<Overview, "findings"> {
+  snapshot(nowMs: number): Omit<Overview, "findings"> {
     const { report, atMs } = this.#last!;
     return {
       clusterId: report.clusterId,
@@ -84,21 +84,21 @@ export class HealthRecord {
 
   #showMember(member: MemberReport, { alarms }: ClusterReport, nowMs: number): OverviewMember {
     const { id, name, status, metrics, version, failure, clientUrls, endpoint } = member;
-    const silentSinceMs = this.#silentSince.get(id);
+    const unreachableSinceMs = this.#unreachableSince.get(id);
     return {
       id,
       name,
       role: member.isLearner ? "learner" : member.isLeader ? "leader" : "follower",
       address: endpoint ?? clientUrls[0] ?? member.peerUrls[0] ?? "",
       version,
-      answerMs: status === undefined ? undefined : round(status.tookMs),
-      silence:
-        silentSinceMs === undefined
+      responseTimeMs: status === undefined ? undefined : round(status.tookMs),
+      outage:
+        unreachableSinceMs === undefined
           ? undefined
           : {
               reason: failure?.reason ?? "",
-              lastedMs: Math.round(nowMs - Math.max(silentSinceMs, this.#startedAtMs)),
-              isOlder: silentSinceMs < this.#startedAtMs,
+              durationMs: Math.round(nowMs - Math.max(unreachableSinceMs, this.#startedAtMs)),
+              isLowerBound: unreachableSinceMs < this.#startedAtMs,
             },
       lag: status?.lag,
       revision: status?.revision,
@@ -110,7 +110,7 @@ export class HealthRecord {
   }
 }
 
-const isSilent = ({ endpoint }: MemberReport): boolean => endpoint === undefined;
+const isUnreachable = ({ endpoint }: MemberReport): boolean => endpoint === undefined;
 
 function nameOf({ members }: ClusterReport, id: string | undefined): string | undefined {
   return members.find((member) => member.id === id)?.name || id;
@@ -123,8 +123,8 @@ function pointOf(before: ClusterReport | undefined, report: ClusterReport, atMs:
     atMs,
     requestsPerSecond: requests.length === 0 ? null : round(requests.reduce((sum, one) => sum + one, 0)),
     latencyMs: worstMs(rates.map(({ latencySeconds }) => latencySeconds?.p99)),
-    diskSyncMs: worstMs(rates.map(({ diskSyncSeconds }) => diskSyncSeconds?.p99)),
-    answerMs: worst(report.members.map(({ status }) => status?.tookMs)),
+    walFsyncMs: worstMs(rates.map(({ diskSyncSeconds }) => diskSyncSeconds?.p99)),
+    responseTimeMs: worst(report.members.map(({ status }) => status?.tookMs)),
   };
 }
 
@@ -133,8 +133,8 @@ function showPoints(points: readonly Point[], nowMs: number): Timeline {
     agesMs: points.map(({ atMs }) => Math.round(nowMs - atMs)),
     requestsPerSecond: points.map((point) => point.requestsPerSecond),
     latencyMs: points.map((point) => point.latencyMs),
-    diskSyncMs: points.map((point) => point.diskSyncMs),
-    answerMs: points.map((point) => point.answerMs),
+    walFsyncMs: points.map((point) => point.walFsyncMs),
+    responseTimeMs: points.map((point) => point.responseTimeMs),
   };
 }
 

@@ -4,24 +4,24 @@ import { ClientError, type ClientErrorCode, CodecError } from "../../../sdk/inde
 
 /** Stable codes that the UI branches on. Messages may change. */
 export type ApiErrorCode =
-  | "LOGIN_NEEDED"
+  | "LOGIN_REQUIRED"
   | "LOGIN_FAILED"
   | "FORBIDDEN"
   | "READ_ONLY"
   | "NOT_FOUND"
-  | "CHANGED"
+  | "CONFLICT"
   | "INVALID"
   | "TOO_LARGE"
   | "UNAVAILABLE"
   | "FAILED";
 
 const statuses: { readonly [Code in ApiErrorCode]: number } = {
-  LOGIN_NEEDED: 401,
+  LOGIN_REQUIRED: 401,
   LOGIN_FAILED: 403,
   FORBIDDEN: 403,
   READ_ONLY: 403,
   NOT_FOUND: 404,
-  CHANGED: 409,
+  CONFLICT: 409,
   INVALID: 400,
   TOO_LARGE: 413,
   UNAVAILABLE: 503,
@@ -48,8 +48,8 @@ export class ApiError extends Error {
 const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
   ABORTED: "UNAVAILABLE",
   ALREADY_EXISTS: "INVALID",
-  AUTH_FAILED: "LOGIN_NEEDED",
-  CLIENT_CLOSED: "LOGIN_NEEDED",
+  AUTH_FAILED: "LOGIN_REQUIRED",
+  CLIENT_CLOSED: "LOGIN_REQUIRED",
   CODEC: "INVALID",
   COMPACTED: "NOT_FOUND",
   DEADLINE_EXCEEDED: "UNAVAILABLE",
@@ -62,7 +62,7 @@ const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
   NO_SPACE: "UNAVAILABLE",
   PERMISSION_DENIED: "FORBIDDEN",
   RESOURCE_EXHAUSTED: "UNAVAILABLE",
-  UNAUTHENTICATED: "LOGIN_NEEDED",
+  UNAUTHENTICATED: "LOGIN_REQUIRED",
   UNAVAILABLE: "UNAVAILABLE",
 };
 

@@ -1,7 +1,7 @@
 // Serves the built UI from memory, with precompressed Brotli variants.
 import { readdirSync, readFileSync } from "node:fs";
-import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname, join } from "node:path";
+import type { Context } from "hono";
 
 const types: { readonly [extension: string]: string } = {
   ".css": "text/css; charset=utf-8",
@@ -16,41 +16,38 @@ interface Asset {
   readonly brotli: Buffer | undefined;
 }
 
-const start = "index.html";
+const indexFile = "index.html";
 
 export class Assets {
   readonly #assets = new Map<string, Asset>();
 
-  constructor(folder: string) {
-    const names = readdirSync(folder);
+  constructor(dir: string) {
+    const names = readdirSync(dir);
     for (const name of names) {
       const type = types[extname(name)];
       if (type === undefined) continue;
-      const brotli = names.includes(`${name}.br`) ? readFileSync(join(folder, `${name}.br`)) : undefined;
-      this.#assets.set(name, { type, plain: readFileSync(join(folder, name)), brotli });
+      const brotli = names.includes(`${name}.br`) ? readFileSync(join(dir, `${name}.br`)) : undefined;
+      this.#assets.set(name, { type, plain: readFileSync(join(dir, name)), brotli });
     }
-    if (!this.#assets.has(start)) throw new Error(`failed to load the console: ${start} not found in ${dir}; run npm run build`);
+    if (!this.#assets.has(indexFile))
+      throw new Error(`failed to load the console: ${indexFile} not found in ${dir}; run npm run build`);
   }
 
   /** Serves the asset with this name. Any other path is a client-side route and gets `index.html`. */
-  send(name: string, request: IncomingMessage, response: ServerResponse): void {
-    const isKnown = this.#assets.has(name) && name !== start;
+  serve(c: Context, name: string): Response {
+    const isKnown = this.#assets.has(name) && name !== indexFile;
     // Assets are all at the top level. Deeper paths contain service or lock names, which may end in a file extension.
-    if (!isKnown && !name.includes("/") && extname(name) in types) {
-      response.writeHead(404).end();
-      return;
-    }
-    const { type, plain, brotli } = this.#assets.get(isKnown ? name : start)!;
-    const isPacked = brotli !== undefined && /\bbr\b/.test(String(request.headers["accept-encoding"] ?? ""));
-    const bytes = isPacked ? brotli : plain;
-    response.writeHead(200, {
+    if (!isKnown && !name.includes("/") && extname(name) in types) return c.body(null, 404);
+    const { type, plain, brotli } = this.#assets.get(isKnown ? name : indexFile)!;
+    const useBrotli = brotli !== undefined && /\bbr\b/.test(c.req.header("accept-encoding") ?? "");
+    const bytes = useBrotli ? brotli : plain;
+    return c.body(bytes as Uint8Array<ArrayBuffer>, 200, {
       "content-type": type,
-      "content-length": bytes.length,
+      "content-length": String(bytes.length),
       vary: "accept-encoding",
       // Asset names contain a content hash. `index.html` refers to them, so it must be revalidated.
       "cache-control": isKnown ? "public, max-age=31536000, immutable" : "no-cache",
-      ...(isPacked ? { "content-encoding": "br" } : {}),
+      ...(useBrotli ? { "content-encoding": "br" } : {}),
     });
-    response.end(request.method === "HEAD" ? undefined : bytes);
   }
 }

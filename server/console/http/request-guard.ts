@@ -8,7 +8,7 @@ import { isIP } from "node:net";
  * Sent with every API request. A cross-origin request with this header needs a CORS preflight, which the console
  * rejects.
  */
-export const pageHeader = "quorate-console";
+export const csrfHeader = "quorate-console";
 
 /** Host names allowed in addition to IP addresses and `localhost`, which an attacker cannot rebind. */
 export type HostNames = ReadonlySet<string>;
@@ -20,14 +20,14 @@ function hostOf(header: string): string {
 }
 
 /** Returns the request's host if it is not allowed, and `undefined` otherwise. */
-export function strangeHost({ headers }: IncomingMessage, names: HostNames): string | undefined {
+export function disallowedHost({ headers }: IncomingMessage, names: HostNames): string | undefined {
   const host = hostOf(headers.host ?? "");
   return isIP(host) !== 0 || host === "localhost" || host.endsWith(".localhost") || names.has(host) ? undefined : host;
 }
 
 /** Reports whether a request comes from the console's own UI. */
-export function isFromOwnPage({ headers }: IncomingMessage): boolean {
-  if (headers[pageHeader] === undefined) return false;
+export function isFromConsoleUi({ headers }: IncomingMessage): boolean {
+  if (headers[csrfHeader] === undefined) return false;
   const site = headers["sec-fetch-site"];
   if (site !== undefined && site !== "same-origin") return false;
   const { origin, host } = headers;

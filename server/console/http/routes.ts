@@ -1,97 +1,40 @@
-// What the pages can ask for. One file in api/ for each of them has its routes; this is what they are made of.
+// The types of the route table in api/.
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
-import type { HealthWatch } from "../health/health-watch.ts";
+import type { HealthMonitor } from "../health/health-monitor.ts";
 
-/** Somebody looks at something. */
-export interface Visit {
-  /** Acts with the rights of the person who looks. */
+/** An authenticated API request. */
+export interface RequestContext {
+  /** A cluster client with the user's credentials. */
   readonly client: Client;
-  /** Name of the account; `undefined` where the cluster has none. */
+  /** The user name; `undefined` if auth is disabled. */
   readonly user: string | undefined;
-  /** Ends when the page does not wait any more. */
+  /** Aborts when the browser disconnects or the console shuts down. */
   readonly signal: AbortSignal;
   readonly clock: Clock;
-  /** How the cluster is, watched for all who look. */
-  readonly health: HealthWatch;
-  /** The parts of the path that the route names, decoded. */
+  readonly health: HealthMonitor;
+  /** Decoded path parameters. */
   readonly params: { readonly [name: string]: string };
   readonly query: URLSearchParams;
-  /** What was sent, as JSON. Check it: it is whatever somebody sent. */
+  /** The JSON body. It is untrusted; check it with `validate`. */
   readonly body: unknown;
-  /** `en` or `zh`. */
-  readonly language: Language;
+  readonly language: "en" | "zh";
 }
 
-export type Language = "en" | "zh";
-
-interface RouteBase {
-  /** `/services/:name`; the last part may be `*name` and take the rest. */
-  readonly path: string;
-}
-
-export type Route = RouteBase &
-  (
-    | { readonly method: "GET"; answer(visit: Visit): Promise<unknown> }
-    /** Sent as they come, one line of JSON each, for as long as the page looks. */
-    | { readonly method: "GET"; lines(visit: Visit): AsyncIterable<unknown> }
-    /** Bytes to save in a file. */
-    | { readonly method: "GET"; file(visit: Visit): Promise<Download> }
-    /** Asks for something that is too long for an address. */
-    | { readonly method: "POST"; answer(visit: Visit): Promise<unknown> }
-    /** Changes something: refused unless the console may write. */
-    | { readonly method: "POST"; change(visit: Visit): Promise<unknown> }
-  );
+/** `path` uses Hono's syntax, such as `/leases/:id`, or `/services/:name{.+}` for a name that contains slashes. */
+export type Route = { readonly path: string } & (
+  | /** Returns JSON. POST is for queries that are too large for a URL. */
+  { readonly method: "GET" | "POST"; read(context: RequestContext): Promise<unknown> }
+  /** Modifies the cluster. A read-only console rejects it. */
+  | { readonly method: "POST"; write(context: RequestContext): Promise<unknown> }
+  /** Streams newline-delimited JSON until the iterable ends or the browser disconnects. */
+  | { readonly method: "GET"; stream(context: RequestContext): AsyncIterable<unknown> }
+  /** Streams a file attachment. */
+  | { readonly method: "GET"; download(context: RequestContext): Promise<Download> }
+);
 
 export interface Download {
   readonly name: string;
   readonly type: string;
   readonly chunks: AsyncIterable<string | Uint8Array>;
-}
-
-interface Found {
-  readonly route: Route;
-  readonly params: { readonly [name: string]: string };
-}
-
-export class Router {
-  readonly #routes: readonly { readonly route: Route; readonly parts: readonly string[] }[];
-
-  constructor(routes: readonly Route[]) {
-    this.#routes = routes.map((route) => ({ route, parts: route.path.split("/").slice(1) }));
-  }
-
-  /** `path` as it came, percent-encoded. `undefined`: there is nothing there. */
-  find(method: string, path: string): Found | undefined {
-    const given = path.split("/").slice(1);
-    for (const { route, parts } of this.#routes) {
-      const params = route.method === method ? match(parts, given) : undefined;
-      if (params !== undefined) return { route, params };
-    }
-    return undefined;
-  }
-}
-
-function match(parts: readonly string[], given: readonly string[]): Found["params"] | undefined {
-  const params: { [name: string]: string } = {};
-  for (const [index, part] of parts.entries()) {
-    const isRest = part.startsWith("*");
-    const text = isRest ? given.slice(index).join("/") : given[index];
-    if (text === undefined) return undefined;
-    if (isRest || part.startsWith(":")) {
-      const value = decoded(text);
-      if (value === undefined || value === "") return undefined;
-      params[part.slice(1)] = value;
-      if (isRest) return params;
-    } else if (part !== text) return undefined;
-  }
-  return parts.length === given.length ? params : undefined;
-}
-
-function decoded(text: string): string | undefined {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return undefined;
-  }
 }

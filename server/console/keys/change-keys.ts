@@ -2,7 +2,7 @@
 import { bytes, type Client, compare, op } from "../../../sdk/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { Collision, DeleteSomeAnswer } from "../shared/keys.ts";
+import type { Conflict, DeleteBatchResponse } from "../shared/keys.ts";
 import { after, type KeySpan, rangeOf, readKeys } from "./key-span.ts";
 import { readStoredKey, storedKey } from "./stored-key.ts";
 
@@ -28,8 +28,12 @@ export async function putGuarded(
     .commit({ signal });
   if (result.succeeded) return Number(result.revision);
   const [current] = result.responses;
-  const details: Collision = { current: current === undefined ? null : storedKey(current) };
-  throw new ApiError("CHANGED", current === undefined ? "write conflict: the key was deleted by another client" : changed, details);
+  const details: Conflict = { current: current === undefined ? null : storedKey(current) };
+  throw new ApiError(
+    "CONFLICT",
+    current === undefined ? "write conflict: the key was deleted by another client" : changed,
+    details,
+  );
 }
 
 const changed = "write conflict: the key was modified by another client";
@@ -55,33 +59,33 @@ export async function deleteGuarded(
   const current = await readStoredKey(client, key, signal);
   // Already deleted; treat as success.
   if (current === undefined) return;
-  const details: Collision = { current };
-  throw new ApiError("CHANGED", changed, details);
+  const details: Conflict = { current };
+  throw new ApiError("CONFLICT", changed, details);
 }
 
 /** Number of keys listed per call to `deleteBatch`. */
-const pageMax = 5_000;
+const maxPageSize = 5_000;
 /**
  * Number of keys deleted per transaction. The server reads their values to evaluate the comparison, so a small batch
  * avoids blocking other clients.
  */
-const batchMax = 500;
+const maxBatch = 500;
 
 /**
  * Deletes the first page of keys in `span`, skipping keys modified after `revision`. `next` is the start of the next
  * page.
  */
-export async function deleteSome(
+export async function deleteBatch(
   client: Client,
   span: KeySpan,
   revision: number,
   signal: AbortSignal,
-): Promise<Omit<DeleteSomeAnswer, "next"> & { readonly next?: ByteString }> {
-  const { keys, count } = await readKeys(client, span, { limit: pageMax, signal });
+): Promise<Omit<DeleteBatchResponse, "next"> & { readonly next?: ByteString }> {
+  const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
   let deleted = 0;
   let kept = 0;
-  for (let start = 0; start < keys.length; start += batchMax) {
-    const batch = keys.slice(start, start + batchMax);
+  for (let start = 0; start < keys.length; start += maxBatch) {
+    const batch = keys.slice(start, start + maxBatch);
     const batchSpan = { from: batch[0]!, to: after(batch.at(-1)!) };
     const done = await deleteUnchanged(client, batchSpan, batch, revision, signal);
     deleted += done.deleted;

@@ -3,33 +3,33 @@ import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/in
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
-import type { ChangeNews, KeyChange } from "../shared/keys.ts";
+import type { KeyChange, WatchUpdate } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { rangeOf, spanOf } from "./key-span.ts";
 import { valueText } from "./stored-key.ts";
 
 /** Maximum number of events per update. */
-const changesMax = 100;
-const shownBytesMax = 200;
+const maxChanges = 100;
+const maxShownBytes = 200;
 const pauseMs = 250;
 
-export async function* followChanges(
+export async function* watchChanges(
   client: Client,
   prefix: ByteString,
   clock: Clock,
   signal: AbortSignal,
-): AsyncGenerator<ChangeNews> {
+): AsyncGenerator<WatchUpdate> {
   // No key state is kept, so the watch cannot resync. Compaction ends the stream and the UI reconnects.
   await using watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytes, resync: "error", signal });
   await watch.ready;
-  const untold = new Untold();
-  const collected = untold.collect(watch);
+  const buffer = new EventBuffer();
+  const collected = buffer.collect(watch);
   // The error is rethrown below, unless the client has disconnected by then.
   collected.catch(() => undefined);
   // Starting with `false` forces a first update, which tells the UI that the watch is established.
   let wasLive = false;
   while (!watch.isEnded) {
-    const news = { ...untold.take(), isLive: watch.staleForMs() === 0 };
+    const news = { ...buffer.take(), isLive: watch.staleForMs() === 0 };
     if (news.changes.length > 0 || news.isLive !== wasLive) yield news;
     wasLive = news.isLive;
     await sleep(clock, pauseMs, signal);
@@ -41,19 +41,19 @@ export async function* followChanges(
  * Drains the watch regardless of how fast the browser reads. Otherwise events would queue up in the watch with their
  * full values.
  */
-class Untold {
+class EventBuffer {
   readonly #changes: KeyChange[] = [];
   #count = 0;
 
   async collect(watch: Watch<Uint8Array>): Promise<void> {
     for await (const { events } of watch) {
       this.#count += events.length;
-      this.#changes.push(...events.slice(-changesMax).map(toChange));
-      this.#changes.splice(0, Math.max(0, this.#changes.length - changesMax));
+      this.#changes.push(...events.slice(-maxChanges).map(toChange));
+      this.#changes.splice(0, Math.max(0, this.#changes.length - maxChanges));
     }
   }
 
-  take(): Pick<ChangeNews, "changes" | "left"> {
+  take(): Pick<WatchUpdate, "changes" | "left"> {
     const changes = this.#changes.splice(0);
     const left = this.#count - changes.length;
     this.#count = 0;
@@ -71,7 +71,7 @@ function toChange(event: WatchEvent<Uint8Array>): KeyChange {
 
 /** Returns a preview of the value, truncated at a UTF-8 character boundary, or in hex if the value is binary. */
 function startOf(value: Uint8Array): string {
-  let end = Math.min(value.length, shownBytesMax);
+  let end = Math.min(value.length, maxShownBytes);
   if (end < value.length) while (end > 0 && (value[end]! & 0xc0) === 0x80) end--;
   const { text, encoding } = valueText(value.subarray(0, end));
   return encoding === "utf-8" ? text : Buffer.from(value.subarray(0, 32)).toString("hex");

@@ -1,10 +1,9 @@
 // Keys are arbitrary bytes, but the API is JSON. A key ID is a lossless string encoding; a key name is for display
 // only.
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
-import { ApiError } from "../http/api-error.ts";
 import type { KeyId, NamedKey } from "../shared/keys.ts";
 
-const mark = "base64url:";
+const base64Prefix = "base64url:";
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const loose = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -14,36 +13,35 @@ export function keyId(key: ByteString): KeyId {
   const bytes = bytesOf(key);
   try {
     const text = strict.decode(bytes);
-    if (!text.startsWith(mark)) return text;
+    if (!text.startsWith(base64Prefix)) return text;
   } catch {
     // Not valid UTF-8.
   }
-  return mark + Buffer.from(bytes).toString("base64url");
+  return base64Prefix + Buffer.from(bytes).toString("base64url");
 }
 
 /** Decodes a key ID received from the UI. */
-export function keyOf(id: unknown, what = "key"): ByteString {
-  if (typeof id !== "string") throw new ApiError("INVALID", `${what}: expected the id of a key`);
-  if (!id.startsWith(mark)) return textToKey(id);
-  return byteStringFrom(Buffer.from(id.slice(mark.length), "base64url"));
+export function keyOf(id: KeyId): ByteString {
+  if (!id.startsWith(base64Prefix)) return textToKey(id);
+  return byteStringFrom(Buffer.from(id.slice(base64Prefix.length), "base64url"));
 }
 
 /** Control, invisible and bidirectional override characters, which could make one key look like another. */
-const unseen = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u061c\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
+const invisible = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u061c\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
 const shortForms: { readonly [character: string]: string } = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
-const writtenOut = (character: string): string =>
+const escapeCharacter = (character: string): string =>
   shortForms[character] ?? `\\u{${character.codePointAt(0)!.toString(16)}}`;
 
 export function keyName(key: ByteString): string {
   const bytes = bytesOf(key);
   const text = loose.decode(bytes);
-  const known = text.includes("\ufffd") ? withBytes(bytes) : text;
-  return known.replace(unseen, writtenOut);
+  const known = text.includes("\ufffd") ? decodeWithEscapes(bytes) : text;
+  return known.replace(invisible, escapeCharacter);
 }
 
 /** Decodes UTF-8 and escapes invalid bytes as `\xNN`. */
-function withBytes(bytes: Uint8Array): string {
+function decodeWithEscapes(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; ) {
     const length = characterLength(bytes[at]!);

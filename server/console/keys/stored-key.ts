@@ -1,7 +1,6 @@
 // Reads a key with its metadata and remaining lease TTL.
 import { bytes, type Client, ClientError, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
-import { ApiError } from "../http/api-error.ts";
 import type { StoredKey, ValueText } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { yamlAsJson } from "./yaml-value.ts";
@@ -14,15 +13,6 @@ export function valueText(value: Uint8Array): ValueText {
   } catch {
     return { text: Buffer.from(value).toString("base64"), encoding: "base64", bytes: value.length };
   }
-}
-
-/** Reads a value that a page has sent. */
-export function readValue(value: unknown): Uint8Array {
-  const { text, encoding } = (value ?? {}) as { readonly [field: string]: unknown };
-  if (typeof text !== "string" || (encoding !== "utf-8" && encoding !== "base64")) {
-    throw new ApiError("INVALID", 'value: expected a text, and "utf-8" or "base64" as its encoding');
-  }
-  return Buffer.from(text, encoding);
 }
 
 /** Returns `undefined` if the key does not exist. */
@@ -49,11 +39,15 @@ export function storedKey(kv: KeyValue<Uint8Array>): StoredKey {
   };
 }
 
-async function leaseOf(client: Client, id: bigint, signal: AbortSignal): Promise<{ readonly leaseLeftMs?: number }> {
+async function leaseOf(
+  client: Client,
+  id: bigint,
+  signal: AbortSignal,
+): Promise<{ readonly leaseRemainingMs?: number }> {
   if (id === 0n) return {};
   try {
     const lease = await client.lease.timeToLive(id, { signal });
-    return lease === undefined ? {} : { leaseLeftMs: lease.remainingMs };
+    return lease === undefined ? {} : { leaseRemainingMs: lease.remainingMs };
   } catch (error) {
     // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
     if (error instanceof ClientError && (error.code === "PERMISSION_DENIED" || error.code === "LEASE_NOT_FOUND"))

@@ -2,8 +2,8 @@
 import { parseDocument } from "yaml";
 
 /** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
-const textMax = 16 * 1024;
-const aliasesMax = 100;
+const maxText = 16 * 1024;
+const maxAliases = 100;
 
 /**
  * Matches the start of a YAML sequence or mapping after blank lines, comments and document markers. The value is
@@ -13,11 +13,11 @@ const start = /^(?:[^\S\n]*(?:---[^\S\n]*)?(?:#[^\n]*)?\n)*[^\S\n]*(?:- |[\w."'/
 
 /** Returns the YAML document as JSON, or `undefined` if `text` is too long, is invalid YAML or is a plain scalar. */
 export function yamlAsJson(text: string): string | undefined {
-  if (text.length > textMax || !start.test(text)) return undefined;
+  if (text.length > maxText || !start.test(text)) return undefined;
   try {
     const document = parseDocument(text, { intAsBigInt: true, logLevel: "silent", prettyErrors: false });
     if (document.errors.length > 0) return undefined;
-    const value: unknown = document.toJS({ maxAliasCount: aliasesMax });
+    const value: unknown = document.toJS({ maxAliasCount: maxAliases });
     return typeof value === "object" && value !== null ? toJson(value) : undefined;
   } catch {
     return undefined;

@@ -21,7 +21,7 @@ const forms: readonly (readonly [KeyUse, string])[] = [
 
 export function useOf(key: string, leaseId: bigint, value: string): LeasedKey {
   const { use, name, owner } = guess(key, leaseId, value);
-  const isWhole = name.length <= lengthMax && !name.includes("\ufffd");
+  const isWhole = name.length <= maxLength && !name.includes("\ufffd");
   return {
     key: shown(key),
     use,
@@ -81,7 +81,7 @@ function memberOf(key: string, { member }: Fields): Guess | undefined {
 }
 
 /** Names are truncated to this length for display. */
-const lengthMax = 300;
+const maxLength = 300;
 
 const shown = (text: string): string =>
-  keyName(textToKey(text.length > lengthMax ? `${text.slice(0, lengthMax)}…` : text));
+  keyName(textToKey(text.length > maxLength ? `${text.slice(0, maxLength)}…` : text));

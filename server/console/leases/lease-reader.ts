@@ -1,35 +1,36 @@
 // Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
 // of the same client, and fetched with bounded concurrency.
-import { bytes, type Client, ClientError, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
+import { bytes, type Client, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { isDenied } from "../live/denied.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 
 const freshMs = 2_500;
-const questionsMax = 16;
+const maxConcurrentRequests = 16;
 /** Capacity of the cache of classified keys. */
-const usesMax = 5_000;
+const maxUses = 5_000;
 /** A key's classification can change, for example when a leader proclaims a new value. */
 const useFreshMs = 15_000;
 /** Larger values are not parsed: recipe metadata is always small. */
-const valueBytesMax = 16 * 1024;
+const maxValueBytes = 16 * 1024;
 
-interface Answer<T> {
+interface CacheEntry<T> {
   readonly atMs: number;
   readonly value: Promise<T>;
 }
 
 interface FoundLease extends LeaseInfo {
-  readonly mayReadKeys: boolean;
+  readonly canReadKeys: boolean;
 }
 
 export class LeaseReader {
   readonly #client: Client;
   readonly #clock: Clock;
   readonly #waiting: (() => void)[] = [];
-  #underWay = 0;
-  #ids: Answer<readonly bigint[]> | undefined;
-  readonly #leases = new Map<bigint, Answer<FoundLease | undefined>>();
+  #inFlight = 0;
+  #ids: CacheEntry<readonly bigint[]> | undefined;
+  readonly #leases = new Map<bigint, CacheEntry<FoundLease | undefined>>();
   readonly #uses = new Map<string, { readonly atMs: number; readonly use: LeasedKey }>();
 
   constructor(client: Client, clock: Clock) {
@@ -40,7 +41,7 @@ export class LeaseReader {
   /** Returns all lease IDs in ascending order, which keeps pagination stable. */
   ids(): Promise<readonly bigint[]> {
     if (this.#ids === undefined || !this.#isFresh(this.#ids)) {
-      this.#ids = this.#answer(async () => [...(await this.#client.lease.list())].sort((a, b) => (a < b ? -1 : 1)));
+      this.#ids = this.#fetch(async () => [...(await this.#client.lease.list())].sort((a, b) => (a < b ? -1 : 1)));
     }
     return this.#ids.value;
   }
@@ -50,19 +51,19 @@ export class LeaseReader {
     const { atMs, value } = this.#lease(id);
     const found = await value;
     if (found === undefined) return undefined;
-    const { mayReadKeys, remainingMs, grantedTtlMs: ttlMs, keys } = found;
+    const { canReadKeys, remainingMs, grantedTtlMs: ttlMs, keys } = found;
     const ageMs = this.#clock.nowMs() - atMs;
     return {
       id: formatLeaseId(id),
       ttlMs,
       remainingMs: Math.max(0, Math.round(remainingMs - ageMs)),
-      keyCount: mayReadKeys ? keys.length : undefined,
+      keyCount: canReadKeys ? keys.length : undefined,
       keys: await Promise.all(keys.slice(0, keysMax).map((key) => this.#use(key, id))),
     };
   }
 
   /** Bypasses the cache, because users decide from the attached keys whether to revoke the lease. */
-  readAnew(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
+  readUncached(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
     this.#leases.delete(id);
     return this.read(id, keysMax);
   }
@@ -73,74 +74,72 @@ export class LeaseReader {
     this.#ids = undefined;
   }
 
-  #lease(id: bigint): Answer<FoundLease | undefined> {
+  #lease(id: bigint): CacheEntry<FoundLease | undefined> {
     const known = this.#leases.get(id);
     if (known !== undefined && this.#isFresh(known)) return known;
-    for (const [other, answer] of this.#leases) {
+    for (const [other, entry] of this.#leases) {
       // Entries are in insertion order, so all later ones are fresh too.
-      if (this.#isFresh(answer)) break;
+      if (this.#isFresh(entry)) break;
       this.#leases.delete(other);
     }
-    const answer = this.#answer(() => findLease(this.#client, id));
+    const entry = this.#fetch(() => findLease(this.#client, id));
     this.#leases.delete(id);
-    this.#leases.set(id, answer);
-    return answer;
+    this.#leases.set(id, entry);
+    return entry;
   }
 
   async #use(key: string, id: bigint): Promise<LeasedKey> {
-    const place = `${id} ${key}`;
-    const known = this.#uses.get(place);
+    const cacheKey = `${id} ${key}`;
+    const known = this.#uses.get(cacheKey);
     const atMs = this.#clock.nowMs();
     if (known !== undefined && atMs - known.atMs < useFreshMs) return known.use;
-    const use = useOf(key, id, await this.#ask(() => readText(this.#client, key)));
-    this.#uses.delete(place);
-    const oldest = this.#uses.size >= usesMax ? this.#uses.keys().next().value : undefined;
+    const use = useOf(key, id, await this.#limit(() => readText(this.#client, key)));
+    this.#uses.delete(cacheKey);
+    const oldest = this.#uses.size >= maxUses ? this.#uses.keys().next().value : undefined;
     if (oldest !== undefined) this.#uses.delete(oldest);
-    this.#uses.set(place, { atMs, use });
+    this.#uses.set(cacheKey, { atMs, use });
     return use;
   }
 
-  #isFresh({ atMs }: Answer<unknown>): boolean {
+  #isFresh({ atMs }: CacheEntry<unknown>): boolean {
     return this.#clock.nowMs() - atMs < freshMs;
   }
 
-  #answer<T>(question: () => Promise<T>): Answer<T> {
-    const value = this.#ask(question);
+  #fetch<T>(request: () => Promise<T>): CacheEntry<T> {
+    const value = this.#limit(request);
     // Avoid an unhandled rejection if no caller awaits the cached promise.
     value.catch(() => undefined);
     return { atMs: this.#clock.nowMs(), value };
   }
 
   /** Runs `request` once a concurrency slot is free. */
-  async #ask<T>(question: () => Promise<T>): Promise<T> {
-    if (this.#underWay >= questionsMax) await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    else this.#underWay += 1;
+  async #limit<T>(request: () => Promise<T>): Promise<T> {
+    if (this.#inFlight >= maxConcurrentRequests) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    else this.#inFlight += 1;
     try {
-      return await question();
+      return await request();
     } finally {
       const next = this.#waiting.shift();
-      if (next === undefined) this.#underWay -= 1;
+      if (next === undefined) this.#inFlight -= 1;
       else next();
     }
   }
 }
 
-const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";
-
 /** Any user can read a lease's TTL. Listing its keys requires read access to all of them. */
 async function findLease(client: Client, id: bigint): Promise<FoundLease | undefined> {
   try {
     const found = await client.lease.timeToLive(id, { keys: true });
-    return found && { ...found, mayReadKeys: true };
+    return found && { ...found, canReadKeys: true };
   } catch (error) {
     if (!isDenied(error)) throw error;
     const found = await client.lease.timeToLive(id);
-    return found && { ...found, mayReadKeys: false };
+    return found && { ...found, canReadKeys: false };
   }
 }
 
 /** Reads a value for classification. Returns an empty string if the key is missing or the value is too large. */
 async function readText(client: Client, key: string): Promise<string> {
   const found = await client.kv.get(key, { codec: bytes });
-  return found === undefined || found.value.length > valueBytesMax ? "" : new TextDecoder().decode(found.value);
+  return found === undefined || found.value.length > maxValueBytes ? "" : new TextDecoder().decode(found.value);
 }

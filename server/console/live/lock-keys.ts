@@ -1,10 +1,10 @@
 // Recognizes the keys of lock holders and waiters by their layout, for the recipes and for clients in other languages.
 // The store has no other index of locks.
-import type { OwnedKind } from "../shared/coordination.ts";
+import type { LockKind } from "../shared/coordination.ts";
 
-export interface OwnedKey {
+export interface LockKey {
   /** Locks and elections share a key layout and differ only in their values. */
-  readonly kind: Exclude<OwnedKind, "election">;
+  readonly kind: Exclude<LockKind, "election">;
   readonly name: string;
   readonly wants?: "read" | "write";
 }
@@ -16,7 +16,7 @@ export interface OwnedKey {
 const flatLocks = ["/locks/", "/tooz/locks"] as const;
 
 /** Returns `undefined` if the key is not a lock key, such as a service instance. */
-export function readOwnedKey(key: string, leaseId: bigint): OwnedKey | undefined {
+export function parseLockKey(key: string, leaseId: bigint): LockKey | undefined {
   const slash = key.lastIndexOf("/");
   const [name, last] = [key.slice(0, slash), key.slice(slash + 1)];
   // Go, etcdctl, Java, Rust and the recipes name the key after its lease ID in hex. Node.js elections use decimal.
@@ -42,6 +42,6 @@ export const queueRoot = { from: "__", to: "_`" } as const;
 /**
  * Returns the name of the queue that owns a key in {@link queueRoot}. Counters and shared values also use that range.
  */
-export function readQueueKey(key: string): string | undefined {
+export function parseQueueKey(key: string): string | undefined {
   return /^__(.+?)(?:\/\/(?:delayed|claimed|claims|poison|reasons)\/.*|\/\d{5})$/s.exec(key)?.[1];
 }

@@ -4,16 +4,16 @@ import { parseHolder } from "../../../recipes/index.ts";
 import { bytes, type Client, type KeyValue, op } from "../../../sdk/index.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
-import type { OwnedKind } from "../shared/coordination.ts";
+import type { LockKind } from "../shared/coordination.ts";
 import { isDenied } from "./denied.ts";
-import { isFlatLock, type OwnedKey, permitsKey, readOwnedKey } from "./lock-keys.ts";
+import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
 
 /** A holder or waiter, as stored in the cluster. */
 export interface Contender {
   readonly key: string;
   readonly leaseId: bigint;
   readonly token: bigint;
-  readonly wants: OwnedKey["wants"];
+  readonly wants: LockKey["wants"];
   readonly host: string | undefined;
   readonly processId: number | undefined;
   readonly label: string | undefined;
@@ -26,18 +26,18 @@ export interface Contender {
 }
 
 /** A lock, election or semaphore with its holders and waiters. */
-export interface Owned {
-  readonly kind: OwnedKind;
+export interface LockState {
+  readonly kind: LockKind;
   readonly name: string;
   readonly permits: number | undefined;
   readonly holders: readonly Contender[];
   readonly waiters: readonly Contender[];
 }
 
-export interface OwnedLook {
-  readonly owned: readonly Owned[];
+export interface LockScan {
+  readonly locks: readonly LockState[];
   /** True if the scan stopped at a limit. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
   /** True if permissions may have hidden some locks. */
   readonly isHidden: boolean;
 }
@@ -47,58 +47,62 @@ interface Lease {
   readonly ttlMs: number;
 }
 
-interface Found extends OwnedKey, Lease {
+interface Found extends LockKey, Lease {
   readonly key: string;
   readonly leaseId: bigint;
 }
 
-const leasesMax = 5_000;
-const callsMax = 32;
+const maxLeases = 5_000;
+const maxConcurrentRequests = 32;
 /** Stays below the default limit of 128 operations per transaction. */
-const readsAtOnce = 100;
-const keysMax = 2_000;
-const keysBelowMax = 20_000;
-const valueLengthMax = 1_000;
+const readsPerTxn = 100;
+const maxKeys = 2_000;
+const maxKeysBelow = 20_000;
+const maxValueLength = 1_000;
 
-export async function lookAtLeases(client: Client, signal: AbortSignal): Promise<OwnedLook> {
+export async function scanLeases(client: Client, signal: AbortSignal): Promise<LockScan> {
   const ids = await client.lease.list({ signal });
   const found: Found[] = [];
   let isHidden = false;
-  await eachOf(ids.slice(0, leasesMax), async (leaseId) => {
+  await forEachConcurrently(ids.slice(0, maxLeases), async (leaseId) => {
     try {
       const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
       if (lease === undefined) return;
       const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
-      for (const key of lease.keys) for (const owned of ownedKeys(key, leaseId)) found.push({ ...owned, ...times });
+      for (const key of lease.keys) for (const locks of lockKeys(key, leaseId)) found.push({ ...locks, ...times });
     } catch (error) {
       if (!isDenied(error)) throw error;
       isHidden = true;
     }
   });
-  return { owned: await assemble(client, found, signal), isCut: ids.length > leasesMax, isHidden };
+  return { locks: await assemble(client, found, signal), isTruncated: ids.length > maxLeases, isHidden };
 }
 
 /** Scans by key prefix, for users who are not permitted to list leases. */
-export async function lookBelow(client: Client, prefixes: readonly string[], signal: AbortSignal): Promise<OwnedLook> {
-  const limit = keysBelowMax;
+export async function scanPrefixes(
+  client: Client,
+  prefixes: readonly string[],
+  signal: AbortSignal,
+): Promise<LockScan> {
+  const limit = maxKeysBelow;
   const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
-  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => ownedKeys(key, leaseId));
-  const isCut = lists.some(({ next }) => next !== undefined);
-  return { owned: await assemble(client, await withLeases(client, keys, signal), signal), isCut, isHidden: true };
+  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => lockKeys(key, leaseId));
+  const isTruncated = lists.some(({ next }) => next !== undefined);
+  return { locks: await assemble(client, await withLeases(client, keys, signal), signal), isTruncated, isHidden: true };
 }
 
 /**
  * Returns the holders and waiters of one name. The result usually has one entry, but a lock and a semaphore can share a
  * name.
  */
-export async function lookAtName(client: Client, name: string, signal: AbortSignal): Promise<readonly Owned[]> {
+export async function scanName(client: Client, name: string, signal: AbortSignal): Promise<readonly LockState[]> {
   const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
-  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: keysBelowMax, signal })));
+  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: maxKeysBelow, signal })));
   if (lists.some(({ next }) => next !== undefined)) {
     // The listing was truncated and may have missed the holder, so fall back to a lease scan.
-    const { owned, isCut, isHidden } = await lookAtLeases(client, signal);
-    if (!isCut && !isHidden) return owned.filter((found) => found.name === name);
-    const cause = `more than ${keysBelowMax} keys have this prefix`;
+    const { locks, isTruncated, isHidden } = await scanLeases(client, signal);
+    if (!isTruncated && !isHidden) return locks.filter((found) => found.name === name);
+    const cause = `more than ${maxKeysBelow} keys have this prefix`;
     throw new ApiError(
       "TOO_LARGE",
       `failed to find the holder of ${name}: ${cause}. Use "quorate explain lock" instead`,
@@ -107,22 +111,22 @@ export async function lookAtName(client: Client, name: string, signal: AbortSign
   const own = lists
     .flatMap((list) => list.keys)
     .sort((a, b) => Number(a.createRevision - b.createRevision))
-    .flatMap(({ key, leaseId }) => ownedKeys(key, leaseId))
+    .flatMap(({ key, leaseId }) => lockKeys(key, leaseId))
     .filter((key) => key.name === name)
-    .slice(0, keysMax);
+    .slice(0, maxKeys);
   return assemble(client, await withLeases(client, own, signal), signal);
 }
 
 type LeasedKey = Omit<Found, keyof Lease>;
 
-function ownedKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
-  const owned = leaseId === 0n ? undefined : readOwnedKey(key, leaseId);
-  return owned === undefined ? [] : [{ ...owned, key, leaseId }];
+function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
+  const locks = leaseId === 0n ? undefined : parseLockKey(key, leaseId);
+  return locks === undefined ? [] : [{ ...locks, key, leaseId }];
 }
 
 async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
   const leases = new Map<bigint, Lease>();
-  await eachOf([...new Set(keys.map(({ leaseId }) => leaseId))], async (id) => {
+  await forEachConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], async (id) => {
     const lease = await client.lease.timeToLive(id, { signal });
     if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
   });
@@ -132,10 +136,10 @@ async function withLeases(client: Client, keys: readonly LeasedKey[], signal: Ab
   });
 }
 
-async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly Owned[]> {
+async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly LockState[]> {
   const semaphores = new Set(found.filter(({ kind }) => kind === "semaphore").map(({ name }) => name));
   const values = await readAll(client, [...found.map(({ key }) => key), ...[...semaphores].map(permitsKey)], signal);
-  const lines = new Map<string, { readonly first: OwnedKey; readonly contenders: Contender[] }>();
+  const lines = new Map<string, { readonly first: LockKey; readonly contenders: Contender[] }>();
   for (const entry of found) {
     const kv = values.get(entry.key);
     // The key was deleted, or attached to another lease, after it was listed.
@@ -147,12 +151,17 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
   }
   return [...lines.values()].map(({ first: { kind, name }, contenders }) => {
     contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
-    return inLine(kind, name, contenders, permitsOf(values.get(permitsKey(name))));
+    return toLockState(kind, name, contenders, permitsOf(values.get(permitsKey(name))));
   });
 }
 
 /** Splits contenders, sorted by create revision, into holders and waiters. */
-function inLine(kind: OwnedKey["kind"], name: string, line: readonly Contender[], stored: number | undefined): Owned {
+function toLockState(
+  kind: LockKey["kind"],
+  name: string,
+  line: readonly Contender[],
+  stored: number | undefined,
+): LockState {
   const permits = kind === "semaphore" ? stored : undefined;
   const firstWriter = line.findIndex(({ wants }) => wants === "write");
   const readers = firstWriter === -1 ? line.length : firstWriter;
@@ -182,7 +191,7 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
     processId: info?.pid,
     label: info?.label,
     since: since !== undefined && Number.isNaN(since.getTime()) ? undefined : since,
-    value: isProclaimed ? text.slice(0, valueLengthMax) : undefined,
+    value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
   };
 }
 
@@ -198,8 +207,8 @@ async function readAll(
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, KeyValue<Uint8Array>>> {
   const found = new Map<string, KeyValue<Uint8Array>>();
-  for (let start = 0; start < keys.length; start += readsAtOnce) {
-    const reads = keys.slice(start, start + readsAtOnce).map((key) => op.get(key, { codec: bytes }));
+  for (let start = 0; start < keys.length; start += readsPerTxn) {
+    const reads = keys.slice(start, start + readsPerTxn).map((key) => op.get(key, { codec: bytes }));
     const { responses } = await client
       .txn()
       .then(...reads)
@@ -210,7 +219,7 @@ async function readAll(
 }
 
 /** Runs `work` on each item with bounded concurrency. Stops at the first error. */
-async function eachOf<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+async function forEachConcurrently<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   const open = [...items].reverse();
   const go = async (): Promise<void> => {
     try {
@@ -219,5 +228,5 @@ async function eachOf<T>(items: readonly T[], work: (item: T) => Promise<void>):
       open.length = 0;
     }
   };
-  await Promise.all(Array.from({ length: Math.min(callsMax, items.length) }, go));
+  await Promise.all(Array.from({ length: Math.min(maxConcurrentRequests, items.length) }, go));
 }

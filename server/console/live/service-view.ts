@@ -12,14 +12,14 @@ import {
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
+import type { ChangeSet } from "./change-set.ts";
 import { isDenied } from "./denied.ts";
-import { type Shareable, Shared } from "./shared.ts";
-import type { Touched } from "./touched.ts";
+import { type PooledView, ViewPool } from "./view-pool.ts";
 
 /** An instance whose removal the console observed. */
 export interface SeenDeparture {
   readonly endpoint: Endpoint;
-  readonly isFarewell: boolean;
+  readonly isDeregistered: boolean;
   /** Monotonic time on the console's clock. */
   readonly atMs: number;
   readonly revision: bigint;
@@ -31,22 +31,22 @@ export interface DrainedInstance {
   readonly atMs: number;
 }
 
-const drainedMax = 500;
-const departuresMax = 50;
-const departuresInAllMax = 5_000;
+const maxDrained = 500;
+const maxDepartures = 50;
+const maxDeparturesInAll = 5_000;
 /** How long the result of `inspect` is cached and shared between requests. */
 const freshMs = 1_000;
-const firstWordMs = 5_000;
+const requestTimeoutMs = 5_000;
 /** Shorter timeout used when the cluster already appears unavailable. */
-const awayMs = 1_000;
+const unavailableTimeoutMs = 1_000;
 
-export class ServiceView implements Shareable {
-  readonly catalogue: Catalog;
+export class ServiceView implements PooledView {
+  readonly catalog: Catalog;
   /** When the view started watching. */
   readonly sinceMs: number;
   readonly #registry: Registry;
   readonly #clock: Clock;
-  readonly #listeners = new Set<Touched>();
+  readonly #listeners = new Set<ChangeSet>();
   readonly #before = new Map<string, readonly Endpoint[]>();
   readonly #changedAtMs = new Map<string, number>();
   /** Ordered by the time of each service's latest departure, oldest first. */
@@ -54,28 +54,28 @@ export class ServiceView implements Shareable {
   #departuresInAll = 0;
   readonly #inspections = new Map<
     string,
-    { readonly atMs: number; readonly answer: Promise<readonly InstanceInspection[]> }
+    { readonly atMs: number; readonly result: Promise<readonly InstanceInspection[]> }
   >();
   /** By instance key. The store does not list drained instances; only each process knows its own state. */
   readonly #drained = new Map<string, DrainedInstance & { readonly service: string }>();
 
-  private constructor(registry: Registry, catalogue: Catalog, clock: Clock) {
+  private constructor(registry: Registry, catalog: Catalog, clock: Clock) {
     this.#registry = registry;
-    this.catalogue = catalogue;
+    this.catalog = catalog;
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
-    for (const name of catalogue.services) this.#before.set(name, catalogue.endpoints(name));
-    catalogue.on("change", (change) => this.#onChange(change));
+    for (const name of catalog.services) this.#before.set(name, catalog.endpoints(name));
+    catalog.on("change", (change) => this.#onChange(change));
   }
 
   static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
     const registry = new Registry(client);
-    const catalogue = await registry.catalog({ prefix, includeParent: true, timeout: firstWordMs });
-    return new ServiceView(registry, catalogue, clock);
+    const catalog = await registry.catalog({ prefix, includeParent: true, timeout: requestTimeoutMs });
+    return new ServiceView(registry, catalog, clock);
   }
 
   /** Reports the names of changed services to `listener`. Returns a function that unsubscribes. */
-  listen(listener: Touched): () => void {
+  listen(listener: ChangeSet): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -94,10 +94,10 @@ export class ServiceView implements Shareable {
   inspect(service: string): Promise<readonly InstanceInspection[]> {
     const known = this.#inspections.get(service);
     const nowMs = this.#clock.nowMs();
-    if (known !== undefined && nowMs - known.atMs < freshMs) return known.answer;
+    if (known !== undefined && nowMs - known.atMs < freshMs) return known.result;
     // No abort signal is passed, because other requests share the result.
-    const answer = this.#registry.inspect(service, { timeout: firstWordMs });
-    answer.then(
+    const result = this.#registry.inspect(service, { timeout: requestTimeoutMs });
+    result.then(
       // An instance that is registered again is no longer drained, whatever the reason.
       (instances) => {
         for (const { key } of instances) if ((this.#drained.get(key)?.atMs ?? 0) < nowMs) this.#drained.delete(key);
@@ -105,8 +105,8 @@ export class ServiceView implements Shareable {
       () => this.#inspections.delete(service),
     );
     for (const [name, { atMs }] of this.#inspections) if (nowMs - atMs >= freshMs) this.#inspections.delete(name);
-    this.#inspections.set(service, { atMs: nowMs, answer });
-    return answer;
+    this.#inspections.set(service, { atMs: nowMs, result });
+    return result;
   }
 
   /** Returns the instances that were drained through this console and have not resumed. */
@@ -121,8 +121,8 @@ export class ServiceView implements Shareable {
     if (result !== "done" || instance.instanceId === undefined) return result;
     this.#drained.set(instance.key, { service, instance, atMs: this.#clock.nowMs() });
     const [oldest] = this.#drained.keys();
-    if (this.#drained.size > drainedMax) this.#drained.delete(oldest!);
-    this.#tell([service]);
+    if (this.#drained.size > maxDrained) this.#drained.delete(oldest!);
+    this.#notify([service]);
     return result;
   }
 
@@ -130,15 +130,15 @@ export class ServiceView implements Shareable {
   async resume(service: string, instance: InstanceRef): Promise<DrainResult> {
     const result = await this.#registry.resume(instance);
     this.#drained.delete(instance.key);
-    this.#tell([service]);
+    this.#notify([service]);
     return result;
   }
 
   async close(): Promise<void> {
-    await this.catalogue.close();
+    await this.catalog.close();
   }
 
-  #tell(services: Iterable<string>): void {
+  #notify(services: Iterable<string>): void {
     const names = [...services];
     for (const listener of this.#listeners) listener.add(names);
   }
@@ -147,7 +147,7 @@ export class ServiceView implements Shareable {
     const nowMs = this.#clock.nowMs();
     for (const [name, { vanished, revision }] of services) {
       this.#inspections.delete(name);
-      const endpoints = this.catalogue.endpoints(name);
+      const endpoints = this.catalog.endpoints(name);
       const there = new Set(endpoints.map(({ key }) => key));
       const gone = (this.#before.get(name) ?? []).filter(({ key }) => !there.has(key));
       if (endpoints.length === 0) this.#before.delete(name);
@@ -155,49 +155,49 @@ export class ServiceView implements Shareable {
       this.#changedAtMs.delete(name);
       this.#changedAtMs.set(name, nowMs);
       for (const endpoint of gone) {
-        this.#remember(name, { endpoint, isFarewell: !vanished.has(endpoint.key), atMs: nowMs, revision });
+        this.#record(name, { endpoint, isDeregistered: !vanished.has(endpoint.key), atMs: nowMs, revision });
       }
     }
-    this.#forget();
-    this.#tell(services.keys());
+    this.#evict();
+    this.#notify(services.keys());
   }
 
-  #remember(service: string, departure: SeenDeparture): void {
+  #record(service: string, departure: SeenDeparture): void {
     const earlier = this.#departures.get(service) ?? [];
     this.#departures.delete(service);
-    const kept = [departure, ...earlier].slice(0, departuresMax);
-    this.#departures.set(service, kept);
-    this.#departuresInAll += kept.length - earlier.length;
+    const entry = [departure, ...earlier].slice(0, maxDepartures);
+    this.#departures.set(service, entry);
+    this.#departuresInAll += entry.length - earlier.length;
   }
 
   /** Evicts the oldest history, so that service churn does not grow memory without bound. */
-  #forget(): void {
+  #evict(): void {
     for (const [service, departures] of this.#departures) {
-      if (this.#departuresInAll <= departuresInAllMax) break;
+      if (this.#departuresInAll <= maxDeparturesInAll) break;
       this.#departures.delete(service);
       this.#departuresInAll -= departures.length;
     }
     for (const name of this.#changedAtMs.keys()) {
-      if (this.#changedAtMs.size <= this.#before.size + departuresInAllMax) break;
+      if (this.#changedAtMs.size <= this.#before.size + maxDeparturesInAll) break;
       if (!this.#before.has(name)) this.#changedAtMs.delete(name);
     }
   }
 }
 
-const views = new Shared((client, prefix, clock) => ServiceView.start(client, prefix, clock));
+const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, prefix, clock));
 
 /**
  * Acquires the shared view of the services under `prefix`, including the service that the prefix itself names.
  *
  * @throws {ClientError} `PERMISSION_DENIED` if the user cannot read the whole prefix.
  */
-export async function takeServiceView(client: Client, prefix: string, clock: Clock) {
-  const taken = await views.take(client, prefix, clock);
-  const patienceMs = taken.shared.catalogue.staleForMs() === 0 ? firstWordMs : awayMs;
+export async function acquireServiceView(client: Client, prefix: string, clock: Clock) {
+  const taken = await views.acquire(client, prefix, clock);
+  const timeoutMs = taken.shared.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
   try {
     // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
     // predate a permission change.
-    await using watch = client.watch({ prefix }, { resync: "error", signal: AbortSignal.timeout(patienceMs) });
+    await using watch = client.watch({ prefix }, { resync: "error", signal: AbortSignal.timeout(timeoutMs) });
     await watch.ready;
   } catch (error) {
     // While the cluster is unavailable, serve the last known state to the client that loaded it.
@@ -209,11 +209,11 @@ export async function takeServiceView(client: Client, prefix: string, clock: Clo
 }
 
 /** Acquires the view of all services or, if permission is denied, a view of this service only. */
-export async function takeViewOf(client: Client, service: string, clock: Clock) {
+export async function acquireViewOf(client: Client, service: string, clock: Clock) {
   try {
-    return await takeServiceView(client, "", clock);
+    return await acquireServiceView(client, "", clock);
   } catch (error) {
     if (!isDenied(error)) throw error;
-    return takeServiceView(client, `${service}/`, clock);
+    return acquireServiceView(client, `${service}/`, clock);
   }
 }

@@ -3,12 +3,12 @@
 import type { Clock } from "../../lib/clock.ts";
 
 const freshMs = 1_500;
-const restFactor = 10;
+const cacheFactor = 10;
 
-export class Paced<T> {
+export class ThrottledQuery<T> {
   readonly #clock: Clock;
   readonly #work: () => Promise<T>;
-  #last: { readonly answer: Promise<T>; freshUntilMs: number } | undefined;
+  #last: { readonly result: Promise<T>; freshUntilMs: number } | undefined;
 
   constructor(clock: Clock, work: () => Promise<T>) {
     this.#clock = clock;
@@ -18,18 +18,18 @@ export class Paced<T> {
   /** Returns the cached result or runs the query. Failures are not cached. */
   get(): Promise<T> {
     const startMs = this.#clock.nowMs();
-    if (this.#last !== undefined && startMs < this.#last.freshUntilMs) return this.#last.answer;
-    const last = { answer: this.#work(), freshUntilMs: Number.POSITIVE_INFINITY };
+    if (this.#last !== undefined && startMs < this.#last.freshUntilMs) return this.#last.result;
+    const last = { result: this.#work(), freshUntilMs: Number.POSITIVE_INFINITY };
     this.#last = last;
-    last.answer.then(
+    last.result.then(
       () => {
         const nowMs = this.#clock.nowMs();
-        last.freshUntilMs = nowMs + Math.max(freshMs, restFactor * (nowMs - startMs));
+        last.freshUntilMs = nowMs + Math.max(freshMs, cacheFactor * (nowMs - startMs));
       },
       () => {
         this.#last = undefined;
       },
     );
-    return last.answer;
+    return last.result;
   }
 }

@@ -6,10 +6,10 @@
  * - `sharedLock`: a read-write lock.
  * - `semaphore`: a lock with a fixed number of permits.
  */
-export type OwnedKind = "lock" | "election" | "sharedLock" | "semaphore";
+export type LockKind = "lock" | "election" | "sharedLock" | "semaphore";
 
 /** A holder or waiter. */
-export interface Party {
+export interface ContenderInfo {
   readonly key: string;
   readonly leaseId: string;
   /** The key's create revision. It orders the waiters and is the holder's fencing token. */
@@ -23,7 +23,7 @@ export interface Party {
   readonly wants?: "read" | "write";
   /** Time since it requested the lock. If `isAgeObserved` is true, time since the console first saw it. */
   readonly ageMs: number;
-  readonly isAgeSeen: boolean;
+  readonly isAgeObserved: boolean;
   /** Time since it acquired the lock; absent if the console did not observe the acquisition. */
   readonly heldMs?: number;
   /** Remaining TTL of its lease. */
@@ -32,11 +32,11 @@ export interface Party {
 }
 
 /** A row in the list of locks, elections and semaphores. */
-export interface OwnedRow {
-  readonly kind: OwnedKind;
+export interface LockRow {
+  readonly kind: LockKind;
   readonly name: string;
   /** The first few holders; `held` is the total. */
-  readonly holders: readonly Party[];
+  readonly holders: readonly ContenderInfo[];
   readonly held: number;
   /** Total permits; present only for semaphores. */
   readonly permits?: number;
@@ -55,36 +55,36 @@ export interface QueueRow {
 }
 
 export interface Coordination {
-  readonly owned: readonly OwnedRow[];
+  readonly locks: readonly LockRow[];
   readonly queues: readonly QueueRow[];
   /** True if the scan or the list was truncated. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
   /** True if permissions may have hidden some locks. */
   readonly isHidden: boolean;
 }
 
-export interface EarlierHolder {
-  readonly party: Party;
+export interface PreviousHolder {
+  readonly contender: ContenderInfo;
   /** Time since the console observed the release. */
   readonly goneMs: number;
 }
 
 /** The holders and waiters of one lock. */
-export interface OwnedLine {
-  readonly kind: OwnedKind;
+export interface LockQueue {
+  readonly kind: LockKind;
   readonly permits?: number;
-  readonly holders: readonly Party[];
-  readonly waiters: readonly Party[];
+  readonly holders: readonly ContenderInfo[];
+  readonly waiters: readonly ContenderInfo[];
   /** Number of holders and waiters omitted from the lists. */
-  readonly leftOut: number;
+  readonly omitted: number;
 }
 
 /** Response of `GET /coordination/names/:name`. */
-export interface OwnedDetail {
+export interface LockDetail {
   /** Empty if the lock is free. Usually one entry, but a lock and a semaphore can share a name. */
-  readonly lines: readonly OwnedLine[];
+  readonly lines: readonly LockQueue[];
   /** Previous holders that the console observed, most recent first. */
-  readonly earlier: readonly EarlierHolder[];
+  readonly earlier: readonly PreviousHolder[];
   /** How long the console has been observing locks. */
   readonly watchedMs: number;
 }

@@ -2,7 +2,7 @@
 export type ExplainedKind = "lock" | "election" | "queue" | "service";
 
 /** Findings of `quorate explain`, translated into the request's language. */
-export interface ExplanationNews {
+export interface Explanation {
   readonly findings: readonly {
     /** Stable identifier, such as `lock.waiting`. */
     readonly code: string;

@@ -13,12 +13,12 @@ export interface NamedKey {
 }
 
 /** A direct child of a prefix: either a key or a child prefix, whose ID ends with a slash. */
-export interface FolderEntry extends NamedKey {
-  readonly isFolder: boolean;
+export interface TreeEntry extends NamedKey {
+  readonly isPrefix: boolean;
 }
 
-export interface FolderPage {
-  readonly entries: readonly FolderEntry[];
+export interface ChildrenPage {
+  readonly entries: readonly TreeEntry[];
   /** Start of the next page; absent on the last page. */
   readonly next?: string;
   /** True if the user cannot read the whole prefix. `entries` then lists the readable keys and prefixes. */
@@ -31,7 +31,7 @@ export interface KeyPage {
 }
 
 /** One message of a search stream. */
-export interface SearchNews {
+export interface SearchUpdate {
   readonly found: readonly NamedKey[];
   /** Number of keys scanned so far, out of `total`. */
   readonly searched: number;
@@ -56,13 +56,13 @@ export interface StoredKey extends NamedKey {
   /** In hex; absent if the key has no lease. */
   readonly leaseId?: string;
   /** Remaining TTL of the lease. */
-  readonly leaseLeftMs?: number;
+  readonly leaseRemainingMs?: number;
   /** The value converted to JSON, if it is YAML. */
   readonly yaml?: string;
 }
 
 /** Puts a key if its mod revision equals `revision`. Use 0 to create a key. */
-export interface PutOrder {
+export interface PutRequest {
   /** ID of an existing key. For a new key, send the text that the user entered as `name` instead. */
   readonly key?: KeyId;
   readonly name?: string;
@@ -70,33 +70,33 @@ export interface PutOrder {
   readonly revision: number;
 }
 
-export interface PutWireResponse extends NamedKey {
+export interface PutResponse extends NamedKey {
   readonly revision: number;
 }
 
 /** Details of a `CONFLICT` error: the current key, or `null` if it was deleted. */
-export interface Collision {
+export interface Conflict {
   readonly current: StoredKey | null;
 }
 
-export interface DeleteOrder {
+export interface DeleteRequest {
   readonly key: KeyId;
   readonly revision: number;
 }
 
-export interface FolderSize extends NamedKey {
+export interface PrefixSize extends NamedKey {
   readonly keys: number;
   readonly revision: number;
 }
 
 /** Deletes one page of keys under a prefix, starting at `from`. Keys modified after `revision` are skipped. */
-export interface DeleteSomeOrder {
-  readonly folder: KeyId;
+export interface DeleteBatchRequest {
+  readonly prefix: KeyId;
   readonly revision: number;
   readonly from?: string;
 }
 
-export interface DeleteSomeAnswer {
+export interface DeleteBatchResponse {
   readonly deleted: number;
   /** Number of keys skipped because they were modified. */
   readonly kept: number;
@@ -104,7 +104,7 @@ export interface DeleteSomeAnswer {
 }
 
 /** One message of a watch stream. */
-export interface ChangeNews {
+export interface WatchUpdate {
   readonly changes: readonly KeyChange[];
   /** Number of events dropped since the previous message. */
   readonly left: number;

@@ -32,8 +32,8 @@ export interface OverviewMember {
   readonly address: string;
   readonly version?: string | undefined;
   /** Response time of the Status RPC; absent if the RPC failed. */
-  readonly answerMs?: number | undefined;
-  readonly silence?: Silence | undefined;
+  readonly responseTimeMs?: number | undefined;
+  readonly outage?: Outage | undefined;
   /** Number of committed entries that the member has not applied yet. */
   readonly lag?: number | undefined;
   readonly revision?: number | undefined;
@@ -46,11 +46,11 @@ export interface OverviewMember {
 }
 
 /** Why a member is unreachable, and for how long. */
-export interface Silence {
+export interface Outage {
   readonly reason: string;
-  readonly lastedMs: number;
+  readonly durationMs: number;
   /** True if the member was already unreachable at the first poll. */
-  readonly isOlder: boolean;
+  readonly isLowerBound: boolean;
 }
 
 export interface StoreSize {
@@ -74,7 +74,7 @@ export interface Timeline {
   /** Request latency (p99) of the slowest member. */
   readonly latencyMs: readonly (number | null)[];
   /** WAL fsync latency (p99) of the slowest member. */
-  readonly diskSyncMs: readonly (number | null)[];
+  readonly walFsyncMs: readonly (number | null)[];
   /** Status RPC response time of the slowest member. */
-  readonly answerMs: readonly (number | null)[];
+  readonly responseTimeMs: readonly (number | null)[];
 }

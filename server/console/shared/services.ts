@@ -28,14 +28,14 @@ export interface ServiceRow {
 }
 
 /** One message of the service list stream. */
-export interface ServicesNews {
+export interface ServiceListUpdate {
   /** True if `services` is the full list, false if it contains only changed services. */
   readonly isWhole: boolean;
   readonly services: readonly ServiceRow[];
   /** Names of services whose last instance was removed. */
   readonly gone: readonly string[];
   /** Number of services omitted because of the list limit. */
-  readonly leftOut: number;
+  readonly omitted: number;
   /** How long the list has been stale because the cluster is unavailable; 0 if it is current. */
   readonly staleMs: number;
 }
@@ -54,7 +54,7 @@ export interface InstanceRow {
    * - `unbound`: the instance has no lease, so it stays registered even if its process exits.
    * - `leaving`: the instance is deregistering or has been asked to drain.
    */
-  readonly health: "alive" | "silent" | "unbound" | "leaving";
+  readonly health: "alive" | "overdue" | "unbound" | "leaving";
   /**
    * Time since registration, based on the instance's own clock; absent for instances registered by other client
    * libraries.
@@ -72,7 +72,7 @@ export interface InstanceRow {
   /** JSON-encoded metadata. */
   readonly metadata: string;
   /** True if `metadata` was truncated. */
-  readonly isMetadataCut: boolean;
+  readonly isMetadataTruncated: boolean;
   /** Mod revision of the instance's key. */
   readonly revision: string;
 }
@@ -86,9 +86,9 @@ export interface Drained {
 }
 
 /** Identifies the instance to drain or resume. */
-export type InstanceOrder = Pick<InstanceRow, "key" | "address" | "instanceId">;
+export type InstanceRequest = Pick<InstanceRow, "key" | "address" | "instanceId">;
 
-export interface OrderAnswer {
+export interface DrainResponse {
   /**
    * - `done`: its process has done it;
    * - `unconfirmed`: its process did not answer; one that was to leave is passed over until it writes its key again;
@@ -105,18 +105,18 @@ export interface Departure {
   readonly version?: string;
   readonly zone?: string;
   /** `deregistered`: graceful deregistration. `vanished`: the lease expired or the key was deleted. */
-  readonly how: "farewell" | "vanished";
+  readonly how: "deregistered" | "vanished";
   /** Time since removal; absent if it is known only from MVCC history, which has no timestamps. */
   readonly goneMs?: number;
   readonly revision: string;
 }
 
 /** One message of the stream for a single service. */
-export interface ServiceNews {
+export interface ServiceUpdate {
   readonly instances: readonly InstanceRow[];
   readonly versions: readonly Share[];
   /** Number of instances omitted because of the list limit. */
-  readonly leftOut: number;
+  readonly omitted: number;
   readonly drained: readonly Drained[];
   /** Most recent first. */
   readonly departures: readonly Departure[];

@@ -2,12 +2,12 @@
 
 export interface SessionState {
   /** True if auth is enabled and the browser has no session. */
-  readonly isLoginNeeded: boolean;
+  readonly isLoginRequired: boolean;
   readonly user?: string;
-  readonly mayWrite: boolean;
+  readonly canWrite: boolean;
   readonly version: string;
 }
 
-export interface Failure {
+export interface ErrorResponse {
   readonly error: { readonly code: string; readonly message: string; readonly details?: unknown };
 }

@@ -3,7 +3,7 @@
 export type TransferFormat = "jsonl" | "yaml";
 
 /** A chunk of an import file that contains only complete entries. */
-export interface ImportOrder {
+export interface ImportRequest {
   readonly format: TransferFormat;
   readonly text: string;
   /** Whether to import keys that had a lease when exported. New keys are created without a lease and never expire. */
@@ -11,14 +11,14 @@ export interface ImportOrder {
 }
 
 /** Applies an import. Keys modified after `revision` are left unchanged. */
-export interface ApplyOrder extends ImportOrder {
+export interface ApplyImportRequest extends ImportRequest {
   readonly revision: number;
 }
 
 export type ImportKind = "new" | "different" | "same" | "leased" | "newer";
 
 /** Result of an import or an import preview. */
-export interface ImportAnswer {
+export interface ImportResponse {
   /** Store revision at the time of the comparison. */
   readonly revision: number;
   readonly counts: { readonly [Kind in ImportKind]: number };

@@ -79,30 +79,31 @@ function readYaml(text: string): readonly Fields[] {
     const line = text.slice(0, problem.pos[0]).split("\n").length;
     throw new ApiError("INVALID", `invalid import file: line ${line}: ${problem.message.slice(0, 500)}`);
   }
-  const fault = faultOf(document);
-  if (fault !== undefined) throw new ApiError("INVALID", fault);
+  const violation = findViolation(document);
+  if (violation !== undefined) throw new ApiError("INVALID", violation);
   const list: unknown = document.toJS();
   if (list === null) return [];
-  if (!Array.isArray(list)) throw new ApiError("INVALID", 'invalid import file: expected a list of entries with "key" and "value" fields');
+  if (!Array.isArray(list))
+    throw new ApiError("INVALID", 'invalid import file: expected a list of entries with "key" and "value" fields');
   return list.map(fieldsOf);
 }
 
-function faultOf(document: Document): string | undefined {
-  let fault: string | undefined;
+function findViolation(document: Document): string | undefined {
+  let violation: string | undefined;
   visit(document, {
     /** Aliases can expand exponentially and exhaust memory. */
     Alias() {
-      fault = "invalid import file: YAML aliases (*name) are not supported";
+      violation = "invalid import file: YAML aliases (*name) are not supported";
       return visit.BREAK;
     },
     Map(_, { items }) {
       const names = new Set(items.map(({ key }) => (isScalar(key) ? key.value : key)));
       if (names.size === items.length) return undefined;
-      fault = "invalid import file: an entry has a duplicate field";
+      violation = "invalid import file: an entry has a duplicate field";
       return visit.BREAK;
     },
   });
-  return fault;
+  return violation;
 }
 
 function fieldsOf(value: unknown): Fields {
@@ -123,5 +124,8 @@ function readBytes(fields: Fields, name: string): Uint8Array {
   const [text, base64] = [fields[name], fields[`${name}Base64`]];
   if (typeof text === "string") return Buffer.from(text, "utf8");
   if (typeof base64 === "string") return Buffer.from(base64, "base64");
-  throw new ApiError("INVALID", `invalid import file: expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`);
+  throw new ApiError(
+    "INVALID",
+    `invalid import file: expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`,
+  );
 }

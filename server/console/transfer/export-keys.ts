@@ -9,13 +9,13 @@ const chunkLength = 64 * 1024;
 
 export async function* exportKeys(
   client: Client,
-  folder: ByteString,
+  prefix: ByteString,
   format: TransferFormat,
   signal: AbortSignal,
 ): AsyncGenerator<string> {
   let chunk = "";
   let keys = 0;
-  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(folder)), { codec: bytes, signal })) {
+  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(prefix)), { codec: bytes, signal })) {
     keys += 1;
     chunk += writeEntry({ key: byteStringFrom(keyBytes), value, isLeased: leaseId !== 0n }, format);
     if (chunk.length < chunkLength) continue;

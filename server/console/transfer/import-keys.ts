@@ -3,15 +3,15 @@
 import { bytes, type Client, type Compare, compare, type KeyInfo, op } from "../../../sdk/index.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
 import { named } from "../keys/key-id.ts";
-import type { ImportAnswer, ImportKind } from "../shared/transfer.ts";
+import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
 import type { Entry } from "./entries.ts";
 
 /** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
-const batchKeysMax = 60;
-const batchBytesMax = 512 * 1024;
-const examplesMax = 100;
+const maxBatchKeys = 60;
+const maxBatchBytes = 512 * 1024;
+const maxExamples = 100;
 /** Attempts per batch when concurrent writes make its transaction fail. */
-const attemptsMax = 5;
+const maxAttempts = 5;
 
 export interface ImportOptions {
   readonly withLeased: boolean;
@@ -30,9 +30,9 @@ export async function importKeys(
   client: Client,
   entries: readonly Entry[],
   options: ImportOptions,
-): Promise<Omit<ImportAnswer, "end">> {
+): Promise<Omit<ImportResponse, "end">> {
   const counts = { new: 0, different: 0, same: 0, leased: 0, newer: 0 };
-  const examples: ImportAnswer["examples"][number][] = [];
+  const examples: ImportResponse["examples"][number][] = [];
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   counts.leased = entries.length - wanted.length;
   let revision = Number.POSITIVE_INFINITY;
@@ -41,7 +41,7 @@ export async function importKeys(
     revision = Math.min(revision, done.revision);
     for (const { entry, kind } of done.compared) {
       counts[kind] += 1;
-      if (kind !== "same" && examples.length < examplesMax) examples.push({ ...named(entry.key), kind });
+      if (kind !== "same" && examples.length < maxExamples) examples.push({ ...named(entry.key), kind });
     }
   }
   if (!Number.isFinite(revision))
@@ -54,7 +54,7 @@ function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
   let size = 0;
   for (const entry of entries) {
     const bytesMore = entry.key.length + entry.value.length;
-    if (batch.length === batchKeysMax || (batch.length > 0 && size + bytesMore > batchBytesMax)) {
+    if (batch.length === maxBatchKeys || (batch.length > 0 && size + bytesMore > maxBatchBytes)) {
       yield batch;
       batch = [];
       size = 0;
@@ -89,7 +89,7 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
       .then(...puts)
       .commit({ signal });
     if (succeeded) return result;
-    if (attempt === attemptsMax) return { ...result, compared: result.compared.map(asNewer) };
+    if (attempt === maxAttempts) return { ...result, compared: result.compared.map(asNewer) };
   }
 }
 
@@ -102,14 +102,14 @@ async function compareBatch(
   until: number | undefined,
   signal: AbortSignal,
 ): Promise<BatchResult> {
-  const looks = batch.map(({ key, value }) => {
+  const comparisons = batch.map(({ key, value }) => {
     const name = bytesOf(key);
     const isSame = compare(name).value("==", value, { codec: bytes });
     return client.txn().if(isSame).else(op.keys(name)).asOp();
   });
   const { responses, revision } = await client
     .txn()
-    .then(...looks)
+    .then(...comparisons)
     .commit({ signal });
   const compared = batch.map((entry, index): Compared => {
     const { succeeded, responses: found } = responses[index]!;

@@ -30,7 +30,7 @@ test("requested sidecars start with the member and exit when it is killed", asyn
     const response = await fetch(`http://127.0.0.1:${consolePort}/ui/api/session`, { headers }).catch(() => undefined);
     // The connection may close mid-response.
     const state = (await response?.json().catch(() => undefined)) as SessionState | undefined;
-    return response?.status === 200 && state?.mayWrite === true;
+    return response?.status === 200 && state?.canWrite === true;
   };
   const isDnsUp = async (): Promise<boolean> => {
     const soa = await resolver.resolveSoa("shop.example").catch(() => undefined);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { followChanges } from "../../../server/console/keys/changes.ts";
+import { watchChanges } from "../../../server/console/keys/changes.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -12,7 +12,7 @@ for (const target of targets()) {
     const member = await target.start();
     context.after(() => member.dispose());
     await using client = await connect(member.endpoint);
-    const lines = followChanges(client, "a/", systemClock, context.signal);
+    const lines = watchChanges(client, "a/", systemClock, context.signal);
     await lines.next();
     let revision = 0n;
     for (let index = 0; index < 130; index++) ({ revision } = await client.kv.put("a/key", `${index}`));

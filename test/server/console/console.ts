@@ -1,4 +1,4 @@
-// A console of its own for each test, in this process.
+// Starts an in-process console for a test.
 import { join } from "node:path";
 import { connect, type TlsSource } from "../../../sdk/index.ts";
 import { ConsoleServer } from "../../../server/console/console-server.ts";
@@ -8,13 +8,13 @@ import { repositoryRoot } from "../../support/paths.ts";
 export interface TestConsoleOptions {
   readonly endpoints: string | readonly string[];
   readonly tls?: TlsSource;
-  readonly mayWrite?: boolean;
-  readonly loginIdleMsMax?: number;
+  readonly canWrite?: boolean;
+  readonly sessionIdleTimeoutMs?: number;
   readonly hostNames?: readonly string[];
 }
 
 export async function startConsole(options: TestConsoleOptions): Promise<ConsoleServer & AsyncDisposable> {
-  const { endpoints, tls, mayWrite = true, loginIdleMsMax, hostNames = [] } = options;
+  const { endpoints, tls, canWrite = true, sessionIdleTimeoutMs, hostNames = [] } = options;
   const server = await ConsoleServer.start({
     connect: (identity) =>
       connect({
@@ -28,17 +28,17 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
     host: "127.0.0.1",
     port: 0,
     hostNames: new Set(hostNames),
-    mayWrite,
-    assetsFolder: join(repositoryRoot, "dist", "server", "console", "assets"),
+    canWrite,
+    assetsDir: join(repositoryRoot, "dist", "server", "console", "assets"),
     version: "test",
     clock: systemClock,
     logger: quiet,
-    ...(loginIdleMsMax === undefined ? {} : { loginIdleMsMax }),
+    ...(sessionIdleTimeoutMs === undefined ? {} : { sessionIdleTimeoutMs }),
   });
   return Object.assign(server, { [Symbol.asyncDispose]: () => server.close(1_000) });
 }
 
-/** What is logged above a warning is a fault that the test should show. */
+/** Prints only errors, which indicate a bug in the console. */
 const quiet = {
   log: (level: string, message: string, fields?: object): void => {
     if (level === "error" || level === "fatal") console.log(level, message, fields);

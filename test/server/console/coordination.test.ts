@@ -3,20 +3,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { readOwnedKey, readQueueKey } from "../../../server/console/live/lock-keys.ts";
-import type { Coordination, OwnedDetail, Party } from "../../../server/console/shared/coordination.ts";
+import { parseLockKey, parseQueueKey } from "../../../server/console/live/lock-keys.ts";
+import type { ContenderInfo, Coordination, LockDetail } from "../../../server/console/shared/coordination.ts";
 import type { LeasePage } from "../../../server/console/shared/leases.ts";
 import { patient } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
-import { ask } from "./ask.ts";
+import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
 test("recognizes the lock key layouts of all clients and ignores other keys", () => {
   const lease = 0x694d7a1bn;
   const read = (key: string): string => {
-    const found = readOwnedKey(key, lease);
+    const found = parseLockKey(key, lease);
     return found === undefined ? "" : [found.kind, found.name, found.wants].filter((part) => part).join(" ");
   };
   const expected = {
@@ -35,7 +35,7 @@ test("recognizes the lock key layouts of all clients and ignores other keys", ()
     "__a//claims/00100-0-x": "",
   };
   for (const [key, found] of Object.entries(expected)) assert.equal(read(key), found, key);
-  const queues = ["__a/b/00100", "__a//claimed/x", "__a//writers/x", "__a/b"].map(readQueueKey);
+  const queues = ["__a/b/00100", "__a//claimed/x", "__a//writers/x", "__a/b"].map(parseQueueKey);
   assert.deepEqual(queues, ["a/b", "a", undefined, undefined]);
 });
 
@@ -58,14 +58,14 @@ testEachStore("lists locks, elections, semaphores and queues with their holders 
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await contend(one, two);
-  const look = async (): Promise<Coordination> => (await ask<Coordination>(server, "/coordination")).body;
+  const list = async (): Promise<Coordination> => (await callApi<Coordination>(server, "/coordination")).body;
   await waitFor(
     "both waiters are listed",
-    async () => (await look()).owned.reduce((all, { waiting }) => all + waiting, 0) === 2,
+    async () => (await list()).locks.reduce((all, { waiting }) => all + waiting, 0) === 2,
   );
-  const { owned, queues, isCut, isHidden } = await look();
+  const { locks, queues, isTruncated, isHidden } = await list();
   assert.deepEqual(
-    owned.map(({ kind, name, held, waiting, permits }) => [kind, name, held, waiting, permits]),
+    locks.map(({ kind, name, held, waiting, permits }) => [kind, name, held, waiting, permits]),
     [
       ["election", "e/leader", 1, 0, undefined],
       ["lock", "l/lock", 1, 1, undefined],
@@ -73,29 +73,30 @@ testEachStore("lists locks, elections, semaphores and queues with their holders 
       ["semaphore", "s/permits", 2, 0, 3],
     ],
   );
-  assert.equal(owned[0]?.holders[0]?.value, "10.0.0.1:80");
-  const { host, processId, label } = owned[1]!.holders[0]!;
+  assert.equal(locks[0]?.holders[0]?.value, "10.0.0.1:80");
+  const { host, processId, label } = locks[1]!.holders[0]!;
   assert.deepEqual([typeof host, processId, label], ["string", process.pid, "nightly"]);
   assert.deepEqual(queues, [{ name: "q/mails", ready: 2, delayed: 0, claimed: 1, deadLetters: 0 }]);
-  assert.deepEqual([isCut, isHidden], [false, false]);
+  assert.deepEqual([isTruncated, isHidden], [false, false]);
 });
 
 testEachStore("force-releases a lock by deleting its key or revoking its lease", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
-  const detail = async (): Promise<OwnedDetail> => (await ask<OwnedDetail>(server, "/coordination/names/l/lock")).body;
+  const detail = async (): Promise<LockDetail> =>
+    (await callApi<LockDetail>(server, "/coordination/names/l/lock")).body;
   const held = await new Mutex(one, "l/lock").acquire();
   const other = await new Mutex(one, "l/other").acquire();
   const next = new Mutex(two, "l/lock").acquire();
   await waitFor("the waiter is listed", async () => (await detail()).lines[0]?.waiters.length === 1);
-  const order = ({ key, token, leaseId }: Party, scope: string) => ({ body: { key, token, leaseId, scope } });
+  const request = ({ key, token, leaseId }: ContenderInfo, scope: string) => ({ body: { key, token, leaseId, scope } });
 
   const [holder] = (await detail()).lines[0]!.holders;
   assert.equal(holder?.token, held.token.toString());
-  assert.equal((await ask(server, "/coordination/release", order({ ...holder, token: "1" }, "key"))).status, 409);
-  assert.equal((await ask(server, "/coordination/release", order(holder, "all"))).status, 400);
-  assert.equal((await ask(server, "/coordination/release", order(holder, "key"))).status, 200);
+  assert.equal((await callApi(server, "/coordination/release", request({ ...holder, token: "1" }, "key"))).status, 409);
+  assert.equal((await callApi(server, "/coordination/release", request(holder, "all"))).status, 400);
+  assert.equal((await callApi(server, "/coordination/release", request(holder, "key"))).status, 200);
   await waitFor("the holder detects the loss", () => held.lost !== undefined);
   assert.equal(other.lost, undefined);
 
@@ -104,17 +105,17 @@ testEachStore("force-releases a lock by deleting its key or revoking its lease",
   assert.deepEqual([lines[0]?.holders[0]?.token, lines[0]?.waiters], [taken.token.toString(), []]);
   assert.equal(typeof lines[0]?.holders[0]?.heldMs, "number");
   assert.deepEqual(
-    earlier.map(({ party }) => party.token),
+    earlier.map(({ contender }) => contender.token),
     [holder.token],
   );
 
-  assert.equal((await ask(server, "/coordination/release", order(lines[0]!.holders[0]!, "lease"))).status, 200);
+  assert.equal((await callApi(server, "/coordination/release", request(lines[0]!.holders[0]!, "lease"))).status, 200);
   await waitFor("the holder detects the loss", () => taken.lost !== undefined);
   assert.deepEqual((await detail()).lines, []);
   // A released lock keeps its history but is not listed.
-  const { owned } = (await ask<Coordination>(server, "/coordination")).body;
+  const { locks } = (await callApi<Coordination>(server, "/coordination")).body;
   assert.deepEqual(
-    owned.map(({ name }) => name),
+    locks.map(({ name }) => name),
     ["l/other"],
   );
   assert.equal((await detail()).earlier.length, 2);
@@ -135,22 +136,22 @@ testEachStore("a non-root user sees only the locks under readable prefixes", asy
   await new Mutex(elsewhere, "theirs").acquire();
   await client.auth.enable();
   await using server = await startConsole({ endpoints: member.endpoint });
-  const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "a" } });
-  const { status, body } = await ask<Coordination>(server, "/coordination", { cookie });
+  const { cookie } = await callApi(server, "/login", { body: { name: "ann", password: "a" } });
+  const { status, body } = await callApi<Coordination>(server, "/coordination", { cookie });
   assert.equal(status, 200, JSON.stringify(body));
-  assert.deepEqual([body.owned.map(({ name }) => name), body.isHidden], [["mine/lock"], true]);
-  assert.equal((await ask(server, "/coordination/names/theirs", { cookie })).status, 403);
+  assert.deepEqual([body.locks.map(({ name }) => name), body.isHidden], [["mine/lock"], true]);
+  assert.equal((await callApi(server, "/coordination/names/theirs", { cookie })).status, 403);
 });
 
 testEachStore("the holder and its lease are found among older data keys", async ({ endpoint }) => {
   await using client = await connect({ endpoints: endpoint, ...patient });
   await using server = await startConsole({ endpoints: endpoint });
   const holder = async () =>
-    (await ask<OwnedDetail>(server, "/coordination/names/orders")).body.lines[0]?.holders[0]?.key;
+    (await callApi<LockDetail>(server, "/coordination/names/orders")).body.lines[0]?.holders[0]?.key;
   await fill(client, "orders/!", 2500);
   const { key } = await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
   assert.equal(await holder(), key);
-  assert.equal((await ask<LeasePage>(server, `/leases?find=${key}`)).body.leases.length, 1);
+  assert.equal((await callApi<LeasePage>(server, `/leases?find=${key}`)).body.leases.length, 1);
   await fill(client, "orders/#", 18_000);
   assert.equal(await holder(), key);
 });

@@ -1,4 +1,4 @@
-// Nobody but the console's own pages gets an answer, and a console that only shows changes nothing.
+// CSRF and Host checks, and read-only mode.
 import assert from "node:assert/strict";
 import { request as httpRequest } from "node:http";
 import { test } from "node:test";
@@ -14,7 +14,7 @@ interface Sent {
   readonly body?: string;
 }
 
-/** As any program sends it: a browser would not let a page set these headers. */
+/** Uses `node:http`, because `fetch` does not allow setting the Host header. */
 function statusOf(url: string, { path, method = "GET", headers = {}, body }: Sent): Promise<number> {
   return new Promise((resolve, reject) => {
     const request = httpRequest(new URL(path, url), { method, headers }, (response) => {
@@ -26,30 +26,30 @@ function statusOf(url: string, { path, method = "GET", headers = {}, body }: Sen
 
 const own = { "quorate-console": "page" };
 
-test("only the console's own pages are answered, under names that are its own", async () => {
+test("accepts only same-origin requests with the CSRF header and an allowed Host", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint, hostNames: ["console.example"] });
-  const ask = (headers: Sent["headers"] = {}, path = "api/session"): Promise<number> =>
+  const get = (headers: Sent["headers"] = {}, path = "api/session"): Promise<number> =>
     statusOf(server.url, { path, headers });
-  assert.equal(await ask(own), 200);
-  assert.equal(await ask(), 403);
-  assert.equal(await ask({ ...own, "sec-fetch-site": "cross-site" }), 403);
-  assert.equal(await ask({ ...own, "sec-fetch-site": "same-site" }), 403);
-  assert.equal(await ask({ ...own, origin: "http://elsewhere.example" }), 403);
-  assert.equal(await ask({ ...own, origin: new URL(server.url).origin }), 200);
-  // A name that somebody else has pointed at this machine.
+  assert.equal(await get(own), 200);
+  assert.equal(await get(), 403);
+  assert.equal(await get({ ...own, "sec-fetch-site": "cross-site" }), 403);
+  assert.equal(await get({ ...own, "sec-fetch-site": "same-site" }), 403);
+  assert.equal(await get({ ...own, origin: "http://elsewhere.example" }), 403);
+  assert.equal(await get({ ...own, origin: new URL(server.url).origin }), 200);
+  // DNS rebinding: a foreign name that resolves to this machine.
   for (const path of ["api/session", "", "overview"])
-    assert.equal(await ask({ ...own, host: "evil.example" }, path), 421);
-  assert.equal(await ask({ ...own, host: "Console.example:80" }), 200);
-  assert.equal(await ask({ ...own, host: "[::1]:80" }), 200);
+    assert.equal(await get({ ...own, host: "evil.example" }, path), 421);
+  assert.equal(await get({ ...own, host: "Console.example:80" }), 200);
+  assert.equal(await get({ ...own, host: "[::1]:80" }), 200);
 });
 
-test("a console that only shows refuses every change, before it looks at it", async () => {
+test("a read-only console rejects every write route before validating its body", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await client.kv.put("kept", "1");
-  await using server = await startConsole({ endpoints: member.endpoint, mayWrite: false });
-  const changingPaths = routes.filter((route) => "change" in route).map(({ path }) => path.replace(/[:*]\w+/g, "1"));
+  await using server = await startConsole({ endpoints: member.endpoint, canWrite: false });
+  const changingPaths = routes.filter((route) => "write" in route).map(({ path }) => path.replace(/[:*]\w+/g, "1"));
   assert(changingPaths.length > 5);
   for (const path of changingPaths) {
     const body = JSON.stringify({ key: "kept" });

@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, type Client, connect, op } from "../../../sdk/index.ts";
 import type { ConsoleServer } from "../../../server/console/console-server.ts";
-import type { FolderPage, KeyHistory, SearchNews } from "../../../server/console/shared/keys.ts";
+import type { ChildrenPage, KeyHistory, SearchUpdate } from "../../../server/console/shared/keys.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { type Answer, ask, textOf } from "./ask.ts";
+import { type ApiResponse, callApi, textOf } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
-interface Stage extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly member: TestServer;
   readonly client: Client;
   readonly server: ConsoleServer;
 }
 
-async function stage(keys: readonly (readonly [key: string | Uint8Array, value: string])[]): Promise<Stage> {
+async function setUp(keys: readonly (readonly [key: string | Uint8Array, value: string])[]): Promise<Fixture> {
   const member = await startTestServer();
   const client = await connect(member.endpoint);
   const server = await startConsole({ endpoints: member.endpoint });
@@ -36,11 +36,11 @@ async function stage(keys: readonly (readonly [key: string | Uint8Array, value: 
   };
 }
 
-async function idsIn(server: ConsoleServer, folder: string): Promise<readonly string[]> {
+async function idsIn(server: ConsoleServer, prefix: string): Promise<readonly string[]> {
   const ids: string[] = [];
   for (let from: string | undefined = ""; from !== undefined; ) {
-    const query = new URLSearchParams({ folder, ...(from === "" ? {} : { from }) });
-    const { entries, next }: FolderPage = (await ask<FolderPage>(server, `/keys/folder?${query}`)).body;
+    const query = new URLSearchParams({ prefix, ...(from === "" ? {} : { from }) });
+    const { entries, next }: ChildrenPage = (await callApi<ChildrenPage>(server, `/keys/children?${query}`)).body;
     ids.push(...entries.map(({ id }) => id));
     from = next;
   }
@@ -51,13 +51,13 @@ test("lists the child keys and prefixes of a prefix, for any names and subtree s
   const names = ["a", "a/", "a/b", "a//c", "a-b/c", "a0", "b/x/y/z", "ab/1", "ab/2", "é/ü"];
   const crowd = Array.from({ length: 300 }, (_, index) => `crowd/${index}/x`);
   const one = Array.from({ length: 300 }, (_, index) => `one/deep/${index}`);
-  await using stood = await stage([...names, ...crowd, ...one].map((name) => [name, "1"]));
-  const { server } = stood;
+  await using fixture = await setUp([...names, ...crowd, ...one].map((name) => [name, "1"]));
+  const { server } = fixture;
   assert.deepEqual(await idsIn(server, ""), ["a", "a-b/", "a/", "a0", "ab/", "b/", "crowd/", "one/", "é/"]);
   assert.deepEqual(await idsIn(server, "a/"), ["a/", "a//", "a/b"]);
-  const { entries } = (await ask<FolderPage>(server, "/keys/folder?folder=a/")).body;
+  const { entries } = (await callApi<ChildrenPage>(server, "/keys/children?prefix=a/")).body;
   assert.deepEqual(
-    entries.map(({ isFolder }) => isFolder),
+    entries.map(({ isPrefix }) => isPrefix),
     [false, true, false],
     "a prefix is not its own child",
   );
@@ -68,17 +68,17 @@ test("lists the child keys and prefixes of a prefix, for any names and subtree s
 
 test("binary keys have resolvable IDs and escaped display names", async () => {
   const key = Uint8Array.of(0x61, 0x2f, 0xff, 0x0a);
-  await using stood = await stage([
+  await using fixture = await setUp([
     [key, "1"],
     ["base64url:x", "2"],
   ]);
-  const { entries } = (await ask<FolderPage>(stood.server, "/keys/folder?folder=a/")).body;
+  const { entries } = (await callApi<ChildrenPage>(fixture.server, "/keys/children?prefix=a/")).body;
   assert.equal(entries[0]?.name, "a/\\xff\\n");
   for (const [id, value] of [
     [entries[0]!.id, "1"],
-    [(await idsIn(stood.server, "")).at(-1)!, "2"],
+    [(await idsIn(fixture.server, "")).at(-1)!, "2"],
   ] as const) {
-    const { body } = await ask(stood.server, `/keys/key?${new URLSearchParams({ key: id })}`);
+    const { body } = await callApi(fixture.server, `/keys/key?${new URLSearchParams({ key: id })}`);
     assert.equal((body as { readonly value: { readonly text: string } }).value.text, value);
   }
 });
@@ -91,9 +91,9 @@ const linesOf = <Line>(text: string): readonly Line[] =>
 
 test("search matches substrings, reports progress and stops at the result limit", async () => {
   const many = Array.from({ length: 1_500 }, (_, index): [string, string] => [`many/Item-${index}`, ""]);
-  await using stood = await stage([...many, ["other/thing", ""]]);
+  await using fixture = await setUp([...many, ["other/thing", ""]]);
   const search = async (text: string) =>
-    linesOf<SearchNews>(await textOf(stood.server, `/keys/search?folder=&text=${text}`));
+    linesOf<SearchUpdate>(await textOf(fixture.server, `/keys/search?prefix=&text=${text}`));
   const rare = await search("THING");
   assert.deepEqual(
     rare.flatMap(({ found }) => found.map(({ id }) => id)),
@@ -106,19 +106,19 @@ test("search matches substrings, reports progress and stops at the result limit"
 });
 
 test("a conflicting write changes nothing and returns the current key", async () => {
-  await using stood = await stage([["a", "first"]]);
-  const { client, server } = stood;
+  await using fixture = await setUp([["a", "first"]]);
+  const { client, server } = fixture;
   const value = { text: "mine", encoding: "utf-8" };
   const { modRevision } = (await client.kv.get("a"))!;
   await client.kv.put("a", "theirs");
-  const refused = await ask(server, "/keys/put", { body: { key: "a", value, revision: Number(modRevision) } });
-  assert.equal(refused.status, 409);
-  assert.equal(currentOf(refused)?.value.text, "theirs");
+  const rejected = await callApi(server, "/keys/put", { body: { key: "a", value, revision: Number(modRevision) } });
+  assert.equal(rejected.status, 409);
+  assert.equal(currentOf(rejected)?.value.text, "theirs");
   assert.equal((await client.kv.get("a"))?.value, "theirs");
-  const revision = currentOf(refused)?.modRevision;
-  assert.equal((await ask(server, "/keys/put", { body: { key: "a", value, revision } })).status, 200);
-  assert.equal((await ask(server, "/keys/put", { body: { name: "a", value, revision: 0 } })).status, 409);
-  assert.equal((await ask(server, "/keys/delete", { body: { key: "a", revision } })).status, 409);
+  const revision = currentOf(rejected)?.modRevision;
+  assert.equal((await callApi(server, "/keys/put", { body: { key: "a", value, revision } })).status, 200);
+  assert.equal((await callApi(server, "/keys/put", { body: { name: "a", value, revision: 0 } })).status, 409);
+  assert.equal((await callApi(server, "/keys/delete", { body: { key: "a", revision } })).status, 409);
   assert.equal((await client.kv.get("a"))?.value, "mine");
 });
 
@@ -127,28 +127,28 @@ interface Current {
   readonly modRevision: number;
 }
 
-const currentOf = ({ body }: Answer<unknown>): Current | undefined =>
+const currentOf = ({ body }: ApiResponse<unknown>): Current | undefined =>
   (body as { readonly error: { readonly details: { readonly current: Current } } }).error.details.current;
 
 test("a write preserves the lease and binary values", async () => {
-  await using stood = await stage([]);
-  const { client, server } = stood;
+  await using fixture = await setUp([]);
+  const { client, server } = fixture;
   const lease = await client.lease.grant({ ttl: "60s" });
   const { revision } = await client.kv.put("a", "1", { leaseId: lease.id });
   const value = { text: Buffer.of(0, 255, 10).toString("base64"), encoding: "base64" };
-  await ask(server, "/keys/put", { body: { key: "a", value, revision: Number(revision) } });
+  await callApi(server, "/keys/put", { body: { key: "a", value, revision: Number(revision) } });
   const stored = await client.kv.get("a", { codec: bytes });
   assert.deepEqual([stored?.leaseId, [...stored!.value]], [lease.id, [0, 255, 10]]);
 });
 
 test("key history stops at the key's creation unless all generations are requested", async () => {
-  await using stood = await stage([]);
-  const { client, server } = stood;
+  await using fixture = await setUp([]);
+  const { client, server } = fixture;
   for (const value of ["1", "2"]) await client.kv.put("a", value);
   await client.kv.delete("a");
   await client.kv.put("a", "3");
   const history = async (more: string) => {
-    const { versions, before } = (await ask<KeyHistory>(server, `/keys/history?key=a${more}`)).body;
+    const { versions, before } = (await callApi<KeyHistory>(server, `/keys/history?key=a${more}`)).body;
     return [...versions.map((one) => (one.kind === "put" ? one.value.text : "gone")), before];
   };
   assert.deepEqual(await history(""), ["3", "unknown"]);
@@ -157,12 +157,12 @@ test("key history stops at the key's creation unless all generations are request
 
 test("deleting a prefix keeps keys modified after the count and keys outside the prefix", async () => {
   const keys = Array.from({ length: 1_200 }, (_, index): [string, string] => [`f/${index}`, "1"]);
-  await using stood = await stage([...keys, ["f", "1"], ["f0", "1"]]);
-  const { client, server } = stood;
-  const { revision } = (await ask(server, "/keys/folder-size?folder=f/")).body as { readonly revision: number };
+  await using fixture = await setUp([...keys, ["f", "1"], ["f0", "1"]]);
+  const { client, server } = fixture;
+  const { revision } = (await callApi(server, "/keys/count?prefix=f/")).body as { readonly revision: number };
   await client.kv.put("f/7", "newer");
   await client.kv.put("f/new", "newer");
-  const { body } = await ask(server, "/keys/delete-some", { body: { folder: "f/", revision } });
+  const { body } = await callApi(server, "/keys/delete-batch", { body: { prefix: "f/", revision } });
   assert.deepEqual(body, { deleted: 1_199, kept: 2 });
   assert.deepEqual(
     (await client.kv.keys({ all: true })).map(({ key }) => key),
@@ -171,18 +171,18 @@ test("deleting a prefix keeps keys modified after the count and keys outside the
 });
 
 test("rejects malformed key requests with status 400", async () => {
-  await using stood = await stage([]);
+  await using fixture = await setUp([]);
   const wrong: readonly (readonly [string, unknown?])[] = [
     ["/keys/key?key="],
-    ["/keys/search?folder="],
+    ["/keys/search?prefix="],
     ["/keys/put", null],
     ["/keys/put", { key: "a", value: { text: "x", encoding: "latin1" }, revision: 0 }],
     ["/keys/put", { key: "a", value: { text: "x", encoding: "utf-8" }, revision: "0" }],
     ["/keys/put", { name: "", value: { text: "x", encoding: "utf-8" }, revision: 0 }],
-    ["/keys/delete-some", { folder: "a/", from: "b", revision: 9 }],
+    ["/keys/delete-batch", { prefix: "a/", from: "b", revision: 9 }],
   ];
   for (const [path, body] of wrong) {
-    const answer = await ask(stood.server, path, { body });
-    assert.equal(answer.status, 400, path);
+    const response = await callApi(fixture.server, path, { body });
+    assert.equal(response.status, 400, path);
   }
 });

@@ -5,12 +5,12 @@ import { type Client, connect, formatLeaseId } from "../../../sdk/index.ts";
 import type { ConsoleServer } from "../../../server/console/console-server.ts";
 import { LeaseReader } from "../../../server/console/leases/lease-reader.ts";
 import type { LeasedKey, LeasePage, LeaseView } from "../../../server/console/shared/leases.ts";
-import type { Failure } from "../../../server/console/shared/session.ts";
+import type { ErrorResponse } from "../../../server/console/shared/session.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { ask } from "./ask.ts";
+import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
 let server: TestServer;
@@ -30,7 +30,7 @@ after(async () => {
 });
 
 const find = async (text: string): Promise<LeasePage> =>
-  (await ask<LeasePage>(shown, `/leases?find=${encodeURIComponent(text)}`)).body;
+  (await callApi<LeasePage>(shown, `/leases?find=${encodeURIComponent(text)}`)).body;
 
 /** Returns the keys attached to the single lease that matches `prefix`. */
 async function usesBelow(prefix: string): Promise<readonly Omit<LeasedKey, "key">[]> {
@@ -61,32 +61,32 @@ test("paginates leases and finds them by ID substring", async () => {
   const ids = await Promise.all(
     Array.from({ length: 120 }, async (_, index) => (await client.lease.grant({ ttl: `${100 + index}s` })).id),
   );
-  const load = async (): Promise<LeasePage> => (await ask<LeasePage>(shown, "/leases")).body;
+  const load = async (): Promise<LeasePage> => (await callApi<LeasePage>(shown, "/leases")).body;
   await waitFor("all leases are listed", async () => (await load()).total >= ids.length);
   const first = await load();
-  const last = (await ask<LeasePage>(shown, "/leases?page=999")).body;
+  const last = (await callApi<LeasePage>(shown, "/leases?page=999")).body;
   assert.equal(first.leases.length, first.pageSize);
   assert.equal(last.page, Math.ceil(first.total / first.pageSize) - 1);
   const id = formatLeaseId(ids[7]!);
   const { leases } = await find(id.slice(2));
   assert.deepEqual([leases[0]?.id, leases[0]?.ttlMs, leases[0]?.keyCount], [id, 107_000, 0]);
   assert.equal((await find("nothing is called like this")).found, 0);
-  assert.equal((await ask(shown, "/leases?page=-1")).status, 400);
+  assert.equal((await callApi(shown, "/leases?page=-1")).status, 400);
 });
 
 test("concurrent reads of a lease share one RPC", async () => {
   const { id } = await client.lease.grant({ ttl: "60s" });
-  let questions = 0;
+  let requests = 0;
   const counting = client.clone();
   const { timeToLive } = counting.lease;
   counting.lease.timeToLive = (...request) => {
-    questions += 1;
+    requests += 1;
     return timeToLive.apply(counting.lease, request);
   };
   const reader = new LeaseReader(counting, systemClock);
   const found = await Promise.all(Array.from({ length: 100 }, () => reader.read(id, 3)));
   assert(found.every((lease) => lease?.ttlMs === 60_000));
-  assert.equal(questions, 1);
+  assert.equal(requests, 1);
   await counting.close();
 });
 
@@ -107,26 +107,26 @@ test("the lease detail bypasses the cache and lists the current keys", async () 
   await client.kv.put("growing/1", "x", { leaseId: id });
   assert.equal((await usesBelow("growing/")).length, 1);
   await client.kv.put("growing/2", "x", { leaseId: id });
-  assert.equal((await ask<LeaseView>(shown, `/leases/${formatLeaseId(id)}`)).body.keyCount, 2);
+  assert.equal((await callApi<LeaseView>(shown, `/leases/${formatLeaseId(id)}`)).body.keyCount, 2);
 });
 
 test("revoking a lease deletes its keys, and revoking it again returns 404", async () => {
   const { id } = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("going/1", "x", { leaseId: id });
   const path = `/leases/${formatLeaseId(id)}`;
-  const { body: lease } = await ask<LeaseView>(shown, path);
+  const { body: lease } = await callApi<LeaseView>(shown, path);
   assert.deepEqual([lease.keyCount, lease.keys[0]?.key], [1, "going/1"]);
 
-  await using readOnly = await startConsole({ endpoints: server.endpoint, mayWrite: false });
-  const refused = await ask<Failure>(readOnly, `${path}/revoke`, { body: {} });
-  assert.equal(refused.body.error.code, "READ_ONLY");
+  await using readOnly = await startConsole({ endpoints: server.endpoint, canWrite: false });
+  const rejected = await callApi<ErrorResponse>(readOnly, `${path}/revoke`, { body: {} });
+  assert.equal(rejected.body.error.code, "READ_ONLY");
   assert.equal(await client.kv.get("going/1").then((found) => found?.value), "x");
 
-  assert.equal((await ask(shown, `${path}/revoke`, { body: {} })).status, 200);
+  assert.equal((await callApi(shown, `${path}/revoke`, { body: {} })).status, 200);
   assert.equal(await client.kv.get("going/1"), undefined);
-  assert.equal((await ask(shown, `${path}/revoke`, { body: {} })).status, 404);
-  assert.equal((await ask(shown, path)).status, 404);
-  assert.equal((await ask(shown, "/leases/nonsense")).status, 400);
+  assert.equal((await callApi(shown, `${path}/revoke`, { body: {} })).status, 404);
+  assert.equal((await callApi(shown, path)).status, 404);
+  assert.equal((await callApi(shown, "/leases/nonsense")).status, 400);
 });
 
 test("a user who cannot read a lease's keys still sees its TTL", async () => {
@@ -143,11 +143,11 @@ test("a user who cannot read a lease's keys still sees its TTL", async () => {
   await root.auth.users.grantRole("ada", "reader");
   await root.auth.enable();
   await using guarded = await startConsole({ endpoints: closed.endpoint });
-  const { cookie } = await ask(guarded, "/login", { body: { name: "ada", password: "secret" } });
-  const { body } = await ask<LeaseView>(guarded, `/leases/${formatLeaseId(id)}`, { cookie });
+  const { cookie } = await callApi(guarded, "/login", { body: { name: "ada", password: "secret" } });
+  const { body } = await callApi<LeaseView>(guarded, `/leases/${formatLeaseId(id)}`, { cookie });
   assert.deepEqual([body.ttlMs, body.keyCount, body.keys], [60_000, undefined, []]);
-  assert.equal((await ask(guarded, "/leases", { cookie })).status, 403);
+  assert.equal((await callApi(guarded, "/leases", { cookie })).status, 403);
   // The user can still find a lease through a readable key.
-  const { body: found } = await ask<LeasePage>(guarded, "/leases?find=open/", { cookie });
+  const { body: found } = await callApi<LeasePage>(guarded, "/leases?find=open/", { cookie });
   assert.deepEqual([found.total, found.leases[0]?.keys[0]?.name], [1, "open/1"]);
 });

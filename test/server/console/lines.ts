@@ -1,11 +1,11 @@
-// Follows what a console sends line by line, as its pages do.
+// Reads the newline-delimited JSON streams of the console API.
 import type { ConsoleServer } from "../../../server/console/console-server.ts";
 
-/** Reads lines as they come until one is what is looked for, and returns that. */
-export async function lineThat<T>(
+/** Returns the first message of the stream that satisfies `predicate`. */
+export async function waitForLine<T>(
   { url }: ConsoleServer,
   path: string,
-  isIt: (line: T) => boolean | Promise<boolean> = () => true,
+  predicate: (line: T) => boolean | Promise<boolean> = () => true,
   cookie = "",
 ): Promise<T> {
   const leaving = new AbortController();
@@ -19,11 +19,11 @@ export async function lineThat<T>(
       for (const part of parts) {
         if (part === "") continue;
         const line = JSON.parse(part) as T;
-        if (await isIt(line)) return line;
+        if (await predicate(line)) return line;
       }
     }
   } finally {
     leaving.abort();
   }
-  throw new Error(`${path} ended before that came`);
+  throw new Error(`${path} ended without a matching message`);
 }

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { type HealthTimes, HealthWatch } from "../../../server/console/health/health-watch.ts";
+import { type HealthIntervals, HealthMonitor } from "../../../server/console/health/health-monitor.ts";
 import { withKnownMembers } from "../../../server/console/health/known-members.ts";
-import { withoutThePast } from "../../../server/console/health/recent.ts";
 import { HealthRecord } from "../../../server/console/health/record.ts";
+import { withoutResolved } from "../../../server/console/health/resolved-findings.ts";
 import type { Overview } from "../../../server/console/shared/overview.ts";
-import type { Failure } from "../../../server/console/shared/session.ts";
+import type { ErrorResponse } from "../../../server/console/shared/session.ts";
 import { type ClusterReport, judge, readSurroundings, reportCluster } from "../../../server/diagnostics/index.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -17,22 +17,22 @@ import { patient } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { enableAccounts } from "../diagnostics/enable-auth.ts";
-import { ask } from "./ask.ts";
+import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
-interface Watched extends AsyncDisposable {
-  readonly watch: HealthWatch;
+interface Fixture extends AsyncDisposable {
+  readonly monitor: HealthMonitor;
   readonly client: Client;
   /** The per-member clients cloned from `client`. */
   readonly members: readonly Client[];
 }
 
-async function watchOf(
+async function startMonitor(
   { endpoint }: Pick<TestServer, "endpoint">,
-  times: Partial<HealthTimes>,
+  intervals: Partial<HealthIntervals>,
   clock: Clock = systemClock,
-): Promise<Watched> {
-  const watch = new HealthWatch({ clock, tls: undefined, logger: silentLogger, times });
+): Promise<Fixture> {
+  const monitor = new HealthMonitor({ clock, tls: undefined, logger: silentLogger, intervals });
   const client = await connect(endpoint);
   const members: Client[] = [];
   const clone = client.clone.bind(client);
@@ -42,11 +42,11 @@ async function watchOf(
     return member;
   };
   return {
-    watch,
+    monitor,
     client,
     members,
     async [Symbol.asyncDispose]() {
-      await watch.close();
+      await monitor.close();
       await client.close();
     },
   };
@@ -54,39 +54,39 @@ async function watchOf(
 
 test("concurrent requests share one poll, and polling stops when idle", async () => {
   await using server = await startTestServer();
-  const times = { everyMs: 5, secondMs: 5, keepMs: 600_000, timeoutMs: 30_000 };
+  const intervals = { intervalMs: 5, secondPollDelayMs: 5, retentionMs: 600_000, timeoutMs: 30_000 };
   // Skip the clock forward explicitly, so that a slow machine cannot trigger the idle timeout.
   let skippedMs = 0;
   const clock: Clock = { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs };
-  await using watched = await watchOf(server, times, clock);
-  const { watch, client, members } = watched;
-  const shown = await Promise.all(Array.from({ length: 50 }, () => watch.show(client)));
+  await using fixture = await startMonitor(server, intervals, clock);
+  const { monitor, client, members } = fixture;
+  const shown = await Promise.all(Array.from({ length: 50 }, () => monitor.snapshot(client)));
   assert.equal(members.length, 1);
   assert.deepEqual(new Set(shown.map(({ timeline }) => timeline.agesMs.length)), new Set([1]));
-  const [seen] = shown;
-  assert.equal(seen?.members[0]?.role, "leader");
-  assert.equal(seen.members[0].silence, undefined);
+  const [browserPage] = shown;
+  assert.equal(browserPage?.members[0]?.role, "leader");
+  assert.equal(browserPage.members[0].outage, undefined);
   await waitFor("a request rate is reported", async () =>
-    (await watch.show(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
+    (await monitor.snapshot(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
   );
-  skippedMs = times.keepMs;
+  skippedMs = intervals.retentionMs;
   await waitFor("polling stops", () => members.every(({ status }) => status === "closed"));
-  await watch.show(client);
+  await monitor.snapshot(client);
   assert.equal(members.length, 2, "the next request restarts polling");
 });
 
 test("reports an unreachable member with the reason, and its recovery", async () => {
   await using server = await startTestServer();
-  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5, timeoutMs: 5_000 });
-  const { watch, client } = watched;
-  const silence = async () => (await watch.show(client)).members[0]?.silence;
-  assert.equal(await silence(), undefined);
+  await using fixture = await startMonitor(server, { intervalMs: 5, secondPollDelayMs: 5, timeoutMs: 5_000 });
+  const { monitor, client } = fixture;
+  const outage = async () => (await monitor.snapshot(client)).members[0]?.outage;
+  assert.equal(await outage(), undefined);
   server.partition();
-  await waitFor("the member is unreachable", async () => (await silence()) !== undefined);
-  const found = await silence();
-  assert(found !== undefined && found.reason !== "" && !found.isOlder);
+  await waitFor("the member is unreachable", async () => (await outage()) !== undefined);
+  const found = await outage();
+  assert(found !== undefined && found.reason !== "" && !found.isLowerBound);
   server.heal();
-  await waitFor("the member is reachable", async () => (await silence()) === undefined);
+  await waitFor("the member is reachable", async () => (await outage()) === undefined);
 });
 
 test("with auth enabled and no quorum, a running member is not reported as down", async () => {
@@ -120,33 +120,36 @@ test("keeps the member list and polls the other members when the only endpoint f
   const servers = await targets()[0]!.startCluster(2);
   await using asked = servers[0]!;
   await using other = servers[1]!;
-  await using watched = await watchOf(asked, { everyMs: 50, secondMs: 50 });
+  await using fixture = await startMonitor(asked, { intervalMs: 50, secondPollDelayMs: 50 });
   const shown = async (): Promise<string> =>
-    (await watched.watch.show(watched.client)).members
-      .map(({ name, address, silence }) => `${name} ${silence === undefined ? address : "silent"}`)
+    (await fixture.monitor.snapshot(fixture.client)).members
+      .map(({ name, address, outage }) => `${name} ${outage === undefined ? address : "silent"}`)
       .join();
-  await waitFor("both members are reachable", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
+  await waitFor(
+    "both members are reachable",
+    async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`,
+  );
   await asked.kill();
   // A poll that was in flight may still have received the member list.
   await waitFor("the member list is unavailable", async () =>
-    (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.unreachable"),
+    (await fixture.monitor.snapshot(fixture.client)).findings.some(({ code }) => code === "cluster.unreachable"),
   );
   await waitFor("only one member is unreachable", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });
 
 test("the monitor stops using a user's credentials after that user logs out", async () => {
   await using server = await startTestServer();
-  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5 });
-  const { watch, client, members } = watched;
-  await watch.show(client);
+  await using fixture = await startMonitor(server, { intervalMs: 5, secondPollDelayMs: 5 });
+  const { monitor, client, members } = fixture;
+  await monitor.snapshot(client);
   await client.close();
   await using next = await connect(server.endpoint);
-  await watch.show(next);
+  await monitor.snapshot(next);
   await waitFor("the first user's member client is closed", () => members[0]?.status === "closed");
-  const { length } = (await watch.show(next)).timeline.agesMs;
+  const { length } = (await monitor.snapshot(next)).timeline.agesMs;
   await waitFor("polling continues", async () => {
-    const { timeline, members: shown } = await watch.show(next);
-    return timeline.agesMs.length > length && shown[0]?.silence === undefined;
+    const { timeline, members: shown } = await monitor.snapshot(next);
+    return timeline.agesMs.length > length && shown[0]?.outage === undefined;
   });
 });
 
@@ -158,7 +161,7 @@ test("health history is bounded", async () => {
   for (let second = 0; second < 7_200; second++) {
     record.add({ ...report, leaderId: second % 2 === 0 ? report.leaderId : undefined }, second * 1000);
   }
-  const { timeline, leaderChanges } = record.show(7_200_000);
+  const { timeline, leaderChanges } = record.snapshot(7_200_000);
   assert.equal(timeline.agesMs.length, 61);
   assert.equal(leaderChanges.length, 20);
 });
@@ -179,7 +182,7 @@ test("the slow disk warning clears once recent fsyncs are fast", async () => {
     }),
   });
   const codesOf = (before: ClusterReport | undefined, now: ClusterReport): readonly string[] =>
-    withoutThePast(judge({ report: now, ...surroundings }), before, now).map(({ code }) => code);
+    withoutResolved(judge({ report: now, ...surroundings }), before, now).map(({ code }) => code);
   const surroundings = await readSurroundings(report);
   const slow = withSyncs(1_000, 200, 0);
   assert(codesOf(undefined, slow).includes("disk.slow"));
@@ -194,12 +197,12 @@ test("with auth enabled, the overview requires a login", async () => {
   await client.auth.users.grantRole("root", "root");
   await client.auth.enable();
   await using shown = await startConsole({ endpoints: server.endpoint });
-  const refused = await ask<Failure>(shown, "/overview");
-  assert.equal(refused.body.error.code, "LOGIN_NEEDED");
-  const { cookie } = await ask(shown, "/login", { body: { name: "ada", password: "secret" } });
-  const { body } = await ask<Overview>(shown, "/overview", { cookie });
-  assert.equal(body.members[0]?.silence, undefined);
+  const rejected = await callApi<ErrorResponse>(shown, "/overview");
+  assert.equal(rejected.body.error.code, "LOGIN_REQUIRED");
+  const { cookie } = await callApi(shown, "/login", { body: { name: "ada", password: "secret" } });
+  const { body } = await callApi<Overview>(shown, "/overview", { cookie });
+  assert.equal(body.members[0]?.outage, undefined);
   assert.equal(body.members[0]?.role, "leader");
-  await ask(shown, "/logout", { body: {}, cookie });
-  assert.equal((await ask(shown, "/overview", { cookie })).status, 401);
+  await callApi(shown, "/logout", { body: {}, cookie });
+  assert.equal((await callApi(shown, "/overview", { cookie })).status, 401);
 });

@@ -3,12 +3,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import type { Drained, OrderAnswer, ServiceNews, ServicesNews } from "../../../server/console/shared/services.ts";
-import type { Failure } from "../../../server/console/shared/session.ts";
+import type {
+  Drained,
+  DrainResponse,
+  ServiceListUpdate,
+  ServiceUpdate,
+} from "../../../server/console/shared/services.ts";
+import type { ErrorResponse } from "../../../server/console/shared/session.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { ask } from "./ask.ts";
+import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
-import { lineThat } from "./lines.ts";
+import { waitForLine } from "./lines.ts";
 
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
 
@@ -24,9 +29,9 @@ test("lists services with their versions and zones, and streams changes", async 
   await register("a:3", "2.0");
   await client.kv.put("legacy/b:1", goValue("b:1"));
 
-  const first = await lineThat<ServicesNews>(server, "/services");
+  const first = await waitForLine<ServiceListUpdate>(server, "/services");
   const [legacy, cart] = first.services;
-  assert.deepEqual([first.isWhole, first.gone, first.leftOut], [true, [], 0]);
+  assert.deepEqual([first.isWhole, first.gone, first.omitted], [true, [], 0]);
   assert.deepEqual([legacy?.name, legacy?.changeSource], ["legacy", "watched"]);
   const { name, instances, versions, zones, changeSource } = cart!;
   const expected = { name: "shop/cart", instances: 3, changeSource: "registered" };
@@ -37,7 +42,7 @@ test("lists services with their versions and zones, and streams changes", async 
   ]);
   assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
 
-  const gone = await lineThat<ServicesNews>(server, "/services", async (line) => {
+  const gone = await waitForLine<ServiceListUpdate>(server, "/services", async (line) => {
     // A removal is reported only for a service that the stream has already sent.
     if (line.isWhole) {
       await one.close();
@@ -46,7 +51,7 @@ test("lists services with their versions and zones, and streams changes", async 
     return line.gone.includes("legacy");
   });
   assert.equal(gone.isWhole, false);
-  const { services } = await lineThat<ServicesNews>(server, "/services");
+  const { services } = await waitForLine<ServiceListUpdate>(server, "/services");
   assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
 });
 
@@ -59,8 +64,8 @@ test("streams the instances of a service with their leases and removal reasons",
   await using orderly = await registry.register({ service: "s/t", address: "a:1", metadata, weight: 2 });
   await client.kv.put("s/t/b:1", goValue("b:1"));
 
-  const news = await lineThat<ServiceNews>(server, "/services/s%2Ft");
-  const [ours, others] = news.instances;
+  const update = await waitForLine<ServiceUpdate>(server, "/services/s%2Ft");
+  const [ours, others] = update.instances;
   assert.deepEqual(
     [ours?.address, ours?.id, ours?.health, ours?.version, ours?.tags, ours?.weight, ours?.leaseId],
     ["a:1", "a:1", "alive", "3", ["blue"], 2, orderly.session!.id.toString(16)],
@@ -68,13 +73,13 @@ test("streams the instances of a service with their leases and removal reasons",
   assert.deepEqual(JSON.parse(ours!.metadata), metadata);
   assert.deepEqual([others?.health, others?.ageMs, others?.metadata], ["unbound", undefined, "null"]);
 
-  const left = lineThat<ServiceNews>(server, "/services/s/t", ({ departures }) => departures.length === 2);
+  const left = waitForLine<ServiceUpdate>(server, "/services/s/t", ({ departures }) => departures.length === 2);
   await orderly.close();
   await client.kv.delete("s/t/b:1");
   const { departures, instances } = await left;
   assert.deepEqual(
     departures.map(({ address, how }) => `${address} ${how}`),
-    ["b:1 vanished", "a:1 farewell"],
+    ["b:1 vanished", "a:1 deregistered"],
   );
   assert.deepEqual(instances, []);
 });
@@ -84,22 +89,22 @@ test("drains and resumes an instance; a read-only console rejects the request", 
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await using registration = await new Registry(client).register({ service: "s", address: "a:1" });
-  const { instances } = await lineThat<ServiceNews>(server, "/services/s");
+  const { instances } = await waitForLine<ServiceUpdate>(server, "/services/s");
   const { key, address, instanceId } = instances[0]!;
-  const order = { service: "s", key, address, instanceId };
+  const request = { service: "s", key, address, instanceId };
 
-  await using looking = await startConsole({ endpoints: member.endpoint, mayWrite: false });
-  assert.equal((await ask(looking, "/service-orders/drain", { body: order })).status, 403);
-  assert.equal((await ask(server, "/service-orders/drain", { body: { ...order, service: "t" } })).status, 400);
+  await using looking = await startConsole({ endpoints: member.endpoint, canWrite: false });
+  assert.equal((await callApi(looking, "/instances/drain", { body: request })).status, 403);
+  assert.equal((await callApi(server, "/instances/drain", { body: { ...request, service: "t" } })).status, 400);
   assert.equal(registration.state, "registered");
 
-  assert.equal((await ask<OrderAnswer>(server, "/service-orders/drain", { body: order })).body.result, "done");
+  assert.equal((await callApi<DrainResponse>(server, "/instances/drain", { body: request })).body.result, "done");
   assert.equal(registration.state, "drained");
-  const { drained } = await lineThat<ServiceNews>(server, "/services/s", (line) => line.drained.length > 0);
+  const { drained } = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.drained.length > 0);
   const { sinceMs, ...instance }: Drained = drained[0]!;
   assert.deepEqual(instance, { key, address, instanceId });
-  assert.equal((await ask<OrderAnswer>(server, "/service-orders/resume", { body: order })).body.result, "done");
-  await lineThat<ServiceNews>(
+  assert.equal((await callApi<DrainResponse>(server, "/instances/resume", { body: request })).body.result, "done");
+  await waitForLine<ServiceUpdate>(
     server,
     "/services/s",
     (line) => line.drained.length === 0 && line.instances.length === 1,
@@ -111,9 +116,9 @@ test("serves the last known services while the cluster is unavailable", async ()
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await client.kv.put("legacy/b:1", goValue("b:1"));
-  await lineThat(server, "/services");
+  await waitForLine(server, "/services");
   member.partition();
-  const { services, staleMs } = await lineThat<ServicesNews>(server, "/services");
+  const { services, staleMs } = await waitForLine<ServiceListUpdate>(server, "/services");
   assert.deepEqual([services[0]?.name, staleMs > 0], ["legacy", true]);
 });
 
@@ -132,17 +137,17 @@ test("a permission error lists the prefixes that the user can read", async () =>
   for (const service of ["shop/cart", "shop", "other"]) await registry.register({ service, address: "a:1" });
   await client.auth.enable();
   await using server = await startConsole({ endpoints: member.endpoint });
-  const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "a" } });
-  const { error } = await lineThat<Failure>(server, "/services", undefined, cookie);
+  const { cookie } = await callApi(server, "/login", { body: { name: "ann", password: "a" } });
+  const { error } = await waitForLine<ErrorResponse>(server, "/services", undefined, cookie);
   assert.deepEqual([error.code, error.details], ["FORBIDDEN", { prefixes: ["shop/"] }]);
-  const list = await lineThat<ServicesNews>(server, "/services?prefix=shop/", undefined, cookie);
+  const list = await waitForLine<ServiceListUpdate>(server, "/services?prefix=shop/", undefined, cookie);
   assert.deepEqual(
     list.services.map(({ name }) => name),
     ["shop", "shop/cart"],
   );
   for (const { name } of list.services) {
-    const { instances } = await lineThat<ServiceNews>(server, `/services/${name}`, undefined, cookie);
+    const { instances } = await waitForLine<ServiceUpdate>(server, `/services/${name}`, undefined, cookie);
     assert.equal(instances[0]?.address, "a:1");
   }
-  assert.equal((await ask(server, "/services")).status, 401);
+  assert.equal((await callApi(server, "/services")).status, 401);
 });

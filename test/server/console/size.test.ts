@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 
-test("the pages take at most 200 kB on their way to the browser", () => {
-  const folder = join(repositoryRoot, "dist", "server", "console", "assets");
-  const packed = readdirSync(folder).filter((name) => name.endsWith(".br"));
+test("the compressed UI assets total at most 200 kB", () => {
+  const dir = join(repositoryRoot, "dist", "server", "console", "assets");
+  const packed = readdirSync(dir).filter((name) => name.endsWith(".br"));
   assert(packed.length >= 4);
-  const bytes = packed.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0);
+  const bytes = packed.reduce((sum, name) => sum + statSync(join(dir, name)).size, 0);
   assert(bytes <= 200_000, `${bytes} bytes`);
 });

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { bytes, connect, op } from "../../../sdk/index.ts";
-import type { ImportAnswer, TransferFormat } from "../../../server/console/shared/transfer.ts";
+import type { ImportResponse, TransferFormat } from "../../../server/console/shared/transfer.ts";
 import { readEntries, writeEnd, writeEntry } from "../../../server/console/transfer/entries.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { ask, textOf } from "./ask.ts";
+import { callApi, textOf } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 
 const formats: readonly TransferFormat[] = ["jsonl", "yaml"];
@@ -51,18 +51,18 @@ test("exports a prefix, previews the import, and skips keys modified after the p
   const lease = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("a/leased", "mine", { leaseId: lease.id });
   for (const format of formats) {
-    const text = await textOf(server, `/keys/export?folder=a/&format=${format}`);
+    const text = await textOf(server, `/keys/export?prefix=a/&format=${format}`);
     await client.kv.delete("a/7");
     await client.kv.delete("a/bytes");
     await client.kv.put("a/8", "other");
     await client.kv.put("a/9", "other");
-    const order = { format, text, withLeased: false };
-    const preview = (await ask(server, "/keys/import-preview", { body: order })).body as ImportAnswer;
+    const request = { format, text, withLeased: false };
+    const preview = (await callApi(server, "/keys/import-preview", { body: request })).body as ImportResponse;
     assert.deepEqual(preview.counts, { new: 2, different: 2, same: 147, leased: 1, newer: 0 });
     assert.equal(preview.end, 152);
     await client.kv.put("a/9", "meanwhile");
     const { revision } = preview;
-    const done = (await ask(server, "/keys/import", { body: { ...order, revision } })).body as ImportAnswer;
+    const done = (await callApi(server, "/keys/import", { body: { ...request, revision } })).body as ImportResponse;
     assert.deepEqual(done.counts, { new: 2, different: 1, same: 147, leased: 1, newer: 1 });
     const values = async (name: string) => [...((await client.kv.get(name, { codec: bytes }))?.value ?? [])];
     assert.deepEqual(await values("a/bytes"), [255, 0]);
@@ -87,7 +87,7 @@ test("rejects a malformed import file", async () => {
     ["yaml", "- key: a\n  key: b\n  value: c"],
   ];
   for (const [format, text] of wrong) {
-    const { status } = await ask(server, "/keys/import-preview", { body: { format, text, withLeased: false } });
+    const { status } = await callApi(server, "/keys/import-preview", { body: { format, text, withLeased: false } });
     assert.equal(status, 400, text);
   }
 });

@@ -1,4 +1,4 @@
-// How pages show values: nothing of them may get lost on the way.
+// Diffing and formatting of values must be lossless.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -8,7 +8,7 @@ import { formatJson, formatYaml, parseJson } from "../../../server/console/app/l
 import { yamlAsJson } from "../../../server/console/keys/yaml-value.ts";
 import { useOf } from "../../../server/console/leases/key-use.ts";
 
-test("a difference leads from one text to the other, by no more lines than needed", () => {
+test("diffLines returns a minimal edit script", () => {
   const text = fc.array(fc.constantFrom("a", "b", "c", ""), { maxLength: 12 }).map((lines) => lines.join("\n"));
   fc.assert(
     fc.property(text, text, (before, after) => {
@@ -35,14 +35,14 @@ function longestCommon(a: readonly string[], b: readonly string[]): number {
   return above.at(-1)!;
 }
 
-test("texts that differ everywhere are shown one after the other", () => {
+test("diffLines falls back to one replacement beyond the edit limit", () => {
   const numbers = (factor: number) => Array.from({ length: 5_000 }, (_, index) => `line ${index * factor}`).join("\n");
   const lines = diffLines(numbers(2), numbers(2).replaceAll("line", "other"));
   assert.equal(lines.filter(({ kind }) => kind === "same").length, 0);
   assert.equal(lines.length, 10_000);
 });
 
-test("JSON keeps every digit and every name, however it is set", () => {
+test("formatJson preserves number literals and duplicate keys", () => {
   const text = '{"a":12345678901234567890,"b":1.10,"a":[[],{},"\\"]}"],"c":{"d":-1e400}}';
   const set = formatJson(parseJson(text)!);
   assert.equal(set.replace(/\n\s*/g, "").replaceAll('": ', '":'), text);
@@ -53,10 +53,10 @@ test("JSON keeps every digit and every name, however it is set", () => {
     }),
   );
   assert.equal(parseJson("{'a': 1}"), undefined);
-  assert.equal(parseJson("[".repeat(1_000) + "]".repeat(1_000)), undefined, "too deep to be a tree for people");
+  assert.equal(parseJson("[".repeat(1_000) + "]".repeat(1_000)), undefined, "nesting exceeds the limit");
 });
 
-test("JSON that is shown as YAML means the same", () => {
+test("formatYaml output parses to the same value", () => {
   const word = fc.constantFrom(
     "yes",
     "a b",
@@ -97,7 +97,7 @@ test("JSON that is shown as YAML means the same", () => {
   );
 });
 
-test("YAML is known behind comments, empty lines and the mark of a document", () => {
+test("detects YAML after comments, blank lines and document markers", () => {
   for (const start of ["", "\n", "# why\n", "---\n", " # a\n\n---  \n\n# b\r\n", "--- # c\n"]) {
     assert.equal(yamlAsJson(`${start}port: 80\n`), '{"port":80}', JSON.stringify(start));
     assert.equal(yamlAsJson(`${start}- a\n`), '["a"]', JSON.stringify(start));
@@ -105,8 +105,8 @@ test("YAML is known behind comments, empty lines and the mark of a document", ()
   assert.equal(yamlAsJson("just a text"), undefined);
 });
 
-test("nobody can write a key that the console looks at for ever", () => {
-  // Each line that could be read in two ways would double the time: this takes a moment, or longer than there are computers.
+test("hostile keys and values do not cause catastrophic backtracking", () => {
+  // An ambiguous pattern would double the running time with each line, so a regression hangs this test.
   assert.equal(yamlAsJson(`${"---\n\n\n".repeat(200)}!`), undefined);
   const longest = "_".repeat(1_500_000);
   assert.deepEqual(useOf(longest, 1n, "").use, "key");

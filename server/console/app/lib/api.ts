@@ -1,9 +1,9 @@
 // Client for the console API. A `LOGIN_REQUIRED` error updates `session`, which opens the login dialog over the current
 // page.
 import { signal } from "@preact/signals";
-import type { Failure, SessionState } from "../../shared/session.ts";
-import { language } from "./language.ts";
-import { piecesOf } from "./stream.ts";
+import type { ErrorResponse, SessionState } from "../../shared/session.ts";
+import { language, texts } from "./language.ts";
+import { chunksOf } from "./stream.ts";
 
 /** A failed API request. `code` is stable; see `http/api-error.ts` on the server. */
 export class RequestError extends Error {
@@ -33,6 +33,14 @@ export const session = signal<SessionState | undefined>(undefined);
 /** Incremented on every login, so that hooks retry requests that failed without a session. */
 export const loginCount = signal(0);
 
+const text = texts({
+  en: {
+    unreachable: "failed to connect to the console",
+    status: (code: number) => `request failed with HTTP status ${code}`,
+  },
+  zh: { unreachable: "无法连接到控制台", status: (code) => `请求失败，HTTP 状态码 ${code}` },
+});
+
 const base = "/ui/api";
 
 export const apiUrl = (path: string): string => `${base}${path}`;
@@ -52,16 +60,16 @@ async function send(
     response = await fetch(apiUrl(path), { ...init, headers, ...(signal === undefined ? {} : { signal }) });
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new RequestError("UNREACHABLE", "the console does not answer");
+    throw new RequestError("UNREACHABLE", text().unreachable);
   }
-  if (!response.ok) throw fromFailure(await response.json().catch(() => undefined), response.status);
+  if (!response.ok) throw fromErrorResponse(await response.json().catch(() => undefined), response.status);
   return response;
 }
 
-function fromFailure(answer: Failure | undefined, status: number): RequestError {
-  const { code, message, details } = answer?.error ?? { code: "FAILED", message: `the console answered ${status}` };
-  if (code === "LOGIN_NEEDED" && session.value !== undefined && !session.value.isLoginNeeded) {
-    session.value = { ...session.value, isLoginNeeded: true };
+function fromErrorResponse(response: ErrorResponse | undefined, status: number): RequestError {
+  const { code, message, details } = response?.error ?? { code: "FAILED", message: text().status(status) };
+  if (code === "LOGIN_REQUIRED" && session.value !== undefined && !session.value.isLoginRequired) {
+    session.value = { ...session.value, isLoginRequired: true };
   }
   return new RequestError(code, message, details);
 }
@@ -78,13 +86,13 @@ export async function post<T>(path: string, body: unknown, options: RequestOptio
 export async function* lines<T>(path: string, options: RequestOptions = {}): AsyncGenerator<T> {
   const { body } = await send(path, {}, options);
   let rest = "";
-  for await (const text of piecesOf(body!.pipeThrough(new TextDecoderStream()))) {
-    const parts = (rest + text).split("\n");
+  for await (const chunk of chunksOf(body!.pipeThrough(new TextDecoderStream()))) {
+    const parts = (rest + chunk).split("\n");
     rest = parts.pop()!;
     for (const part of parts) {
       if (part === "") continue;
-      const line = JSON.parse(part) as T | Failure;
-      if (typeof line === "object" && line !== null && "error" in line) throw fromFailure(line, 500);
+      const line = JSON.parse(part) as T | ErrorResponse;
+      if (typeof line === "object" && line !== null && "error" in line) throw fromErrorResponse(line, 500);
       yield line as T;
     }
   }

@@ -1,4 +1,5 @@
 // A JSON tree that preserves the source text of numbers and keeps duplicate keys. `JSON.parse` loses both.
+import { visit } from "jsonc-parser";
 
 export type JsonNode =
   | { readonly kind: "leaf"; readonly text: string }
@@ -11,47 +12,39 @@ export interface JsonEntry {
 }
 
 /** Limits nesting, because the parser and the renderers are recursive. */
-const depthMax = 200;
-
-const token = /\s*("[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]:,]|[^\s{}[\]:,"]+)/y;
+const maxDepth = 200;
 
 /** Returns `undefined` if `text` is not valid JSON or is nested too deeply. */
 export function parseJson(text: string): JsonNode | undefined {
+  const root: JsonEntry[] = [];
+  const stack = [root];
+  let name: string | undefined;
+  const add = (node: JsonNode): void => {
+    stack.at(-1)!.push(name === undefined ? { node } : { name, node });
+    name = undefined;
+  };
+  const begin = (kind: "list" | "map"): void => {
+    if (stack.length > maxDepth) throw new RangeError("JSON is nested too deeply");
+    const entries: JsonEntry[] = [];
+    add({ kind, entries });
+    stack.push(entries);
+  };
   try {
+    // jsonc-parser tolerates comments and syntax errors, so validate strictly first.
     JSON.parse(text);
+    visit(text, {
+      onObjectBegin: () => begin("map"),
+      onArrayBegin: () => begin("list"),
+      onObjectEnd: () => void stack.pop(),
+      onArrayEnd: () => void stack.pop(),
+      onObjectProperty: (_, offset, length) => {
+        name = text.slice(offset, offset + length);
+      },
+      onLiteralValue: (_, offset, length) => add({ kind: "leaf", text: text.slice(offset, offset + length) }),
+    });
   } catch {
     return undefined;
   }
-  const root: { name?: string; node: JsonNode }[] = [];
-  const open = [root];
-  let name: string | undefined;
-  let pending: string | undefined;
-  const add = (node: JsonNode): void => {
-    open.at(-1)!.push(name === undefined ? { node } : { name, node });
-    name = undefined;
-  };
-  const addPending = (): void => {
-    if (pending !== undefined) add({ kind: "leaf", text: pending });
-    pending = undefined;
-  };
-  token.lastIndex = 0;
-  for (let match = token.exec(text); match !== null; match = token.exec(text)) {
-    const part = match[1]!;
-    if (part === "{" || part === "[") {
-      if (open.length > depthMax) return undefined;
-      const entries: { name?: string; node: JsonNode }[] = [];
-      add({ kind: part === "{" ? "map" : "list", entries });
-      open.push(entries);
-    } else if (part === "}" || part === "]") {
-      addPending();
-      open.pop();
-    } else if (part === ",") addPending();
-    else if (part === ":") {
-      name = pending;
-      pending = undefined;
-    } else pending = part;
-  }
-  addPending();
   return root[0]?.node;
 }
 

@@ -1,6 +1,7 @@
 // Hooks that fetch, poll and stream API data. The last successful value is kept when a request fails.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { get, lines, loginCount, type RequestError, toRequestError } from "./api.ts";
 
 export interface Loaded<T> {
@@ -17,7 +18,10 @@ export interface Loaded<T> {
  * Fetches `path`, and refetches it every `intervalMs` while the tab is visible. An `undefined` path fetches nothing.
  * Changing the path discards the previous value.
  */
-export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly everyMs?: number } = {}): Loaded<T> {
+export function useLoaded<T>(
+  path: string | undefined,
+  { intervalMs }: { readonly intervalMs?: number } = {},
+): Loaded<T> {
   const [state, setState] = useState<{ path?: string; value?: T; error?: RequestError; loadedAtMs: number }>({
     loadedAtMs: 0,
   });
@@ -25,8 +29,8 @@ export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly e
   const login = loginCount.value;
   useEffect(() => {
     if (path === undefined) return;
-    const ending = new AbortController();
-    const { signal } = ending;
+    const controller = new AbortController();
+    const { signal } = controller;
     let timer: number | undefined;
     const load = async (isBackground: boolean): Promise<void> => {
       try {
@@ -36,7 +40,7 @@ export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly e
         if (!signal.aborted)
           setState((old) => ({ ...(old.path === path ? old : { loadedAtMs: 0 }), path, error: toRequestError(error) }));
       }
-      if (everyMs !== undefined && !signal.aborted) timer = window.setTimeout(again, everyMs);
+      if (intervalMs !== undefined && !signal.aborted) timer = window.setTimeout(again, intervalMs);
     };
     const again = (): void => {
       if (document.hidden) document.addEventListener("visibilitychange", () => void load(true), { once: true, signal });
@@ -44,10 +48,10 @@ export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly e
     };
     void load(round > 0);
     return () => {
-      ending.abort();
+      controller.abort();
       window.clearTimeout(timer);
     };
-  }, [path, everyMs, round, login]);
+  }, [path, intervalMs, round, login]);
   const isCurrent = state.path === path;
   return {
     value: isCurrent ? state.value : undefined,
@@ -67,45 +71,49 @@ document.addEventListener("visibilitychange", () => {
  * Returns `path` only while the tab is visible. Browsers allow six connections per origin across all tabs, so hidden
  * tabs must not hold streams open.
  */
-export const whileSeen = (path: string): string | undefined => (isHidden.value ? undefined : path);
+export const whileVisible = (path: string): string | undefined => (isHidden.value ? undefined : path);
 
-const retryMs = 2_000;
+/** Waits before reconnect attempt number `attempt`, counted from 1. */
+export const reconnectDelay = (attempt: number): Promise<void> =>
+  new Promise((resolve) => window.setTimeout(resolve, backoffMs({ initialMs: 1_000, maxMs: 10_000 }, attempt)));
 
 /**
  * Subscribes to a stream and reconnects with exponential backoff when it ends. `onStart` is called before the first
  * message of each connection. Returns the last error, or `undefined` while the stream is healthy.
  */
-export function useLines<T>(
+export function useStream<T>(
   path: string | undefined,
-  { onStart, onLine }: { onStart(): void; onLine(line: T): void },
+  { onStart, onMessage }: { onStart(): void; onMessage(line: T): void },
 ): RequestError | undefined {
   const [error, setError] = useState<RequestError>();
-  const handlers = useRef({ onStart, onLine });
-  handlers.current = { onStart, onLine };
+  const handlers = useRef({ onStart, onMessage });
+  handlers.current = { onStart, onMessage };
   const login = loginCount.value;
   useEffect(() => {
     if (path === undefined) return;
-    const ending = new AbortController();
-    const { signal } = ending;
-    const follow = async (): Promise<void> => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    const subscribe = async (): Promise<void> => {
+      let attempt = 0;
       while (!signal.aborted) {
         try {
           let isFirst = true;
           for await (const line of lines<T>(path, { signal, isBackground: true })) {
             if (isFirst) handlers.current.onStart();
             isFirst = false;
+            attempt = 0;
             setError(undefined);
-            handlers.current.onLine(line);
+            handlers.current.onMessage(line);
           }
         } catch (reason) {
           if (signal.aborted) return;
           setError(toRequestError(reason));
         }
-        await new Promise((resolve) => window.setTimeout(resolve, retryMs));
+        await reconnectDelay(++attempt);
       }
     };
-    void follow();
-    return () => ending.abort();
+    void subscribe();
+    return () => controller.abort();
   }, [path, login]);
   return error;
 }

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { post, type RequestError, toRequestError } from "./api.ts";
 
-export interface Sending {
+export interface Mutation {
   readonly isBusy: boolean;
   /** Error of the last request, if it failed. */
   readonly error: RequestError | undefined;
@@ -10,7 +10,7 @@ export interface Sending {
   send(path: string, body: unknown): Promise<boolean>;
 }
 
-export function useSending(): Sending {
+export function useMutation(): Mutation {
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<RequestError>();
   const send = async (path: string, body: unknown): Promise<boolean> => {

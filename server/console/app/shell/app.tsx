@@ -1,12 +1,13 @@
 // The application shell: navigation, header controls and the login dialog.
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { loadSession, type RequestError, session } from "../lib/api.ts";
+import { loadSession, type RequestError, session, toRequestError } from "../lib/api.ts";
 import { texts } from "../lib/language.ts";
+import { reconnectDelay } from "../lib/load.ts";
 import { Link, path } from "../lib/router.tsx";
 import { EmptyState } from "../ui/empty-state.tsx";
 import { Toasts } from "../ui/toasts.tsx";
-import { Account } from "./account.tsx";
+import { HeaderControls } from "./header-controls.tsx";
 import { LoginDialog } from "./login-dialog.tsx";
 import { Logo } from "./logo.tsx";
 import { pages } from "./pages.ts";
@@ -14,7 +15,7 @@ import { pages } from "./pages.ts";
 const text = texts({
   en: {
     skip: "Skip to content",
-    navigation: "Pages",
+    navigation: "Main navigation",
     unknown: "Page not found",
     unknownHint: "Check that the URL is complete.",
     toOverview: "Go to overview",
@@ -34,18 +35,28 @@ const text = texts({
   },
 });
 
-const retryMs = 2_000;
-
 export function App(): JSX.Element {
   const state = session.value;
   const isKnown = state !== undefined;
   const [error, setError] = useState<RequestError>();
   useEffect(() => {
     if (isKnown) return;
-    const load = (): void => void loadSession().then(() => setError(undefined), setError);
-    load();
-    const timer = window.setInterval(load, retryMs);
-    return () => window.clearInterval(timer);
+    let isActive = true;
+    const load = async (): Promise<void> => {
+      for (let attempt = 1; isActive; attempt++) {
+        try {
+          await loadSession();
+          return setError(undefined);
+        } catch (reason) {
+          setError(toRequestError(reason));
+        }
+        await reconnectDelay(attempt);
+      }
+    };
+    void load();
+    return () => {
+      isActive = false;
+    };
   }, [isKnown]);
 
   const [first = "", ...rest] = path.value.split("/").slice(1).map(decoded);
@@ -79,12 +90,12 @@ export function App(): JSX.Element {
             </Link>
           ))}
         </nav>
-        <Account />
+        <HeaderControls />
       </header>
       <main id="content" ref={content} tabIndex={-1}>
         {!isKnown ? (
           <Waiting error={error} />
-        ) : state.isLoginNeeded && state.user === undefined ? null : entry === undefined ? (
+        ) : state.isLoginRequired && state.user === undefined ? null : entry === undefined ? (
           <EmptyState title={text().unknown} hint={text().unknownHint}>
             <Link to="/overview">{text().toOverview}</Link>
           </EmptyState>
@@ -92,7 +103,7 @@ export function App(): JSX.Element {
           <entry.page rest={rest.filter((part) => part !== "")} />
         )}
       </main>
-      {state?.isLoginNeeded && <LoginDialog />}
+      {state?.isLoginRequired && <LoginDialog />}
       <Toasts />
     </div>
   );

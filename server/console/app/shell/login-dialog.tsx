@@ -12,7 +12,7 @@ const text = texts({
     title: "Log in",
     again: "Your session has expired. Log in again to continue.",
     why: "Authentication is enabled on this cluster. Log in to continue.",
-    name: "Name",
+    name: "Username",
     password: "Password",
     submit: "Log in",
     wrong: "Invalid username or password.",

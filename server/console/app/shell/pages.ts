@@ -1,11 +1,11 @@
 // The page table. To add a page, create its directory in pages/ and add an entry here.
 import type { ComponentType } from "preact";
 import { texts } from "../lib/language.ts";
-import { AccountsPage } from "../pages/accounts/accounts-page.tsx";
 import { CoordinationPage } from "../pages/coordination/coordination-page.tsx";
 import { KeysPage } from "../pages/keys/keys-page.tsx";
 import { LeasesPage } from "../pages/leases/leases-page.tsx";
 import { OverviewPage } from "../pages/overview/overview-page.tsx";
+import { RbacPage } from "../pages/rbac/rbac-page.tsx";
 import { ServicesPage } from "../pages/services/services-page.tsx";
 
 export interface PageProps {
@@ -26,9 +26,9 @@ const text = texts({
     coordination: "Coordination",
     leases: "Leases",
     keys: "Keys",
-    accounts: "Accounts",
+    rbac: "Access control",
   },
-  zh: { overview: "概览", services: "服务", coordination: "协调", leases: "租约", keys: "键", accounts: "访问控制" },
+  zh: { overview: "概览", services: "服务", coordination: "协调", leases: "租约", keys: "键", rbac: "访问控制" },
 });
 
 export const pages: readonly PageEntry[] = [
@@ -37,5 +37,5 @@ export const pages: readonly PageEntry[] = [
   { path: "coordination", title: () => text().coordination, page: CoordinationPage },
   { path: "leases", title: () => text().leases, page: LeasesPage },
   { path: "keys", title: () => text().keys, page: KeysPage },
-  { path: "accounts", title: () => text().accounts, page: AccountsPage },
+  { path: "rbac", title: () => text().rbac, page: RbacPage },
 ];

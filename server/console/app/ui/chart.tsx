@@ -29,23 +29,23 @@ export interface ChartProps {
   readonly values: readonly (number | null)[];
   format(value: number): string;
   /** Index of the hovered sample, shared between adjacent charts. */
-  readonly pointed: number | undefined;
-  onPoint(index: number | undefined): void;
+  readonly hovered: number | undefined;
+  onHover(index: number | undefined): void;
 }
 
 const [width, height] = [600, 100];
 /** Minimum time span, so that the first few samples are not stretched across the chart. */
-const spanMsMin = 60_000;
+const minSpanMs = 60_000;
 
-export function Chart({ title, hint, agesMs, values, format, pointed, onPoint }: ChartProps): JSX.Element {
-  const spanMs = Math.max(spanMsMin, agesMs[0] ?? 0);
+export function Chart({ title, hint, agesMs, values, format, hovered, onHover }: ChartProps): JSX.Element {
+  const spanMs = Math.max(minSpanMs, agesMs[0] ?? 0);
   const known = values.filter((value) => value !== null);
   const top = roundUp(Math.max(...known, 0));
   const x = (index: number): number => width * (1 - agesMs[index]! / spanMs);
   const y = (value: number): number => height * (1 - value / top);
   const runs = runsOf(values).map((run) => run.map(({ index, value }) => [x(index), y(value)] as const));
   const last = values.at(-1) ?? null;
-  const shown = pointed === undefined ? last : (values[pointed] ?? null);
+  const shown = hovered === undefined ? last : (values[hovered] ?? null);
   const label =
     known.length === 0
       ? `${title}: ${text().none}`
@@ -59,14 +59,14 @@ export function Chart({ title, hint, agesMs, values, format, pointed, onPoint }:
   const point = ({ currentTarget, clientX }: TargetedPointerEvent<SVGSVGElement>): void => {
     const box = currentTarget.getBoundingClientRect();
     const ageMs = spanMs * (1 - (clientX - box.left) / box.width);
-    onPoint(nearest(agesMs, ageMs));
+    onHover(nearest(agesMs, ageMs));
   };
   return (
     <figure class="chart">
       <figcaption>
         <span title={hint}>{title}</span>
         <strong>{shown === null ? "—" : format(shown)}</strong>
-        <small>{pointed === undefined ? hint : text().ago(duration(agesMs[pointed] ?? 0))}</small>
+        <small>{hovered === undefined ? hint : text().ago(duration(agesMs[hovered] ?? 0))}</small>
       </figcaption>
       <div class="plot">
         <span class="top" aria-hidden="true">
@@ -78,7 +78,7 @@ export function Chart({ title, hint, agesMs, values, format, pointed, onPoint }:
           role="img"
           aria-label={label}
           onPointerMove={point}
-          onPointerLeave={() => onPoint(undefined)}
+          onPointerLeave={() => onHover(undefined)}
         >
           <path class="grid" d={`M0 0H${width}M0 ${height / 2}H${width}M0 ${height}H${width}`} />
           <path class="area" d={runs.map(area).join("")} />
@@ -90,8 +90,8 @@ export function Chart({ title, hint, agesMs, values, format, pointed, onPoint }:
               .map(dot)
               .join("")}
           />
-          {pointed !== undefined && pointed < agesMs.length && (
-            <path class="pointed" d={`M${x(pointed)} 0V${height}`} />
+          {hovered !== undefined && hovered < agesMs.length && (
+            <path class="pointed" d={`M${x(hovered)} 0V${height}`} />
           )}
         </svg>
       </div>

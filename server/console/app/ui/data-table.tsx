@@ -23,7 +23,7 @@ export function DataTable<Row>({ caption, columns, rows, keyOf }: DataTableProps
   const classOf = ({ isNumber, isMinor }: Column<Row>): string | undefined =>
     [isNumber ? "number" : "", isMinor ? "minor" : ""].filter((name) => name !== "").join(" ") || undefined;
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: a wide table is scrolled by keyboard too
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: the table must be scrollable by keyboard
     <section class="table" aria-label={caption} tabIndex={0}>
       <table>
         <caption class="hidden">{caption}</caption>

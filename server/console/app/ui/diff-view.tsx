@@ -29,8 +29,8 @@ export interface DiffViewProps {
 }
 
 const around = 3;
-const linesMax = 2_000;
-const lineMax = 400;
+const maxLines = 2_000;
+const maxLine = 400;
 
 type Part = DiffLine | { readonly kind: "skipped"; readonly lines: number };
 
@@ -38,11 +38,11 @@ type Part = DiffLine | { readonly kind: "skipped"; readonly lines: number };
 export function DiffView({ label, before, after }: DiffViewProps): JSX.Element {
   const parts = useMemo(() => withoutEqual(diffLines(...comparable(before, after))), [before, after]);
   if (before === after) return <p class="quiet">{text().same}</p>;
-  const left = parts.length - linesMax;
+  const left = parts.length - maxLines;
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: it is scrolled by keyboard too
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: the region must be scrollable by keyboard
     <section class="diff" aria-label={label} tabIndex={0}>
-      {parts.slice(0, linesMax).map((part, index) => (
+      {parts.slice(0, maxLines).map((part, index) => (
         <Line key={index} part={part} other={otherOf(parts, index)} />
       ))}
       {left > 0 && <p class="skipped">{text().more(left)}</p>}
@@ -75,11 +75,11 @@ function otherOf(parts: readonly Part[], index: number): string | undefined {
 
 /** Truncates a long line to the region around its first difference from `other`. */
 function excerpt(line: string, other: string | undefined): string {
-  if (line.length <= lineMax) return line;
+  if (line.length <= maxLine) return line;
   let differs = 0;
   if (other !== undefined) while (differs < line.length && line[differs] === other[differs]) differs++;
   const start = Math.max(0, differs - 60);
-  return `${start > 0 ? "…" : ""}${line.slice(start, start + lineMax)}${start + lineMax < line.length ? "…" : ""}`;
+  return `${start > 0 ? "…" : ""}${line.slice(start, start + maxLine)}${start + maxLine < line.length ? "…" : ""}`;
 }
 
 function withoutEqual(lines: readonly DiffLine[]): readonly Part[] {

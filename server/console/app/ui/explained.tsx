@@ -1,16 +1,16 @@
 // Shows the output of `quorate explain` for a resource. It reads MVCC history, which is expensive, so it refreshes only
 // on request.
 import type { JSX } from "preact";
-import type { ExplainedKind, ExplanationNews } from "../../shared/explanation.ts";
+import type { ExplainedKind, Explanation } from "../../shared/explanation.ts";
 import { texts } from "../lib/language.ts";
 import { useLoaded } from "../lib/load.ts";
 import { pathTo } from "../lib/router.tsx";
 import { Command } from "./command.tsx";
-import { Trouble } from "./notice.tsx";
+import { ErrorNotice } from "./notice.tsx";
 import { Section } from "./page.tsx";
 
 const text = texts({
-  en: { again: "Refresh", looking: "Looking…", nothing: "No further history." },
+  en: { again: "Refresh", looking: "Loading…", nothing: "No further history." },
   zh: { again: "刷新", looking: "正在加载……", nothing: "没有更多历史记录。" },
 });
 
@@ -23,7 +23,7 @@ export interface ExplainedProps {
 }
 
 export function Explained({ title, kind, name, except }: ExplainedProps): JSX.Element {
-  const { value, error, loadedAtMs, reload } = useLoaded<ExplanationNews>(pathTo("explanations", kind, name));
+  const { value, error, loadedAtMs, reload } = useLoaded<Explanation>(pathTo("explanations", kind, name));
   const findings = value?.findings.filter(({ code }) => except?.test(code) !== true);
   const t = text();
   return (
@@ -35,7 +35,7 @@ export function Explained({ title, kind, name, except }: ExplainedProps): JSX.El
         </button>
       }
     >
-      <Trouble error={error} loadedAtMs={loadedAtMs} />
+      <ErrorNotice error={error} loadedAtMs={loadedAtMs} />
       {findings === undefined || findings.length === 0 ? (
         <p class="quiet">{findings !== undefined ? t.nothing : error === undefined && t.looking}</p>
       ) : (

@@ -17,7 +17,7 @@ export function Meter({ label, share, text, level = "note" }: MeterProps): JSX.E
   return (
     <div class="meter">
       <span>{text}</span>
-      {/* biome-ignore lint/a11y/useSemanticElements: browsers agree on no way to colour their own */}
+      {/* biome-ignore lint/a11y/useSemanticElements: the native meter element cannot be styled consistently */}
       <div
         class={`track ${level}`}
         role="meter"

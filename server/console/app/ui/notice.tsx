@@ -32,16 +32,16 @@ const text = texts({
   },
 });
 
-export interface TroubleProps {
+export interface ErrorNoticeProps {
   readonly error: RequestError | undefined;
   /** When the displayed data was loaded; 0 if there is none. */
   readonly loadedAtMs: number;
 }
 
 /** Shows a request error and the age of the displayed data. Renders nothing if there is no error. */
-export function Trouble({ error, loadedAtMs }: TroubleProps): JSX.Element | null {
+export function ErrorNotice({ error, loadedAtMs }: ErrorNoticeProps): JSX.Element | null {
   // The login dialog handles this error.
-  if (error === undefined || error.code === "LOGIN_NEEDED") return null;
+  if (error === undefined || error.code === "LOGIN_REQUIRED") return null;
   return (
     <Notice level={loadedAtMs === 0 ? "problem" : "warning"}>
       {loadedAtMs > 0 && text().old(duration(now.value - loadedAtMs))}
@@ -51,8 +51,8 @@ export function Trouble({ error, loadedAtMs }: TroubleProps): JSX.Element | null
 }
 
 /** Shows a loading indicator until the first response, and request errors after that. */
-export function Progress({ error, loadedAtMs }: TroubleProps): JSX.Element | null {
-  if (error !== undefined || loadedAtMs > 0) return <Trouble error={error} loadedAtMs={loadedAtMs} />;
+export function Progress({ error, loadedAtMs }: ErrorNoticeProps): JSX.Element | null {
+  if (error !== undefined || loadedAtMs > 0) return <ErrorNotice error={error} loadedAtMs={loadedAtMs} />;
   return (
     <p class="quiet loading" role="status">
       {text().loading}

@@ -3,7 +3,12 @@ import { texts } from "../lib/language.ts";
 import { count } from "../lib/number.ts";
 
 const text = texts({
-  en: { pages: "Pages", back: "Back", on: "Next", place: (page: string, pages: string) => `${page} of ${pages}` },
+  en: {
+    pages: "Pagination",
+    back: "Previous",
+    on: "Next",
+    place: (page: string, pages: string) => `${page} of ${pages}`,
+  },
   zh: { pages: "分页", back: "上一页", on: "下一页", place: (page, pages) => `第 ${page} 页，共 ${pages} 页` },
 });
 

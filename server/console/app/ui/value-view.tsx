@@ -9,7 +9,7 @@ import { Choice } from "./choice.tsx";
 const text = texts({
   en: {
     as: "View as",
-    forms: { tree: "Tree", text: "Text", yaml: "YAML", hex: "Bytes" },
+    forms: { tree: "Tree", text: "Text", yaml: "YAML", hex: "Hex" },
     more: (left: number) => `Show more (${count(left)} left)`,
     entries: (entries: number) => (entries === 1 ? "1 entry" : `${count(entries)} entries`),
     empty: "The value is empty.",
@@ -35,7 +35,7 @@ export interface ValueViewProps {
 }
 
 export function ValueView({ text: value, encoding, yaml }: ValueViewProps): JSX.Element {
-  const [chosen, setChosen] = useState<Form>();
+  const [selected, setSelected] = useState<Form>();
   const node = useMemo(() => {
     const looksLikeTree = encoding === "utf-8" && /^\s*[[{]/.test(value);
     return looksLikeTree ? parseJson(value) : yaml === undefined ? undefined : parseJson(yaml);
@@ -46,7 +46,7 @@ export function ValueView({ text: value, encoding, yaml }: ValueViewProps): JSX.
     ...(node === undefined || yaml !== undefined ? [] : (["yaml"] as const)),
     "hex",
   ];
-  const form = chosen !== undefined && forms.includes(chosen) ? chosen : forms[0]!;
+  const form = selected !== undefined && forms.includes(selected) ? selected : forms[0]!;
   const content = useMemo(
     () => (form === "hex" ? toHex(toBytes(value, encoding)) : form === "yaml" ? formatYaml(node!) : value),
     [form, value, encoding],
@@ -58,7 +58,7 @@ export function ValueView({ text: value, encoding, yaml }: ValueViewProps): JSX.
         label={text().as}
         options={forms.map((one) => ({ value: one, title: text().forms[one] }))}
         value={form}
-        onChange={(next: Form) => setChosen(next)}
+        onChange={(next: Form) => setSelected(next)}
       />
       {form === "tree" ? (
         <div class="value-tree">
@@ -71,14 +71,14 @@ export function ValueView({ text: value, encoding, yaml }: ValueViewProps): JSX.
   );
 }
 
-const partLength = 20_000;
+const chunkLength = 20_000;
 
 function Parts({ content }: { readonly content: string }): JSX.Element {
-  const [shown, setShown] = useState(partLength);
+  const [shown, setShown] = useState(chunkLength);
   const left = content.length - shown;
   return (
     <>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it is scrolled by keyboard too */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the region must be scrollable by keyboard */}
       <section class="value-plain" aria-label={text().value} tabIndex={0}>
         <pre>{content.slice(0, shown)}</pre>
       </section>
@@ -92,9 +92,9 @@ function Parts({ content }: { readonly content: string }): JSX.Element {
 }
 
 const entriesFirst = 100;
-const openEntriesMax = 40;
-const openDepthMax = 2;
-const leafMax = 2_000;
+const maxOpenEntries = 40;
+const maxOpenDepth = 2;
+const maxLeaf = 2_000;
 
 function Branch({ node, depth }: { readonly node: JsonNode; readonly depth: number }): JSX.Element {
   const [shown, setShown] = useState(entriesFirst);
@@ -115,7 +115,7 @@ function Branch({ node, depth }: { readonly node: JsonNode; readonly depth: numb
               node={value}
               depth={depth + 1}
               isOpenFirst={
-                node.entries.length === 1 || (depth < openDepthMax && value.entries.length <= openEntriesMax)
+                node.entries.length === 1 || (depth < maxOpenDepth && value.entries.length <= maxOpenEntries)
               }
             />
           )}
@@ -154,11 +154,11 @@ function Folded({ name, node, depth, isOpenFirst }: FoldedProps): JSX.Element {
 }
 
 const Name = ({ name }: { readonly name: string }): JSX.Element => (
-  <span class="value-name">{`${unquoted(name).slice(0, leafMax)}: `}</span>
+  <span class="value-name">{`${unquoted(name).slice(0, maxLeaf)}: `}</span>
 );
 
 function Leaf({ text: json }: { readonly text: string }): JSX.Element {
-  const shown = json.length > leafMax ? `${json.slice(0, leafMax)}…` : json;
+  const shown = json.length > maxLeaf ? `${json.slice(0, maxLeaf)}…` : json;
   return <span class={json.startsWith('"') ? "value-text" : "value-other"}>{shown}</span>;
 }
 

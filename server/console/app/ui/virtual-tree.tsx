@@ -7,7 +7,7 @@ export interface TreeRow {
   readonly level: number;
   /** `undefined` for a leaf. */
   readonly isOpen?: boolean;
-  readonly isChosen?: boolean;
+  readonly isSelected?: boolean;
 }
 
 export interface VirtualTreeProps<Row extends TreeRow> {
@@ -15,10 +15,10 @@ export interface VirtualTreeProps<Row extends TreeRow> {
   readonly rows: readonly Row[];
   content(row: Row): ComponentChildren;
   /** Called when the user selects a row. */
-  onChoose(row: Row): void;
+  onSelect(row: Row): void;
   onToggle?(row: Row): void;
   /** Called with the visible rows after every render. A handler that loads more data must deduplicate its requests. */
-  onSight?(rows: readonly Row[]): void;
+  onVisible?(rows: readonly Row[]): void;
 }
 
 export const treeRowPixels = 30;
@@ -30,18 +30,18 @@ const spare = 8;
  * right arrow expands a row, and the left arrow collapses it or moves to its parent.
  */
 export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): JSX.Element {
-  const { label, rows, content, onChoose, onToggle, onSight } = props;
+  const { label, rows, content, onSelect, onToggle, onVisible } = props;
   const id = useId();
   const box = useRef<HTMLDivElement>(null);
   const [view, setView] = useState({ top: 0, height: 600 });
   const [activeKey, setActiveKey] = useState<string>();
-  const chosen = rows.findIndex((row) => row.isChosen);
+  const selected = rows.findIndex((row) => row.isSelected);
   const found = activeKey === undefined ? -1 : rows.findIndex(({ key }) => key === activeKey);
-  const active = found === -1 ? Math.max(0, chosen) : found;
+  const active = found === -1 ? Math.max(0, selected) : found;
 
   const first = Math.max(0, Math.floor(view.top / treeRowPixels) - spare);
   const last = Math.min(rows.length, Math.ceil((view.top + view.height) / treeRowPixels) + spare);
-  useEffect(() => onSight?.(rows.slice(first, last)));
+  useEffect(() => onVisible?.(rows.slice(first, last)));
   useEffect(() => {
     const { current } = box;
     if (current === null) return;
@@ -57,11 +57,11 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
     const bottom = top + treeRowPixels - element.clientHeight;
     if (bottom > element.scrollTop) element.scrollTop = bottom;
   };
-  const chosenKey = rows[chosen]?.key;
+  const selectedKey = rows[selected]?.key;
   useEffect(() => {
     // Scroll to a row that was selected externally or has just been loaded.
-    if (chosen !== -1) bring(chosen);
-  }, [chosenKey]);
+    if (selected !== -1) bring(selected);
+  }, [selectedKey]);
   const goTo = (index: number): void => {
     const row = rows[Math.max(0, Math.min(rows.length - 1, index))];
     if (row === undefined) return;
@@ -85,8 +85,8 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
       End: () => goTo(rows.length - 1),
       ArrowRight: () => (row.isOpen === false ? onToggle?.(row) : row.isOpen ? goTo(active + 1) : undefined),
       ArrowLeft: () => (row.isOpen ? onToggle?.(row) : row.level > 1 ? goTo(parentOf(active)) : undefined),
-      Enter: () => onChoose(row),
-      " ": () => onChoose(row),
+      Enter: () => onSelect(row),
+      " ": () => onSelect(row),
     };
     const action = actions[event.key];
     if (action === undefined) return;
@@ -111,8 +111,8 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
     >
       <div class="tree-rows" role="presentation" style={{ height: `${rows.length * treeRowPixels}px` }}>
         {shown.map(({ row, index }) => (
-          // biome-ignore lint/a11y/useFocusableInteractive: the tree has the focus, and names the active row
-          // biome-ignore lint/a11y/useKeyWithClickEvents: the tree hears the keys
+          // biome-ignore lint/a11y/useFocusableInteractive: the tree holds the focus and uses aria-activedescendant
+          // biome-ignore lint/a11y/useKeyWithClickEvents: the tree handles keyboard events
           <div
             key={row.key}
             id={`${id}-${index}`}
@@ -122,11 +122,11 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
             aria-setsize={-1}
             aria-posinset={index + 1}
             aria-expanded={row.isOpen}
-            aria-selected={row.isChosen ?? false}
+            aria-selected={row.isSelected ?? false}
             style={{ top: `${index * treeRowPixels}px`, paddingInlineStart: `${0.4 + (row.level - 1) * 1.1}rem` }}
             onClick={() => {
               setActiveKey(row.key);
-              onChoose(row);
+              onSelect(row);
             }}
           >
             {onToggle !== undefined && (

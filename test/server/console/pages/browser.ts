@@ -25,36 +25,36 @@ function launch(): Promise<Browser> {
 
 after(async () => (await browser)?.close());
 
-export interface Look extends AsyncDisposable {
+export interface BrowserPage extends AsyncDisposable {
   readonly page: Page;
   /** Errors and warnings that the browser logged. A test removes the ones that it expects. */
-  readonly complaints: string[];
+  readonly errors: string[];
 }
 
 /** Opens a page in a new browser context. Disposing it asserts that no errors remain. */
-export async function look(url: string, options: BrowserContextOptions = {}): Promise<Look> {
+export async function openPage(url: string, options: BrowserContextOptions = {}): Promise<BrowserPage> {
   browser ??= launch();
   const context = await (await browser).newContext({ locale: "en-US", ...options });
   const page = await context.newPage();
-  const complaints: string[] = [];
+  const errors: string[] = [];
   page.on("console", (message) => {
-    if (message.type() === "error" || message.type() === "warning") complaints.push(message.text());
+    if (message.type() === "error" || message.type() === "warning") errors.push(message.text());
   });
-  page.on("pageerror", (error) => complaints.push(error.stack ?? error.message));
+  page.on("pageerror", (error) => errors.push(error.stack ?? error.message));
   await page.goto(url);
   return {
     page,
-    complaints,
+    errors,
     async [Symbol.asyncDispose]() {
       await context.close();
-      assert.deepEqual(complaints, []);
+      assert.deepEqual(errors, []);
     },
   };
 }
 
 /** Removes the errors that the browser logged for an HTTP status that the test expects. */
-export function excuseStatus(complaints: string[], status: number): void {
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes(`${status}`)));
+export function ignoreStatus(errors: string[], status: number): void {
+  errors.splice(0, errors.length, ...errors.filter((text) => !text.includes(`${status}`)));
 }
 
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");

@@ -1,7 +1,7 @@
 import type { Overview } from "../../../../server/console/shared/overview.ts";
 
 /** The console's poll interval. */
-const lookMs = 5_000;
+const pollIntervalMs = 5_000;
 
 /** Returns a synthetic overview for the given refresh number. Every value changes between refreshes. */
 export function overviewAt(refresh: number): Overview {
@@ -13,8 +13,9 @@ export function overviewAt(refresh: number): Overview {
     role: refresh % 3 === number - 1 ? ("leader" as const) : ("follower" as const),
     address: `http://10.0.0.${number}:2379`,
     version: "3.6.0",
-    answerMs: 1 + (refresh % 7),
-    silence: refresh % 5 === number ? { reason: "connection refused", lastedMs: refresh, isOlder: false } : undefined,
+    responseTimeMs: 1 + (refresh % 7),
+    outage:
+      refresh % 5 === number ? { reason: "connection refused", durationMs: refresh, isLowerBound: false } : undefined,
     lag: refresh % 4,
     revision: refresh * 100,
     store: { usedBytes: refresh * 900, quotaBytes: 2_000_000 },
@@ -25,17 +26,17 @@ export function overviewAt(refresh: number): Overview {
   return {
     clusterId: "c1",
     ageMs: 10,
-    watchedMs: refresh * lookMs,
+    watchedMs: refresh * pollIntervalMs,
     findings:
       refresh % 2 === 0 ? [] : [{ code: "x", level: "warning", text: `Refresh ${refresh}`, advice: "type this" }],
     members,
     leaderChanges: entries.slice(0, 20).map((entry) => ({ ageMs: entry * 1_000, from: "m1", to: "m2" })),
     timeline: {
-      agesMs: entries.map((_, index) => (119 - index) * lookMs),
+      agesMs: entries.map((_, index) => (119 - index) * pollIntervalMs),
       requestsPerSecond: wave(1_000),
       latencyMs: wave(2),
-      diskSyncMs: wave(5),
-      answerMs: wave(1),
+      walFsyncMs: wave(5),
+      responseTimeMs: wave(1),
     },
   };
 }

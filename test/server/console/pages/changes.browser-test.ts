@@ -6,13 +6,13 @@ import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
-import { look } from "./browser.ts";
+import { openPage } from "./browser.ts";
 
 test("shows 'No events' only if the watch was never interrupted", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(`${server.url}keys`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}keys`);
+  const { page } = browserPage;
   const held: Route[] = [];
   await page.route("**/keys/changes?*", (route) => void held.push(route));
   await page.getByRole("button", { name: "Watch" }).click();
@@ -28,8 +28,8 @@ test("shows 'No events' only if the watch was never interrupted", async () => {
 test("distinguishes an unavailable cluster from an idle one", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(`${server.url}keys`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}keys`);
+  const { page } = browserPage;
   await page.getByRole("button", { name: "Watch" }).click();
   await page.getByText("No events since").waitFor();
   member.partition();

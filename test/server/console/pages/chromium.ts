@@ -7,6 +7,6 @@ export function findChromium(): string | undefined {
   if (named !== undefined) return named;
   return (process.env["PATH"] ?? "")
     .split(delimiter)
-    .flatMap((folder) => ["chromium", "chromium-browser", "google-chrome"].map((name) => join(folder, name)))
+    .flatMap((dir) => ["chromium", "chromium-browser", "google-chrome"].map((name) => join(dir, name)))
     .find(existsSync);
 }

@@ -4,14 +4,14 @@ import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { expectAccessible, openPage } from "./browser.ts";
 
 test("lists holders and waiters, and force-releases a lock after confirmation", async () => {
   await using member = await startTestServer();
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using empty = await look(`${server.url}coordination`);
+  await using empty = await openPage(`${server.url}coordination`);
   await empty.page.getByText("No locks or queues").waitFor();
   await expectAccessible(empty.page);
 
@@ -21,13 +21,16 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   await new Election(one, "e/leader").campaign("<i>10.0.0.1</i>");
   await new Queue(one, "q/mails").add("a");
   for (const colorScheme of ["light", "dark"] as const) {
-    await using seen = await look(`${server.url}coordination`, { colorScheme, viewport: { width: 390, height: 800 } });
-    await seen.page.getByText("<i>10.0.0.1</i>").waitFor();
-    await expectAccessible(seen.page);
+    await using browserPage = await openPage(`${server.url}coordination`, {
+      colorScheme,
+      viewport: { width: 390, height: 800 },
+    });
+    await browserPage.page.getByText("<i>10.0.0.1</i>").waitFor();
+    await expectAccessible(browserPage.page);
   }
 
-  await using seen = await look(`${server.url}coordination`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}coordination`);
+  const { page } = browserPage;
   await page.getByRole("link", { name: "q/mails" }).click();
   await page.getByText("Ready: 1").waitFor();
   await page.goBack();
@@ -36,7 +39,7 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   await holders.getByText("<b>nightly</b>").waitFor();
   await page.getByRole("region", { name: "Waiters" }).getByText("by hand").waitFor();
   await expectAccessible(page);
-  await page.getByRole("button", { name: /^Release what/ }).click();
+  await page.getByRole("button", { name: /^Release the lock/ }).click();
   const dialog = page.getByRole("dialog");
   await dialog.getByRole("radio", { name: "Revoke the holder's lease" }).click();
   await dialog.getByText(/^e\/leader\//).waitFor();

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect, op } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
-import { excuseStatus, expectAccessible, look } from "./browser.ts";
+import { expectAccessible, ignoreStatus, openPage } from "./browser.ts";
 
 const keysUrl = (url: string, query = ""): string => new URL(`keys${query}`, url).href;
 
@@ -18,8 +18,8 @@ test("navigates the key tree by mouse and keyboard, searches, and renders values
   await client.kv.put("/config/<img src=x onerror=alert(1)>\n", "<script>alert(1)</script>");
   await client.kv.put("/zone", "eu");
 
-  await using seen = await look(keysUrl(server.url));
-  const { page } = seen;
+  await using browserPage = await openPage(keysUrl(server.url));
+  const { page } = browserPage;
   await page.getByRole("treeitem", { name: "config/" }).waitFor();
   await page.getByRole("tree", { name: "Keys" }).focus();
   for (const key of ["Home", "ArrowDown", "ArrowRight"]) await page.keyboard.press(key);
@@ -40,7 +40,7 @@ test("navigates the key tree by mouse and keyboard, searches, and renders values
   await page.getByText("1 key found").waitFor();
   await expectAccessible(page);
 
-  await using narrow = await look(keysUrl(server.url, "?key=/config/checkout/limits"), {
+  await using narrow = await openPage(keysUrl(server.url, "?key=/config/checkout/limits"), {
     colorScheme: "dark",
     locale: "zh-CN",
     viewport: { width: 390, height: 800 },
@@ -55,8 +55,8 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await client.kv.put("limits", '{"burst":900}');
-  await using seen = await look(keysUrl(server.url, "?key=limits"));
-  const { page, complaints } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?key=limits"));
+  const { page, errors } = browserPage;
   await page.getByRole("button", { name: "Edit" }).click();
   await page.getByRole("textbox", { name: "New value" }).fill('{"burst":1000}');
   await client.kv.put("limits", '{"burst":900,"rate":5}');
@@ -65,7 +65,7 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   await page.getByText("Another client modified this key while").waitFor();
   await page.getByText('"rate": 5').waitFor();
   await expectAccessible(page);
-  excuseStatus(complaints, 409);
+  ignoreStatus(errors, 409);
 
   await page.getByRole("button", { name: "Keep my draft" }).click();
   assert.equal(await page.getByRole("textbox", { name: "New value" }).inputValue(), '{"burst":1000}');
@@ -75,11 +75,11 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   assert.equal((await client.kv.get("limits"))?.value, '{"burst":1000}');
 
   // The history reloads and clears its selection when the page sees the write, so wait for that first.
-  await page.getByText("3 times").waitFor();
+  await page.locator(".facts div", { hasText: "Version" }).getByText("3", { exact: true }).waitFor();
   await page.getByText("History").click();
   const first = page.getByRole("row").filter({ hasText: "created" });
   await first.getByRole("checkbox").check();
-  await page.getByRole("row").filter({ hasText: "now" }).getByRole("checkbox").check();
+  await page.getByRole("row").filter({ hasText: "current" }).getByRole("checkbox").check();
   await page.getByText('+   "burst": 1000').waitFor();
   await first.getByRole("button", { name: "Restore" }).click();
   await expectAccessible(page);
@@ -93,8 +93,8 @@ test("does not delete a key that was modified while the confirmation dialog was 
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await client.kv.put("limits", "unused");
-  await using seen = await look(keysUrl(server.url, "?key=limits"));
-  const { page, complaints } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?key=limits"));
+  const { page, errors } = browserPage;
   await page.getByRole("button", { name: "Delete" }).click();
   await client.kv.put("limits", "needed again");
   await page.getByText("needed again").waitFor();
@@ -103,7 +103,7 @@ test("does not delete a key that was modified while the confirmation dialog was 
   await answered;
   assert.equal((await client.kv.get("limits"))?.value, "needed again");
   await page.getByText("The key was modified by another client").waitFor();
-  excuseStatus(complaints, 409);
+  ignoreStatus(errors, 409);
 });
 
 test("marks a value as stale while requests fail, and reloads it on recovery", async () => {
@@ -111,8 +111,8 @@ test("marks a value as stale while requests fail, and reloads it on recovery", a
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await client.kv.put("limits", "as it was");
-  await using seen = await look(keysUrl(server.url, "?key=limits"));
-  const { page, complaints } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?key=limits"));
+  const { page, errors } = browserPage;
   await page.getByText("as it was").waitFor();
   let failing: string | undefined;
   await page.route("**/api/keys/*", (route) =>
@@ -121,13 +121,13 @@ test("marks a value as stale while requests fail, and reloads it on recovery", a
       : route.continue(),
   );
   failing = "revision";
-  await page.getByText(/What you see is .* old: no revision/).waitFor();
+  await page.getByText(/Showing data from .* ago: no revision/).waitFor();
   failing = "key";
   await client.kv.put("limits", "as it is");
-  await page.getByText(/What you see is .* old: no key/).waitFor();
+  await page.getByText(/Showing data from .* ago: no key/).waitFor();
   failing = undefined;
   await page.getByText("as it is").waitFor();
-  excuseStatus(complaints, 503);
+  ignoreStatus(errors, 503);
 });
 
 test("keeps an unsaved edit when the session expires", async () => {
@@ -139,11 +139,11 @@ test("keeps an unsaved edit when the session expires", async () => {
   await client.auth.users.grantRole("root", "root");
   await client.auth.enable();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(keysUrl(server.url, "?key=limits"));
-  const { page, complaints } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?key=limits"));
+  const { page, errors } = browserPage;
   const logIn = async (): Promise<void> => {
     const dialog = page.getByRole("dialog");
-    await dialog.getByLabel("Name").fill("root");
+    await dialog.getByLabel("Username").fill("root");
     await dialog.getByLabel("Password").fill("secret");
     await dialog.getByRole("button", { name: "Log in" }).click();
   };
@@ -159,7 +159,7 @@ test("keeps an unsaved edit when the session expires", async () => {
   await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved").waitFor();
-  excuseStatus(complaints, 401);
+  ignoreStatus(errors, 401);
 });
 
 test("creates a key and shows live events under a prefix", async () => {
@@ -167,8 +167,8 @@ test("creates a key and shows live events under a prefix", async () => {
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await client.kv.put("/app/a", "1");
-  await using seen = await look(keysUrl(server.url, "?folder=/app/"));
-  const { page, complaints } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?prefix=/app/"));
+  const { page, errors } = browserPage;
   await page.getByRole("button", { name: "Watch" }).click();
   await page.getByText("No events since").waitFor();
   await client.kv.put("/app/a", "<b>2</b>");
@@ -176,18 +176,18 @@ test("creates a key and shows live events under a prefix", async () => {
   await client.kv.delete("/app/a");
   const changes = page.getByRole("list").filter({ hasText: "deleted" });
   await changes.getByText("deleted").waitFor();
-  assert.match(await changes.innerText(), /^deleted.*written.*<b>2<\/b>/s);
+  assert.match(await changes.innerText(), /^deleted.*updated.*<b>2<\/b>/s);
   await expectAccessible(page);
 
   await page.getByRole("button", { name: "New key" }).click();
   const dialog = page.getByRole("dialog");
-  const name = dialog.getByRole("textbox", { name: "Name" });
+  const name = dialog.getByRole("textbox", { name: /^Key/ });
   assert.equal(await name.inputValue(), "/app/");
   await name.fill("/apart");
   await dialog.getByRole("textbox", { name: "Value" }).fill("3");
   await dialog.getByRole("button", { name: "Create" }).click();
   await dialog.getByText("The key already exists").waitFor();
-  excuseStatus(complaints, 409);
+  ignoreStatus(errors, 409);
   await name.fill("/app/new");
   await dialog.getByRole("button", { name: "Create" }).click();
   await page.getByRole("heading", { name: "/app/new" }).waitFor();
@@ -204,8 +204,8 @@ test("deletes a prefix after showing its key count", async () => {
     .txn()
     .then(...puts, op.put("/older", "x"))
     .commit();
-  await using seen = await look(keysUrl(server.url, "?folder=/old/"));
-  const { page } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?prefix=/old/"));
+  const { page } = browserPage;
   await page.getByRole("button", { name: "Delete prefix" }).click();
   await page.getByRole("heading", { name: "Delete 100 keys?" }).waitFor();
   await expectAccessible(page);
@@ -220,11 +220,11 @@ test("deletes a prefix after showing its key count", async () => {
 test("a read-only console shows no editing controls", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
-  await using server = await startConsole({ endpoints: member.endpoint, mayWrite: false });
+  await using server = await startConsole({ endpoints: member.endpoint, canWrite: false });
   await client.kv.put("/a/b", "1");
   await client.kv.put("/a/b", "2");
-  await using seen = await look(keysUrl(server.url, "?key=/a/b"));
-  const { page } = seen;
+  await using browserPage = await openPage(keysUrl(server.url, "?key=/a/b"));
+  const { page } = browserPage;
   await page.getByText("History").click();
   await page.getByRole("row").filter({ hasText: "created" }).waitFor();
   for (const name of ["Edit", "Delete", "New key", "Restore"]) {
@@ -237,8 +237,8 @@ test("exports keys to a file and imports them after a preview", async () => {
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   for (const name of ["a", "b", "c"]) await client.kv.put(`/app/${name}`, `value of ${name}`);
-  await using seen = await look(keysUrl(server.url));
-  const { page } = seen;
+  await using browserPage = await openPage(keysUrl(server.url));
+  const { page } = browserPage;
   const downloading = page.waitForEvent("download");
   await page.getByRole("link", { name: "YAML" }).click();
   const file = await (await downloading).path();

@@ -4,14 +4,14 @@ import { Mutex, openSession } from "../../../../recipes/index.ts";
 import { connect, formatLeaseId } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { expectAccessible, openPage } from "./browser.ts";
 
 test("finds a lease by key prefix and revokes it after listing its keys", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(`${server.url}leases`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}leases`);
+  const { page } = browserPage;
   await page.getByRole("heading", { name: "No leases" }).waitFor();
   await expectAccessible(page);
 
@@ -50,9 +50,12 @@ test("a read-only console shows no revoke button", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await client.lease.grant({ ttl: "60s" });
-  await using server = await startConsole({ endpoints: member.endpoint, mayWrite: false });
-  await using seen = await look(`${server.url}leases`, { locale: "zh-CN", viewport: { width: 390, height: 800 } });
-  await seen.page.getByText("租约总数：1").waitFor();
-  assert.equal(await seen.page.getByRole("button", { name: "撤销" }).count(), 0);
-  await expectAccessible(seen.page);
+  await using server = await startConsole({ endpoints: member.endpoint, canWrite: false });
+  await using browserPage = await openPage(`${server.url}leases`, {
+    locale: "zh-CN",
+    viewport: { width: 390, height: 800 },
+  });
+  await browserPage.page.getByText("租约总数：1").waitFor();
+  assert.equal(await browserPage.page.getByRole("button", { name: "撤销" }).count(), 0);
+  await expectAccessible(browserPage.page);
 });

@@ -5,13 +5,13 @@ import type { Page } from "playwright-core";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { sleep } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
-import { look } from "./browser.ts";
+import { openPage } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
 
 /** Each step simulates five seconds. */
 const stepsInAnHour = 720;
 const stepsOfWarmUp = 100;
-const growthMaxBytes = 500_000;
+const maxGrowthBytes = 500_000;
 
 /**
  * Updates wait for `nextStep`, so the page is paused during a measurement. Otherwise temporary objects would count as
@@ -19,21 +19,21 @@ const growthMaxBytes = 500_000;
  */
 const stepping = `{
   let steps = 0;
-  let stepsMax = 0;
+  let maxSteps = 0;
   let goOn;
   window.nextStep = async () => {
-    if (steps === stepsMax) await new Promise((resolve) => { goOn = resolve; });
+    if (steps === maxSteps) await new Promise((resolve) => { goOn = resolve; });
     return steps++;
   };
-  window.allowSteps = (more) => { stepsMax += more; goOn?.(); goOn = undefined; };
-  window.isStanding = () => goOn !== undefined;
+  window.allowSteps = (more) => { maxSteps += more; goOn?.(); goOn = undefined; };
+  window.isPaused = () => goOn !== undefined;
 }`;
 
 async function expectFlat(page: Page, context: TestContext): Promise<void> {
   const devtools = await page.context().newCDPSession(page);
   const measureAfter = async (steps: number): Promise<{ readonly bytes: number; readonly nodes: number }> => {
     await page.evaluate(`allowSteps(${steps})`);
-    while (!(await page.evaluate("isStanding()"))) await sleep(50);
+    while (!(await page.evaluate("isPaused()"))) await sleep(50);
     // Removed DOM nodes are retained until the next frame is rendered.
     await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
     await devtools.send("HeapProfiler.collectGarbage");
@@ -46,15 +46,15 @@ async function expectFlat(page: Page, context: TestContext): Promise<void> {
   await devtools.detach();
   const figures = `heap grew from ${before.bytes} to ${after.bytes} bytes, DOM from ${before.nodes} to ${after.nodes} nodes`;
   context.diagnostic(figures);
-  assert(after.bytes - before.bytes < growthMaxBytes, figures);
+  assert(after.bytes - before.bytes < maxGrowthBytes, figures);
   assert(after.nodes < before.nodes * 1.5, figures);
 }
 
 test("the overview does not leak memory over a simulated hour", async (context) => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look("about:blank");
-  const { page } = seen;
+  await using browserPage = await openPage("about:blank");
+  const { page } = browserPage;
   const answers = Array.from({ length: 60 }, (_, refresh) => JSON.stringify(overviewAt(refresh)));
   // Run timers 1000 times faster and stub the API, so that refreshes run back to back.
   await page.addInitScript(`${stepping} {
@@ -72,8 +72,8 @@ test("the overview does not leak memory over a simulated hour", async (context) 
 test("the live events panel does not leak memory over a simulated hour", async (context) => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look("about:blank");
-  const { page } = seen;
+  await using browserPage = await openPage("about:blank");
+  const { page } = browserPage;
   // Simulate four new keys per second, and tick the page's clock on each step.
   await page.addInitScript(`${stepping} {
     let tick;

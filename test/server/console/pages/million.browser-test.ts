@@ -6,17 +6,17 @@ import { type Client, connect, op } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { expectAccessible, openPage } from "./browser.ts";
 
-const keysAtOnce = 5_000;
+const keysPerTxn = 5_000;
 
 /** 800,000 keys share one prefix; the rest are spread over 10,000 similarly named prefixes. */
 const nameOf = (index: number): string =>
   index < 800_000 ? `/flat/item-${index}` : `/folders/service-${Math.floor(index / 20)}/${index % 20}`;
 
 async function fill(client: Client): Promise<void> {
-  for (let start = 0; start < 1_000_000; start += keysAtOnce) {
-    const puts = Array.from({ length: keysAtOnce }, (_, offset) => op.put(nameOf(start + offset), "1"));
+  for (let start = 0; start < 1_000_000; start += keysPerTxn) {
+    const puts = Array.from({ length: keysPerTxn }, (_, offset) => op.put(nameOf(start + offset), "1"));
     await client
       .txn()
       .then(...puts)
@@ -26,12 +26,12 @@ async function fill(client: Client): Promise<void> {
 }
 
 test("browses and searches a million keys", async (context) => {
-  await using member = await startTestServer({ settings: { maxTxnOps: keysAtOnce, maxRequestBytes: 2 ** 24 } });
+  await using member = await startTestServer({ settings: { maxTxnOps: keysPerTxn, maxRequestBytes: 2 ** 24 } });
   await using client = await connect({ endpoints: member.endpoint, requestTimeout: "60s" });
   await fill(client);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look("about:blank");
-  const { page } = seen;
+  await using browserPage = await openPage("about:blank");
+  const { page } = browserPage;
   const row = (name: string) => page.getByRole("treeitem", { name, exact: true });
   // Measures from navigation until the content is visible, excluding browser startup.
   const open = async (path: string, wanted: Locator): Promise<void> => {
@@ -52,7 +52,7 @@ test("browses and searches a million keys", async (context) => {
   await row("flat/").waitFor();
   assert.ok((await page.getByRole("treeitem").count()) < 100, "rows outside the viewport are rendered");
   await row("flat/").click();
-  await row("folders/").click();
+  await row("prefixes/").click();
   await row("service-40000/").waitFor();
   await expectAccessible(page);
 

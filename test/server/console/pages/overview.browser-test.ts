@@ -5,30 +5,33 @@ import { startTestServer } from "../../../../server/testing/index.ts";
 import { rejection } from "../../../sdk/harness.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { expectAccessible, openPage } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
 
 test("renders the overview in both themes and languages, and on a narrow screen", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
   for (const colorScheme of ["light", "dark"] as const) {
-    await using seen = await look(server.url, { colorScheme, viewport: { width: 390, height: 800 } });
-    const { page } = seen;
+    await using browserPage = await openPage(server.url, { colorScheme, viewport: { width: 390, height: 800 } });
+    const { page } = browserPage;
     await page.getByRole("row", { name: /leader/ }).waitFor();
-    await page.getByRole("img", { name: /^Requests a second: .* now, between/ }).waitFor();
+    await page.getByRole("img", { name: /^Request rate: .* now, between/ }).waitFor();
     await expectAccessible(page);
-    assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "the page does not overflow horizontally");
+    assert(
+      await page.evaluate("document.documentElement.scrollWidth <= innerWidth"),
+      "the page does not overflow horizontally",
+    );
   }
-  await using seen = await look(server.url, { locale: "zh-CN" });
-  await seen.page.getByRole("heading", { name: "概览" }).waitFor();
-  await seen.page.getByRole("row", { name: /领导者/ }).waitFor();
+  await using browserPage = await openPage(server.url, { locale: "zh-CN" });
+  await browserPage.page.getByRole("heading", { name: "概览" }).waitFor();
+  await browserPage.page.getByRole("row", { name: /领导者/ }).waitFor();
 });
 
 test("charts are aligned below their scales regardless of caption height", async () => {
   await using member = await startTestServer();
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look("about:blank", { viewport: { width: 960, height: 800 } });
-  const { page } = seen;
+  await using browserPage = await openPage("about:blank", { viewport: { width: 960, height: 800 } });
+  const { page } = browserPage;
   await page.route("**/api/overview", (route) => route.fulfill({ json: overviewAt(0) }));
   await page.goto(server.url);
   const boxesOf = (selector: string) =>
@@ -44,13 +47,13 @@ test("reports failed members and the loss of quorum", async () => {
   const members = await target.startCluster(3);
   try {
     await using server = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
-    await using seen = await look(server.url);
-    const { page } = seen;
+    await using browserPage = await openPage(server.url);
+    const { page } = browserPage;
     await page.getByText("3 of 3", { exact: true }).waitFor();
     await page.getByText("failure tolerance: 1").waitFor();
     await members[2]!.kill();
     await page.getByText("m3 does not answer").waitFor();
-    await page.getByRole("row", { name: /m3 No answer/ }).waitFor();
+    await page.getByRole("row", { name: /m3 Unreachable/ }).waitFor();
     await page.getByText("failure tolerance: 0").waitFor();
     await expectAccessible(page);
     // Without quorum writes fail, and the page must show why.
@@ -59,7 +62,7 @@ test("reports failed members and the loss of quorum", async () => {
     await page.getByText("quorum lost").waitFor();
     // A console that starts after quorum was lost must show it too.
     await using lateServer = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
-    await using late = await look(lateServer.url);
+    await using late = await openPage(lateServer.url);
     await late.page.getByText("quorum lost").waitFor();
     await members[0]!.kill();
     await page.getByText("m1 does not answer").waitFor();
@@ -77,9 +80,9 @@ test("shows a NOSPACE alarm with the command that clears it", async () => {
   };
   assert.match((await rejection(fill())).message, /space/);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(server.url);
-  const { page } = seen;
+  await using browserPage = await openPage(server.url);
+  const { page } = browserPage;
   await page.getByRole("alert").filter({ hasText: "NOSPACE" }).getByText("quorate alarm disarm").waitFor();
-  await page.getByRole("meter", { name: "Store" }).waitFor();
+  await page.getByRole("meter", { name: "DB size" }).waitFor();
   await expectAccessible(page);
 });

@@ -9,7 +9,7 @@ import { startConsole } from "../console.ts";
 import { findChromium } from "./chromium.ts";
 import { openShop } from "./shop.ts";
 
-const folder = join(repositoryRoot, "docs/images");
+const dir = join(repositoryRoot, "docs/images");
 const chartMs = 65_000;
 
 const pictures = [
@@ -33,7 +33,7 @@ try {
   const first = await browser.newPage();
   await first.goto(server.url);
   await first.waitForTimeout(chartMs);
-  mkdirSync(folder, { recursive: true });
+  mkdirSync(dir, { recursive: true });
   for (const { name, path, colorScheme } of pictures) {
     const context = await browser.newContext({
       colorScheme,
@@ -45,7 +45,7 @@ try {
     await page.goto(new URL(path, server.url).href);
     if (path === "overview") await page.getByText("The cluster is healthy").waitFor();
     await page.waitForTimeout(3_000);
-    await page.screenshot({ path: join(folder, `${name}.png`) });
+    await page.screenshot({ path: join(dir, `${name}.png`) });
     await context.close();
   }
   await browser.close();

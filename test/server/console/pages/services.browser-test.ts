@@ -5,7 +5,7 @@ import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { expectAccessible, openPage } from "./browser.ts";
 
 const markup = "<img src=x onerror=document.title='run'>";
 
@@ -14,7 +14,7 @@ test("filters services while typing and renders untrusted names as text", async 
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   const registry = new Registry(client);
-  await using empty = await look(`${server.url}services`);
+  await using empty = await openPage(`${server.url}services`);
   await empty.page.getByText("No services registered").waitFor();
   await expectAccessible(empty.page);
 
@@ -23,19 +23,26 @@ test("filters services while typing and renders untrusted names as text", async 
   await registry.register({ service: "n".repeat(5_000), address: "a:1" });
   await registry.register({ service: "shop/cart", address: "a:1", zone: "eu-1", metadata: { version: "2.0" } });
   for (const colorScheme of ["light", "dark"] as const) {
-    await using seen = await look(`${server.url}services`, { colorScheme, viewport: { width: 390, height: 800 } });
-    const { page } = seen;
+    await using browserPage = await openPage(`${server.url}services`, {
+      colorScheme,
+      viewport: { width: 390, height: 800 },
+    });
+    const { page } = browserPage;
     await page.getByRole("link", { name: markup }).waitFor();
     await expectAccessible(page);
     const expectNoWider = async () =>
-      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, "the page does not overflow horizontally");
+      assert.equal(
+        await page.evaluate("document.documentElement.scrollWidth"),
+        390,
+        "the page does not overflow horizontally",
+      );
     await expectNoWider();
     await page.goto(`${server.url}services/${"n".repeat(5_000)}`);
     await page.getByRole("button", { name: "a:1", exact: true }).waitFor();
     await expectNoWider();
   }
-  await using seen = await look(`${server.url}services`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}services`);
+  const { page } = browserPage;
   await page.getByText("<b>1</b>").waitFor();
   const table = page.getByRole("region", { name: "Registered services" });
   const isWhole = await table.evaluate(({ scrollWidth, clientWidth }) => scrollWidth <= clientWidth);
@@ -64,13 +71,13 @@ test("moves an instance whose lease ends to the list of removed instances", asyn
   const value = JSON.stringify({ Op: 0, Addr: "b:1", Metadata: null });
   await client.kv.put("s/t/b:1", value, { leaseId: lease.id });
 
-  await using seen = await look(`${server.url}services/s/t`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}services/s/t`);
+  const { page } = browserPage;
   const instances = page.getByRole("table", { name: "Instance status" });
   await instances.getByRole("row", { name: "b:1" }).waitFor();
   await client.lease.revoke(lease.id);
   await instances.getByRole("row", { name: "b:1" }).waitFor({ state: "detached" });
-  await page.getByRole("row", { name: /b:1 Vanished/ }).waitFor();
+  await page.getByRole("row", { name: /b:1 Expired or deleted/ }).waitFor();
   await instances.getByRole("row", { name: "a:1" }).waitFor();
   await expectAccessible(page);
 });
@@ -80,8 +87,8 @@ test("drains and resumes an instance; a read-only console shows no drain button"
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
   await using registration = await new Registry(client).register({ service: "s", address: "a:1" });
-  await using seen = await look(`${server.url}services/s`);
-  const { page } = seen;
+  await using browserPage = await openPage(`${server.url}services/s`);
+  const { page } = browserPage;
   await page.getByRole("button", { name: "Drain a:1" }).click();
   const dialog = page.getByRole("dialog");
   await dialog.getByText("This is the last instance").waitFor();
@@ -94,8 +101,8 @@ test("drains and resumes an instance; a read-only console shows no drain button"
   await page.getByRole("button", { name: "Drain a:1" }).waitFor();
   assert.equal(registration.state, "registered");
 
-  await using looking = await startConsole({ endpoints: member.endpoint, mayWrite: false });
-  await using shown = await look(`${looking.url}services/s`, { locale: "zh-CN" });
+  await using looking = await startConsole({ endpoints: member.endpoint, canWrite: false });
+  await using shown = await openPage(`${looking.url}services/s`, { locale: "zh-CN" });
   await shown.page.getByRole("button", { name: "a:1", exact: true }).waitFor();
   assert.equal(await shown.page.getByRole("button", { name: "摘除" }).count(), 0);
 });
@@ -104,13 +111,13 @@ test("hidden tabs release their connections and catch up when shown", async () =
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
-  await using seen = await look(`${server.url}services`);
+  await using browserPage = await openPage(`${server.url}services`);
   // A headless browser reports every tab as visible, so override `document.hidden`.
   const setHidden = (isHidden: boolean): string => `{
     Object.defineProperty(document, "hidden", { value: ${isHidden}, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   }`;
-  let tab = seen.page;
+  let tab = browserPage.page;
   for (let count = 0; count < 6; count++) {
     await tab.getByText("No services registered").waitFor();
     await tab.evaluate(setHidden(true));
@@ -118,6 +125,6 @@ test("hidden tabs release their connections and catch up when shown", async () =
     await tab.goto(`${server.url}services`);
   }
   await new Registry(client).register({ service: "shop/cart", address: "a:1" });
-  await seen.page.evaluate(setHidden(false));
-  await seen.page.getByRole("link", { name: "shop/cart" }).waitFor();
+  await browserPage.page.evaluate(setHidden(false));
+  await browserPage.page.getByRole("link", { name: "shop/cart" }).waitFor();
 });

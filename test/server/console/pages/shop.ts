@@ -43,10 +43,13 @@ export async function openShop(endpoints: readonly string[]): Promise<Shop> {
   await new Elections(client, { session: first! }).campaign("leaders/reports", "reports-1");
   await new Semaphore(client, "limits/exports", { permits: 2, session: second! }).acquire();
   const queue = new Queue(client, "jobs/invoices");
-  for (let order = 1_001; order <= 1_005; order++) await queue.add(`order ${order}`);
+  for (let request = 1_001; request <= 1_005; request++) await queue.add(`order ${request}`);
   for (const [key, value] of Object.entries(settings)) await client.kv.put(key, JSON.stringify(value, null, 2));
-  for (let order = 1_001; order <= 1_200; order++) {
-    await client.kv.put(`orders/2026/${order}`, JSON.stringify({ order, state: order < 1_190 ? "shipped" : "paid" }));
+  for (let request = 1_001; request <= 1_200; request++) {
+    await client.kv.put(
+      `orders/2026/${request}`,
+      JSON.stringify({ request, state: request < 1_190 ? "shipped" : "paid" }),
+    );
   }
   const ending = new AbortController();
   const busy = work(client, ending.signal);
@@ -66,7 +69,10 @@ async function work(client: Client, signal: AbortSignal): Promise<void> {
     const key = `orders/2026/${1_190 + (turn % 10)}`;
     const reads = Math.round(12 + 8 * Math.sin(turn / 20));
     await Promise.all(Array.from({ length: reads }, () => client.kv.get(key)));
-    await client.kv.put(key, JSON.stringify({ order: 1_190 + (turn % 10), state: turn % 2 === 0 ? "packed" : "paid" }));
+    await client.kv.put(
+      key,
+      JSON.stringify({ request: 1_190 + (turn % 10), state: turn % 2 === 0 ? "packed" : "paid" }),
+    );
     await sleep(100);
   }
 }

@@ -1,6 +1,6 @@
 // Lists locks, elections, semaphores and queues, or shows the one that the URL names.
 import type { JSX } from "preact";
-import type { Coordination, OwnedRow, Party, QueueRow } from "../../../shared/coordination.ts";
+import type { ContenderInfo, Coordination, LockRow, QueueRow } from "../../../shared/coordination.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
@@ -11,25 +11,25 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
-import { OwnedPage } from "./owned-page.tsx";
-import { HeldFor, kindName, Who } from "./party.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { ContenderName, HeldFor, kindName } from "./contender.tsx";
+import { LockPage } from "./lock-page.tsx";
 import { QueuePage } from "./queue-page.tsx";
 
 const text = texts({
   en: {
     title: "Coordination",
     search: "Search names and holders",
-    owned: "Locks, elections and semaphores",
-    ownedCaption: "Holders and waiters",
+    locks: "Locks, elections and semaphores",
+    locksCaption: "Holders and waiters",
     queues: "Queues",
     queuesCaption: "Item counts by queue",
     name: "Name",
-    kind: "Kind",
+    kind: "Type",
     holder: "Holder",
     more: (n: string) => `and ${n} more`,
     heldFor: "Held for",
-    waiting: "Waiting",
+    waiting: "Waiters",
     longest: (age: string) => `longest wait: ${age}`,
     permits: (held: string, all: string) => `${held} of ${all} permits`,
     ready: "Ready",
@@ -47,8 +47,8 @@ const text = texts({
   zh: {
     title: "协调",
     search: "搜索名称和持有者",
-    owned: "锁、选举和信号量",
-    ownedCaption: "持有者和等待者",
+    locks: "锁、选举和信号量",
+    locksCaption: "持有者和等待者",
     queues: "队列",
     queuesCaption: "各队列的任务数",
     name: "名称",
@@ -74,57 +74,57 @@ const text = texts({
 });
 
 const refreshMs = 2_000;
-const rowsMax = 300;
+const maxRows = 300;
 
 /** `rest` is the lock name, split at slashes. */
 export function CoordinationPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
   const queue = query.value.get("queue");
   if (queue !== null) return <QueuePage name={queue} />;
-  return rest.length === 0 ? <Overview /> : <OwnedPage name={rest.join("/")} />;
+  return rest.length === 0 ? <Overview /> : <LockPage name={rest.join("/")} />;
 }
 
 function Overview(): JSX.Element {
-  const { value, error, loadedAtMs } = useLoaded<Coordination>("/coordination", { everyMs: refreshMs });
+  const { value, error, loadedAtMs } = useLoaded<Coordination>("/coordination", { intervalMs: refreshMs });
   const search = query.value.get("search") ?? "";
   const setSearch = (words: string): void =>
     navigate(`/coordination${words === "" ? "" : `?search=${encodeURIComponent(words)}`}`, { replace: true });
   const matches = matcherOf(search);
-  const owned = (value?.owned ?? []).filter((row) => matches(textOf(row)));
+  const locks = (value?.locks ?? []).filter((row) => matches(textOf(row)));
   const queues = (value?.queues ?? []).filter(({ name }) => matches(name));
-  const isEmpty = value !== undefined && value.owned.length + value.queues.length === 0;
+  const isEmpty = value !== undefined && value.locks.length + value.queues.length === 0;
   const t = text();
   return (
     <Page title={t.title} actions={<SearchField label={t.search} value={search} onSearch={setSearch} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {isEmpty && <EmptyState title={t.none} hint={t.noneHint} command="quorate lock my-lock -- sleep 30" />}
-      {value !== undefined && !isEmpty && owned.length + queues.length === 0 && (
+      {value !== undefined && !isEmpty && locks.length + queues.length === 0 && (
         <EmptyState title={t.noMatch}>
           <button type="button" onClick={() => setSearch("")}>
             {t.clear}
           </button>
         </EmptyState>
       )}
-      {owned.length > 0 && <OwnedTable rows={owned.slice(0, rowsMax)} passedMs={now.value - loadedAtMs} />}
-      {queues.length > 0 && <QueueTable rows={queues.slice(0, rowsMax)} />}
-      {value !== undefined && (value.isCut || owned.length > rowsMax) && <small>{t.cut}</small>}
+      {locks.length > 0 && <LockTable rows={locks.slice(0, maxRows)} elapsedMs={now.value - loadedAtMs} />}
+      {queues.length > 0 && <QueueTable rows={queues.slice(0, maxRows)} />}
+      {value !== undefined && (value.isTruncated || locks.length > maxRows) && <small>{t.cut}</small>}
       {value?.isHidden && <small>{t.hidden}</small>}
     </Page>
   );
 }
 
-const textOf = ({ name, kind, holders }: OwnedRow): string =>
+const textOf = ({ name, kind, holders }: LockRow): string =>
   [name, kindName(kind), ...holders.flatMap(wordsOf)].join(" ");
 
-const wordsOf = ({ host, label, value, leaseId }: Party): readonly string[] =>
+const wordsOf = ({ host, label, value, leaseId }: ContenderInfo): readonly string[] =>
   [host, label, value, leaseId].filter((word) => word !== undefined);
 
-function OwnedTable({ rows, passedMs: ms }: { readonly rows: readonly OwnedRow[]; readonly passedMs: number }) {
-  const passedMs = Math.max(0, ms);
+function LockTable({ rows, elapsedMs: ms }: { readonly rows: readonly LockRow[]; readonly elapsedMs: number }) {
+  const elapsedMs = Math.max(0, ms);
   const t = text();
   return (
-    <Section title={t.owned}>
+    <Section title={t.locks}>
       <DataTable
-        caption={t.ownedCaption}
+        caption={t.locksCaption}
         rows={rows}
         keyOf={({ kind, name }) => `${kind} ${name}`}
         columns={[
@@ -132,7 +132,7 @@ function OwnedTable({ rows, passedMs: ms }: { readonly rows: readonly OwnedRow[]
             title: t.name,
             cell: ({ name }) => (
               <Link to={pathTo("coordination", name)}>
-                <Word>{name}</Word>
+                <TruncatedText>{name}</TruncatedText>
               </Link>
             ),
           },
@@ -141,21 +141,21 @@ function OwnedTable({ rows, passedMs: ms }: { readonly rows: readonly OwnedRow[]
           {
             title: t.heldFor,
             isMinor: true,
-            cell: ({ holders: [first] }) => first !== undefined && <HeldFor party={first} passedMs={passedMs} />,
+            cell: ({ holders: [first] }) => first !== undefined && <HeldFor contender={first} elapsedMs={elapsedMs} />,
           },
-          { title: t.waiting, cell: (row) => <Waiting row={row} passedMs={passedMs} /> },
+          { title: t.waiting, cell: (row) => <Waiting row={row} elapsedMs={elapsedMs} /> },
         ]}
       />
     </Section>
   );
 }
 
-function Holders({ row: { holders, held, permits } }: { readonly row: OwnedRow }): JSX.Element {
+function Holders({ row: { holders, held, permits } }: { readonly row: LockRow }): JSX.Element {
   const [first] = holders;
   const t = text();
   return (
     <>
-      {first !== undefined && <Who party={first} />}
+      {first !== undefined && <ContenderName contender={first} />}
       {permits !== undefined ? (
         <span class="sub">{t.permits(count(held), count(permits))}</span>
       ) : (
@@ -165,14 +165,14 @@ function Holders({ row: { holders, held, permits } }: { readonly row: OwnedRow }
   );
 }
 
-function Waiting({ row, passedMs }: { readonly row: OwnedRow; readonly passedMs: number }): JSX.Element {
+function Waiting({ row, elapsedMs }: { readonly row: LockRow; readonly elapsedMs: number }): JSX.Element {
   const { waiting, longestWaitMs } = row;
   if (waiting === 0) return <>—</>;
   return (
     <>
       {count(waiting)}
       {longestWaitMs !== undefined && (
-        <span class="sub minor">{text().longest(duration(longestWaitMs + passedMs))}</span>
+        <span class="sub minor">{text().longest(duration(longestWaitMs + elapsedMs))}</span>
       )}
     </>
   );
@@ -191,7 +191,7 @@ function QueueTable({ rows }: { readonly rows: readonly QueueRow[] }): JSX.Eleme
             title: t.name,
             cell: ({ name }) => (
               <Link to={`/coordination?queue=${encodeURIComponent(name)}`}>
-                <Word>{name}</Word>
+                <TruncatedText>{name}</TruncatedText>
               </Link>
             ),
           },

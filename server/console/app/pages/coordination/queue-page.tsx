@@ -4,7 +4,7 @@ import { texts } from "../../lib/language.ts";
 import { Link } from "../../lib/router.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: { coordination: "Coordination", kind: "Queue", state: "Status" },
@@ -20,7 +20,7 @@ export function QueuePage({ name }: { readonly name: string }): JSX.Element {
           <span class="trail">
             <Link to="/coordination">{t.coordination}</Link> /{" "}
           </span>
-          <Word>{name}</Word> <Badge>{t.kind}</Badge>
+          <TruncatedText>{name}</TruncatedText> <Badge>{t.kind}</Badge>
         </>
       }
     >

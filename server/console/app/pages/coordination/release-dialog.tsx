@@ -1,23 +1,24 @@
 // Confirmation dialog for a forced release. Lists the other keys that revoking the lease would delete.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Party, ReleaseRequest } from "../../../shared/coordination.ts";
+import type { ContenderInfo, ReleaseRequest } from "../../../shared/coordination.ts";
 import type { LeaseView } from "../../../shared/leases.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { pathTo } from "../../lib/router.tsx";
-import { useSending } from "../../lib/use-mutation.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { Dialog } from "../../ui/dialog.tsx";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "../leases/key-list.tsx";
-import { Who } from "./party.tsx";
+import { ContenderName } from "./contender.tsx";
 
 const text = texts({
   en: {
     title: "Force release",
-    danger: "The holder may still be running. The next waiter acquires the lock immediately, so both may act as the holder.",
+    danger:
+      "The holder may still be running. The next waiter acquires the lock immediately, so both may act as the holder.",
     scope: "Scope",
     key: (name: string) => `Release only ${name}`,
     keyHint: "The holder is notified immediately that it lost the lock. Its other keys are not affected.",
@@ -34,7 +35,7 @@ const text = texts({
     title: "强制释放",
     danger: "持有者可能仍在运行。下一个等待者会立即获得锁，两者可能同时以持有者身份工作。",
     scope: "范围",
-    key: (name) => `仅 ${name}`,
+    key: (name) => `仅释放 ${name}`,
     keyHint: "持有者会立即收到锁丢失的通知，其他键不受影响。",
     keyHintOthers: "该客户端可能没有监视自己的键，因此可能无法察觉锁已丢失。",
     lease: "撤销持有者的租约",
@@ -49,24 +50,24 @@ const text = texts({
 
 export interface ReleaseDialogProps {
   readonly name: string;
-  readonly party: Party;
+  readonly contender: ContenderInfo;
   readonly onClose: () => void;
 }
 
-export function ReleaseDialog({ name, party, onClose }: ReleaseDialogProps): JSX.Element {
-  const { key, token, leaseId, host } = party;
+export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps): JSX.Element {
+  const { key, token, leaseId, host } = contender;
   const lease = useLoaded<LeaseView>(pathTo("leases", leaseId));
   // Only the Quorate recipes store holder metadata, and they always watch their lock key.
   const isWatching = host !== undefined;
   const [scope, setScope] = useState<ReleaseRequest["scope"]>(isWatching ? "key" : "lease");
-  const { isBusy, error, send } = useSending();
+  const { isBusy, error, send } = useMutation();
   const keys = (lease.value?.keys ?? []).filter((other) => other.key !== key);
   // The count is unknown if the user cannot read all attached keys.
   const keyCount = lease.value?.keyCount === undefined ? undefined : lease.value.keyCount - 1;
   const t = text();
   const release = async (): Promise<void> => {
-    const order: ReleaseRequest = { key, token, leaseId, scope };
-    if (!(await send("/coordination/release", order))) return;
+    const request: ReleaseRequest = { key, token, leaseId, scope };
+    if (!(await send("/coordination/release", request))) return;
     toast(t.done);
     onClose();
   };
@@ -74,7 +75,7 @@ export function ReleaseDialog({ name, party, onClose }: ReleaseDialogProps): JSX
     <Dialog title={t.title} onClose={onClose}>
       <div class="stack">
         <div>
-          <Who party={party} />
+          <ContenderName contender={contender} />
         </div>
         <Notice level="warning">{t.danger}</Notice>
         <fieldset class="options">
@@ -97,7 +98,7 @@ export function ReleaseDialog({ name, party, onClose }: ReleaseDialogProps): JSX
           </label>
         </fieldset>
         {scope === "lease" && lease.value !== undefined && <KeyList lease={{ ...lease.value, keys, keyCount }} />}
-        <Trouble error={lease.error ?? error} loadedAtMs={0} />
+        <ErrorNotice error={lease.error ?? error} loadedAtMs={0} />
         <div class="actions">
           <button
             type="button"

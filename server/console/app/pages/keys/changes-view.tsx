@@ -1,15 +1,15 @@
 // Shows live watch events under a prefix, newest first.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { ChangeNews, KeyChange, KeyId } from "../../../shared/keys.ts";
+import type { KeyChange, KeyId, WatchUpdate } from "../../../shared/keys.ts";
 import { texts } from "../../lib/language.ts";
-import { useLines } from "../../lib/load.ts";
+import { useStream } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
-import { toKey } from "./places.ts";
+import { toKey } from "./urls.ts";
 
 const text = texts({
   en: {
@@ -18,10 +18,10 @@ const text = texts({
     stop: "Stop watching",
     hint: "Start a watch to see changes to these keys in real time.",
     beginning: "Connecting…",
-    away: "The cluster is unavailable. Missed events will appear when it recovers.",
+    unavailable: "The cluster is unavailable. Missed events will appear when it recovers.",
     interrupted: "The watch was interrupted. Some events may be missing.",
     waiting: "No events since the watch started.",
-    kinds: { create: "created", update: "written", delete: "deleted" },
+    kinds: { create: "created", update: "updated", delete: "deleted" },
     ago: (time: string) => `${time} ago`,
     left: (changes: number) => `Events dropped because of the high write rate: ${count(changes)}`,
   },
@@ -31,7 +31,7 @@ const text = texts({
     stop: "停止监视",
     hint: "开始监视后，可实时查看这些键的变更。",
     beginning: "正在连接……",
-    away: "集群不可用。错过的事件将在恢复后显示。",
+    unavailable: "集群不可用。错过的事件将在恢复后显示。",
     interrupted: "监视曾中断，部分事件可能缺失。",
     waiting: "开始监视以来没有事件。",
     kinds: { create: "创建", update: "更新", delete: "删除" },
@@ -40,7 +40,7 @@ const text = texts({
   },
 });
 
-const changesMax = 200;
+const maxChanges = 200;
 
 interface SeenChange extends KeyChange {
   /** When the browser received the event. */
@@ -61,15 +61,15 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
   const [isOn, setOn] = useState(false);
   const [seen, setSeen] = useState(nothing);
   const path = isOn ? `/keys/changes?${new URLSearchParams({ prefix })}` : undefined;
-  const error = useLines<ChangeNews>(path, {
+  const error = useStream<WatchUpdate>(path, {
     onStart: () => setSeen((old) => ({ ...old, starts: old.starts + 1 })),
-    onLine: ({ changes, left, isLive }) => {
+    onMessage: ({ changes, left, isLive }) => {
       const atMs = Date.now();
       const newest = changes.toReversed().map((change) => ({ ...change, atMs }));
       setSeen((old) => ({
         ...old,
         isLive,
-        changes: [...newest, ...old.changes].slice(0, changesMax),
+        changes: [...newest, ...old.changes].slice(0, maxChanges),
         left: old.left + left,
       }));
     },
@@ -88,8 +88,8 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
         </button>
       }
     >
-      {isOn && <Trouble error={error} loadedAtMs={0} />}
-      {isOn && !seen.isLive && <Notice level="warning">{text().away}</Notice>}
+      {isOn && <ErrorNotice error={error} loadedAtMs={0} />}
+      {isOn && !seen.isLive && <Notice level="warning">{text().unavailable}</Notice>}
       {seen.starts > 1 && <Notice level="note">{text().interrupted}</Notice>}
       {seen.changes.length === 0 && !isOn && <p class="quiet">{text().hint}</p>}
       {seen.changes.length === 0 && isOn && isWhole && (

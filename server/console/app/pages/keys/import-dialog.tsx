@@ -1,9 +1,15 @@
 // Import dialog: previews the changes, applies them and reports the result.
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { ApplyOrder, ImportAnswer, ImportKind, ImportOrder, TransferFormat } from "../../../shared/transfer.ts";
+import type {
+  ApplyImportRequest,
+  ImportKind,
+  ImportRequest,
+  ImportResponse,
+  TransferFormat,
+} from "../../../shared/transfer.ts";
 import { post, RequestError } from "../../lib/api.ts";
-import { partsOf } from "../../lib/file-parts.ts";
+import { readChunks } from "../../lib/file-chunks.ts";
 import { texts } from "../../lib/language.ts";
 import { count, percent } from "../../lib/number.ts";
 import { Dialog } from "../../ui/dialog.tsx";
@@ -19,7 +25,7 @@ const text = texts({
       "A JSON Lines or YAML file exported from the console. You can preview the changes before anything is written.",
     reading: (share: string) => `Compared: ${share}`,
     writing: (share: string) => `Written: ${share}`,
-    kinds: { new: "New", different: "Different", same: "Same", leased: "Leased", newer: "Conflicts" },
+    kinds: { new: "New", different: "Changed", same: "Unchanged", leased: "Leased", newer: "Conflicts" },
     hints: {
       new: "will be created",
       different: "will be overwritten; old values stay in the history until compaction",
@@ -32,13 +38,12 @@ const text = texts({
     examples: "Sample of changed keys",
     apply: (keys: number) => (keys === 1 ? "Write 1 key" : `Write ${count(keys)} keys`),
     nothing: "All keys are already up to date.",
-    noEnd:
-      "The file has no key count trailer. Unless it was written by hand, it may be truncated.",
+    noEnd: "The file has no key count trailer. Unless it was written by hand, it may be truncated.",
     missing: (keys: number, found: number) => `Key count mismatch: expected ${count(keys)}, found ${count(found)}.`,
     stop: "Stop",
     close: "Close",
     done: (written: number) => (written === 1 ? "Wrote 1 key." : `Wrote ${count(written)} keys.`),
-    brokeOff:
+    interrupted:
       "The import did not finish. Import the file again to resume; keys that were already written are skipped.",
     noText: "The file is not valid UTF-8 text.",
   },
@@ -66,12 +71,12 @@ const text = texts({
     stop: "停止",
     close: "关闭",
     done: (written: number) => `已写入 ${count(written)} 个键。`,
-    brokeOff: "导入在到达文件末尾之前中断。重新导入即可继续：已写入的键会视为相同。",
+    interrupted: "导入在到达文件末尾之前中断。重新导入即可继续：已写入的键会视为相同。",
     noText: "文件不是有效的 UTF-8 文本。",
   },
 });
 
-interface Report extends ImportAnswer {
+interface Report extends ImportResponse {
   /** Fraction of the file processed, from 0 to 1. */
   readonly progress: number;
   readonly error?: string | undefined;
@@ -83,13 +88,13 @@ const blank: Report = {
   examples: [],
   progress: 0,
 };
-const examplesMax = 100;
+const maxExamples = 100;
 const kinds = Object.keys(blank.counts) as readonly ImportKind[];
 
-const sum = (a: Report, b: ImportAnswer, progress: number): Report => ({
+const sum = (a: Report, b: ImportResponse, progress: number): Report => ({
   revision: Math.min(a.revision, b.revision),
   counts: Object.fromEntries(kinds.map((kind) => [kind, a.counts[kind] + b.counts[kind]])) as Report["counts"],
-  examples: [...a.examples, ...b.examples].slice(0, examplesMax),
+  examples: [...a.examples, ...b.examples].slice(0, maxExamples),
   progress,
   ...(b.end === undefined ? {} : { end: b.end }),
 });
@@ -108,7 +113,9 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   /** Uploads the file in chunks and sums the responses. Resolves to true if every chunk succeeded. */
   const send = async (
     given: File,
-    order: (part: Pick<ImportOrder, "format" | "text">) => readonly [path: string, body: ImportOrder | ApplyOrder],
+    request: (
+      part: Pick<ImportRequest, "format" | "text">,
+    ) => readonly [path: string, body: ImportRequest | ApplyImportRequest],
     show: (report: Report) => void,
   ): Promise<boolean> => {
     running.current?.abort();
@@ -117,9 +124,9 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
     let report = blank;
     show(report);
     try {
-      for await (const { text: part, progress } of partsOf(given, format === "yaml" ? "- " : "")) {
-        const answer = await post<ImportAnswer>(...order({ format, text: part }), { signal });
-        report = sum(report, answer, progress);
+      for await (const { text: part, progress } of readChunks(given, format === "yaml" ? "- " : "")) {
+        const response = await post<ImportResponse>(...request({ format, text: part }), { signal });
+        report = sum(report, response, progress);
         show(report);
       }
       return true;
@@ -177,7 +184,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
         {step !== "choosing" && <Counts report={report} />}
         {step === "looking" && (
           <>
-            <Wholeness report={preview} />
+            <TrailerCheck report={preview} />
             <p class="quiet">{text().others}</p>
             {(preview.counts.leased > 0 || withLeased) && (
               <label class="check">
@@ -194,7 +201,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
         )}
         {step === "over" && (
           <Notice level={done.progress === 1 ? "good" : "warning"}>
-            {text().done(done.counts.new + done.counts.different)} {done.progress < 1 && text().brokeOff}
+            {text().done(done.counts.new + done.counts.different)} {done.progress < 1 && text().interrupted}
           </Notice>
         )}
         <div class="actions">
@@ -234,7 +241,7 @@ function Counts({ report: { counts } }: { readonly report: Report }): JSX.Elemen
   );
 }
 
-function Wholeness({ report: { end, counts } }: { readonly report: Report }): JSX.Element | null {
+function TrailerCheck({ report: { end, counts } }: { readonly report: Report }): JSX.Element | null {
   const found = kinds.reduce((all, kind) => all + counts[kind], 0);
   if (end === undefined) return <Notice level="warning">{text().noEnd}</Notice>;
   return end === found ? null : <Notice level="warning">{text().missing(end, found)}</Notice>;

@@ -9,7 +9,7 @@ import { Choice } from "../../ui/choice.tsx";
 import { Notice } from "../../ui/notice.tsx";
 import { VirtualTree } from "../../ui/virtual-tree.tsx";
 import { type KeyRow, type KeyTree, rowKey } from "./key-tree.ts";
-import { toFolder, toKey } from "./places.ts";
+import { toKey, toPrefix } from "./urls.ts";
 import { type SearchMode, useSearch } from "./use-search.ts";
 
 const text = texts({
@@ -17,7 +17,7 @@ const text = texts({
     search: "Search keys",
     hint: "/app/",
     mode: "Match mode",
-    modes: { prefix: "Prefix", contains: "contains" },
+    modes: { prefix: "Prefix", contains: "Contains" },
     tree: "Keys",
     found: "Search results",
     more: "Loading…",
@@ -56,16 +56,16 @@ const text = texts({
 export interface KeyBrowserProps {
   readonly tree: KeyTree;
   /** The key or prefix shown in the detail panel. */
-  readonly chosen: { readonly id: KeyId; readonly isFolder: boolean } | undefined;
+  readonly selected: { readonly id: KeyId; readonly isPrefix: boolean } | undefined;
 }
 
-export function KeyBrowser({ tree, chosen }: KeyBrowserProps): JSX.Element {
+export function KeyBrowser({ tree, selected }: KeyBrowserProps): JSX.Element {
   const [wanted, setWanted] = useState("");
   const [mode, setMode] = useState<SearchMode>("prefix");
   useEffect(() => tree.start(), [tree]);
   useEffect(() => {
-    if (chosen !== undefined) tree.reveal(chosen.id);
-  }, [tree, chosen?.id]);
+    if (selected !== undefined) tree.reveal(selected.id);
+  }, [tree, selected?.id]);
   return (
     <section class="key-browser" aria-label={text().tree}>
       <input
@@ -86,25 +86,25 @@ export function KeyBrowser({ tree, chosen }: KeyBrowserProps): JSX.Element {
         onChange={(next: SearchMode) => setMode(next)}
       />
       {wanted === "" ? (
-        <Folders tree={tree} chosen={chosen} />
+        <PrefixTree tree={tree} selected={selected} />
       ) : (
-        <Found wanted={wanted} mode={mode} chosen={chosen?.id} />
+        <Found wanted={wanted} mode={mode} selected={selected?.id} />
       )}
     </section>
   );
 }
 
-function Folders({ tree, chosen }: KeyBrowserProps): JSX.Element {
+function PrefixTree({ tree, selected }: KeyBrowserProps): JSX.Element {
   const root = tree.root.value;
   const rows = tree.rows.value;
-  const key = chosen === undefined ? undefined : rowKey(chosen.id, chosen.isFolder);
-  const shown = key === undefined ? rows : rows.map((row) => (row.key === key ? { ...row, isChosen: true } : row));
+  const key = selected === undefined ? undefined : rowKey(selected.id, selected.isPrefix);
+  const shown = key === undefined ? rows : rows.map((row) => (row.key === key ? { ...row, isSelected: true } : row));
   const isEmpty = root !== undefined && root.entries.length === 0 && !root.isLoading;
   const choose = (row: KeyRow): void => {
-    if (row.kind === "more") tree.loadMore(row.folder);
-    else if (row.entry.isFolder) {
-      if (!row.isOpen || row.isChosen) tree.toggle(row.entry.id);
-      navigate(toFolder(row.entry.id));
+    if (row.kind === "more") tree.loadMore(row.prefix);
+    else if (row.entry.isPrefix) {
+      if (!row.isOpen || row.isSelected) tree.toggle(row.entry.id);
+      navigate(toPrefix(row.entry.id));
     } else navigate(toKey(row.entry.id));
   };
   return (
@@ -118,10 +118,10 @@ function Folders({ tree, chosen }: KeyBrowserProps): JSX.Element {
           label={text().tree}
           rows={shown}
           content={(row) => <RowContent tree={tree} row={row} />}
-          onChoose={choose}
+          onSelect={choose}
           onToggle={(row) => row.kind === "entry" && tree.toggle(row.entry.id)}
-          onSight={(seen) => {
-            for (const row of seen) if (row.kind === "more" && row.error === undefined) tree.loadMore(row.folder);
+          onVisible={(seen) => {
+            for (const row of seen) if (row.kind === "more" && row.error === undefined) tree.loadMore(row.prefix);
           }}
         />
       )}
@@ -131,21 +131,21 @@ function Folders({ tree, chosen }: KeyBrowserProps): JSX.Element {
 
 function RowContent({ tree, row }: { readonly tree: KeyTree; readonly row: KeyRow }): JSX.Element {
   if (row.kind === "entry") {
-    const { name, isFolder } = row.entry;
-    const parent = nameOfFolder(name, isFolder);
+    const { name, isPrefix } = row.entry;
+    const parent = lastSegmentOffset(name, isPrefix);
     return (
-      <span class={isFolder ? "key-name folder" : "key-name"} title={name.length > 40 ? name.slice(0, 500) : undefined}>
+      <span class={isPrefix ? "key-name prefix" : "key-name"} title={name.length > 40 ? name.slice(0, 500) : undefined}>
         {shortened(name.slice(parent) || name)}
       </span>
     );
   }
   if (row.error !== undefined) return <span class="key-name problem-text">{row.error.message}</span>;
-  return <span class="quiet">{tree.isFull(row.folder) ? text().tooMany : text().more}</span>;
+  return <span class="quiet">{tree.isFull(row.prefix) ? text().tooMany : text().more}</span>;
 }
 
 /** Returns the offset of the last path segment in `name`. */
-const nameOfFolder = (name: string, isFolder: boolean): number =>
-  name.lastIndexOf("/", name.length - (isFolder ? 2 : 1)) + 1;
+const lastSegmentOffset = (name: string, isPrefix: boolean): number =>
+  name.lastIndexOf("/", name.length - (isPrefix ? 2 : 1)) + 1;
 
 /** Truncates long names, which would not fit in a row, to keep the DOM small. */
 const shortened = (name: string): string => (name.length > 300 ? `${name.slice(0, 300)}…` : name);
@@ -153,13 +153,13 @@ const shortened = (name: string): string => (name.length > 300 ? `${name.slice(0
 interface FoundProps {
   readonly wanted: string;
   readonly mode: SearchMode;
-  readonly chosen: KeyId | undefined;
+  readonly selected: KeyId | undefined;
 }
 
-function Found({ wanted, mode, chosen }: FoundProps): JSX.Element {
+function Found({ wanted, mode, selected }: FoundProps): JSX.Element {
   const search = useSearch(wanted, mode);
   const { keys, error, state, progress } = search;
-  const rows = keys.map((key) => ({ key: key.id, level: 1, isChosen: key.id === chosen, named: key }));
+  const rows = keys.map((key) => ({ key: key.id, level: 1, isSelected: key.id === selected, named: key }));
   return (
     <>
       <div class="search-state" role="status">
@@ -189,8 +189,8 @@ function Found({ wanted, mode, chosen }: FoundProps): JSX.Element {
           label={text().found}
           rows={rows}
           content={({ named }) => <FoundName named={named} wanted={wanted} />}
-          onChoose={({ named }) => navigate(toKey(named.id))}
-          onSight={(seen) => seen.at(-1) === rows.at(-1) && search.loadMore()}
+          onSelect={({ named }) => navigate(toKey(named.id))}
+          onVisible={(seen) => seen.at(-1) === rows.at(-1) && search.loadMore()}
         />
       )}
     </>

@@ -1,16 +1,16 @@
 // Revision history of a key, with a diff between two versions and restore.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { KeyHistory, KeyId, KeyVersion, PutOrder } from "../../../shared/keys.ts";
+import type { KeyHistory, KeyId, KeyVersion, PutRequest } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { bytes } from "../../lib/number.ts";
-import { useSending } from "../../lib/use-mutation.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { DiffView } from "../../ui/diff-view.tsx";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { toEditable } from "./editable.ts";
 
@@ -23,9 +23,9 @@ const text = texts({
     value: "Value",
     size: "Size",
     created: "created",
-    written: "written",
+    written: "updated",
     deleted: "deleted",
-    now: "now",
+    now: "current",
     compare: "Compare",
     pick: (revision: number) => `Compare revision ${revision}`,
     difference: (from: number, to: number) => `From revision ${from} to ${to}`,
@@ -35,7 +35,7 @@ const text = texts({
     changed: "The key was modified by another client. Close this dialog and review the current value.",
     restored: "Restored",
     cancel: "Cancel",
-    lookFurther: "Load versions from before the key was last created",
+    loadEarlier: "Load versions from before the key was last created",
     before: {
       nothing: "End of history.",
       compacted: "Older revisions have been compacted.",
@@ -63,7 +63,7 @@ const text = texts({
     changed: "该键已被其他客户端修改。请关闭此对话框并查看当前值。",
     restored: "已恢复",
     cancel: "取消",
-    lookFurther: "加载该键最近一次创建之前的版本",
+    loadEarlier: "加载该键最近一次创建之前的版本",
     before: {
       nothing: "以上是全部历史。",
       compacted: "更早的修订版本已被压缩。",
@@ -96,13 +96,13 @@ export function KeyHistoryView({ id, revision, onRestored }: KeyHistoryViewProps
   return (
     <details class="history" open={wanted} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
       <summary>{text().history}</summary>
-      <Trouble error={error} loadedAtMs={loadedAtMs} />
+      <ErrorNotice error={error} loadedAtMs={loadedAtMs} />
       {value !== undefined && value.versions.length > 0 && <Versions id={id} history={value} onRestored={onRestored} />}
       {value !== undefined && (
         <p class="quiet">
           {value.before === "unknown" && all.value === undefined && !isAll && revision !== 0 ? (
             <button type="button" onClick={() => setAll(true)}>
-              {text().lookFurther}
+              {text().loadEarlier}
             </button>
           ) : (
             text().before[value.before]
@@ -158,7 +158,7 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
           />
         ),
     },
-    ...(session.value!.mayWrite
+    ...(session.value!.canWrite
       ? [
           {
             title: text().restore,
@@ -225,10 +225,10 @@ interface RestoreProps extends Pick<VersionsProps, "id" | "onRestored"> {
 }
 
 function Restore({ id, current, wanted, onClose, onRestored }: RestoreProps): JSX.Element {
-  const { error, send } = useSending();
+  const { error, send } = useMutation();
   const restore = async (): Promise<void> => {
-    const order: PutOrder = { key: id, value: wanted.value, revision: current?.revision ?? 0 };
-    if (!(await send("/keys/put", order))) return;
+    const request: PutRequest = { key: id, value: wanted.value, revision: current?.revision ?? 0 };
+    if (!(await send("/keys/put", request))) return;
     toast(text().restored);
     onRestored();
   };
@@ -238,10 +238,10 @@ function Restore({ id, current, wanted, onClose, onRestored }: RestoreProps): JS
         <p>{text().restoreHint}</p>
         <VersionDiff before={current} after={wanted} label={text().restoreHint} />
         {error !== undefined && (
-          <Notice level="problem">{error.code === "CHANGED" ? text().changed : error.message}</Notice>
+          <Notice level="problem">{error.code === "CONFLICT" ? text().changed : error.message}</Notice>
         )}
         <div class="actions">
-          <button type="button" class="primary" disabled={error?.code === "CHANGED"} onClick={() => void restore()}>
+          <button type="button" class="primary" disabled={error?.code === "CONFLICT"} onClick={() => void restore()}>
             {text().restore}
           </button>
           <button type="button" onClick={onClose}>

@@ -1,11 +1,11 @@
 // State of the key tree: which prefixes are expanded, and the children loaded so far.
 import { batch, computed, signal } from "@preact/signals";
-import type { FolderEntry, FolderPage, KeyId } from "../../../shared/keys.ts";
+import type { ChildrenPage, KeyId, TreeEntry } from "../../../shared/keys.ts";
 import { get, type RequestError, toRequestError } from "../../lib/api.ts";
 import type { TreeRow } from "../../ui/virtual-tree.tsx";
 
-interface Folder {
-  readonly entries: readonly FolderEntry[];
+interface Prefix {
+  readonly entries: readonly TreeEntry[];
   readonly next?: string | undefined;
   readonly isLimited?: boolean | undefined;
   readonly isLoading: boolean;
@@ -14,41 +14,41 @@ interface Folder {
 
 export type KeyRow = TreeRow &
   (
-    | { readonly kind: "entry"; readonly entry: FolderEntry; readonly folder: KeyId }
+    | { readonly kind: "entry"; readonly entry: TreeEntry; readonly prefix: KeyId }
     /** Placeholder row for a page that is not loaded yet or failed to load. */
-    | { readonly kind: "more"; readonly folder: KeyId; readonly error: RequestError | undefined }
+    | { readonly kind: "more"; readonly prefix: KeyId; readonly error: RequestError | undefined }
   );
 
 /** Maximum number of children loaded per prefix. Users find the rest by search. */
-const folderEntriesMax = 50_000;
+const maxChildren = 50_000;
 
 /** Includes the row type, because a key and a prefix can have the same name. */
-export const rowKey = (id: KeyId, isFolder: boolean): string => `${isFolder ? "folder" : "key"} ${id}`;
+export const rowKey = (id: KeyId, isPrefix: boolean): string => `${isPrefix ? "prefix" : "key"} ${id}`;
 
 export class KeyTree {
-  readonly #folders = signal<ReadonlyMap<KeyId, Folder>>(new Map());
+  readonly #prefixes = signal<ReadonlyMap<KeyId, Prefix>>(new Map());
   readonly #open = signal<ReadonlySet<KeyId>>(new Set());
 
   readonly rows = computed(() => {
     const rows: KeyRow[] = [];
     const add = (id: KeyId, level: number): void => {
-      const folder = this.#folders.value.get(id);
-      if (folder === undefined) return;
-      for (const entry of folder.entries) {
-        const isOpen = entry.isFolder ? this.#open.value.has(entry.id) : undefined;
-        const base = { kind: "entry", key: rowKey(entry.id, entry.isFolder), level, entry, folder: id } as const;
+      const prefix = this.#prefixes.value.get(id);
+      if (prefix === undefined) return;
+      for (const entry of prefix.entries) {
+        const isOpen = entry.isPrefix ? this.#open.value.has(entry.id) : undefined;
+        const base = { kind: "entry", key: rowKey(entry.id, entry.isPrefix), level, entry, prefix: id } as const;
         rows.push(isOpen === undefined ? base : { ...base, isOpen });
         if (isOpen) add(entry.id, level + 1);
       }
-      if (folder.isLoading || folder.error !== undefined || folder.next !== undefined) {
-        rows.push({ kind: "more", key: `more of ${id}`, level, folder: id, error: folder.error });
+      if (prefix.isLoading || prefix.error !== undefined || prefix.next !== undefined) {
+        rows.push({ kind: "more", key: `more of ${id}`, level, prefix: id, error: prefix.error });
       }
     };
     add("", 1);
     return rows;
   });
 
-  readonly root = computed(() => this.#folders.value.get(""));
+  readonly root = computed(() => this.#prefixes.value.get(""));
 
   start(): void {
     if (this.root.value !== undefined) return;
@@ -66,7 +66,7 @@ export class KeyTree {
   open(id: KeyId): void {
     if (this.#open.value.has(id)) return;
     this.#open.value = new Set(this.#open.value).add(id);
-    if (!this.#folders.value.has(id)) void this.#load(id);
+    if (!this.#prefixes.value.has(id)) void this.#load(id);
   }
 
   /** Expands every prefix on the path to `id`. */
@@ -79,42 +79,42 @@ export class KeyTree {
 
   /** Loads the next page of children. */
   loadMore(id: KeyId): void {
-    const folder = this.#folders.value.get(id);
-    if (folder === undefined || folder.isLoading || this.isFull(id)) return;
-    if (folder.next !== undefined || folder.error !== undefined) void this.#load(id, folder.next);
+    const prefix = this.#prefixes.value.get(id);
+    if (prefix === undefined || prefix.isLoading || this.isFull(id)) return;
+    if (prefix.next !== undefined || prefix.error !== undefined) void this.#load(id, prefix.next);
   }
 
   isFull(id: KeyId): boolean {
-    return (this.#folders.value.get(id)?.entries.length ?? 0) >= folderEntriesMax;
+    return (this.#prefixes.value.get(id)?.entries.length ?? 0) >= maxChildren;
   }
 
   /** Reloads the expanded prefixes and discards the collapsed ones. */
   async refresh(): Promise<void> {
-    const known = [...this.#folders.value.keys()];
+    const known = [...this.#prefixes.value.keys()];
     const seen = known.filter((id) => id === "" || this.#open.value.has(id));
     batch(() => {
       const closed = known.filter((id) => !seen.includes(id));
       if (closed.length === 0) return;
-      const folders = new Map(this.#folders.value);
-      for (const id of closed) folders.delete(id);
-      this.#folders.value = folders;
+      const prefixes = new Map(this.#prefixes.value);
+      for (const id of closed) prefixes.delete(id);
+      this.#prefixes.value = prefixes;
     });
     for (const id of seen) await this.#load(id);
   }
 
-  #set(id: KeyId, change: (folder: Folder | undefined) => Folder): void {
-    this.#folders.value = new Map(this.#folders.value).set(id, change(this.#folders.value.get(id)));
+  #set(id: KeyId, change: (prefix: Prefix | undefined) => Prefix): void {
+    this.#prefixes.value = new Map(this.#prefixes.value).set(id, change(this.#prefixes.value.get(id)));
   }
 
   async #load(id: KeyId, from?: string): Promise<void> {
-    const old = this.#folders.value.get(id);
+    const old = this.#prefixes.value.get(id);
     this.#set(id, (old) => ({ entries: [], ...old, isLoading: true, error: undefined }));
-    const query = new URLSearchParams({ folder: id, ...(from === undefined ? {} : { from }) });
+    const query = new URLSearchParams({ prefix: id, ...(from === undefined ? {} : { from }) });
     try {
-      const page = await get<FolderPage>(`/keys/folder?${query}`);
+      const page = await get<ChildrenPage>(`/keys/children?${query}`);
       this.#set(id, (old) => ({ ...join(old, page, from !== undefined), isLimited: page.isLimited, isLoading: false }));
       // If a prefix has one child prefix and few keys, expand that child automatically.
-      const [only, second] = page.entries.filter(({ isFolder }) => isFolder);
+      const [only, second] = page.entries.filter(({ isPrefix }) => isPrefix);
       const isAlone = only !== undefined && second === undefined && page.entries.length <= 5;
       if (isAlone && old === undefined) this.open(only.id);
     } catch (reason) {
@@ -125,7 +125,7 @@ export class KeyTree {
 }
 
 /** Appends a page, or replaces the first page on refresh while keeping the pages loaded after it. */
-function join(old: Folder | undefined, page: FolderPage, isMore: boolean): Pick<Folder, "entries" | "next"> {
+function join(old: Prefix | undefined, page: ChildrenPage, isMore: boolean): Pick<Prefix, "entries" | "next"> {
   if (old === undefined) return page;
   if (isMore) return { entries: [...old.entries, ...page.entries], next: page.next };
   const last = page.entries.at(-1);

@@ -1,30 +1,29 @@
 // Detail panel of a key: value, metadata, history, edit and delete.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { DeleteOrder, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
+import type { DeleteRequest, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { bytes, count } from "../../lib/number.ts";
 import { Link, pathTo } from "../../lib/router.tsx";
 import { duration } from "../../lib/time.ts";
-import { useSending } from "../../lib/use-mutation.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { CopyButton } from "../../ui/copy-button.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { draftOf } from "./drafts.ts";
 import { KeyHistoryView } from "./key-history.tsx";
-import { folderOf, toFolder } from "./places.ts";
+import { prefixOf, toPrefix } from "./urls.ts";
 import { ValueEditor } from "./value-editor.tsx";
 
 const text = texts({
   en: {
     size: "Size",
-    version: "Written",
-    times: (times: number) => (times === 1 ? "once" : `${count(times)} times`),
+    version: "Version",
     changed: "Mod revision",
     created: "Create revision",
     lease: "Lease",
@@ -34,20 +33,16 @@ const text = texts({
     copy: "Copy value",
     remove: "Delete",
     removeTitle: "Delete this key?",
-    removeHint:
-      "You can restore the key from its history until that revision is compacted.",
+    removeHint: "You can restore the key from its history until that revision is compacted.",
     removeChanged: "The key was modified by another client. Review the new value before deleting it.",
     removed: "Deleted",
     cancel: "Cancel",
     gone: "Key not found.",
-    up: "Folder",
-    history: "History",
-    showHistory: "Show history",
+    up: "Prefix",
   },
   zh: {
     size: "大小",
     version: "版本",
-    times: (times: number) => `${count(times)} 次`,
     changed: "修改时的修订版本",
     created: "创建时的修订版本",
     lease: "租约",
@@ -63,12 +58,10 @@ const text = texts({
     cancel: "取消",
     gone: "键不存在。",
     up: "前缀",
-    history: "历史记录",
-    showHistory: "显示历史记录",
   },
 });
 
-const lookAgainMs = 3_000;
+const refreshMs = 3_000;
 
 export interface KeyViewProps {
   readonly id: KeyId;
@@ -82,8 +75,8 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const [isEditing, setEditing] = useState(() => draftOf(id) !== undefined);
   // The key as it was when the dialog opened, so that a write the user has not seen makes the delete fail.
   const [removed, setRemoved] = useState<StoredKey>();
-  const looked = useLoaded<KeyRevision>(`/keys/revision?${query}`, { everyMs: lookAgainMs });
-  const latest = looked.value?.revision;
+  const polled = useLoaded<KeyRevision>(`/keys/revision?${query}`, { intervalMs: refreshMs });
+  const latest = polled.value?.revision;
   const isGone = error?.code === "NOT_FOUND";
   const shownRevision = isGone ? 0 : stored?.modRevision;
   // Compare with `>` rather than `!==`: a poll sent before the last write can complete after it.
@@ -98,10 +91,10 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   useEffect(() => {
     // A revision poll succeeded, so retry the failed request.
     if (error !== undefined && !isGone) reload();
-  }, [looked.loadedAtMs]);
-  const trouble =
+  }, [polled.loadedAtMs]);
+  const failure =
     error === undefined
-      ? { error: looked.error, loadedAtMs: Math.max(loadedAtMs, looked.loadedAtMs) }
+      ? { error: polled.error, loadedAtMs: Math.max(loadedAtMs, polled.loadedAtMs) }
       : { error, loadedAtMs };
 
   const done = (): void => {
@@ -110,14 +103,14 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   };
   // Fall back to the draft, because another client may have deleted the key during the edit.
   const edited = isEditing ? (stored ?? draftOf(id)?.base) : undefined;
-  const { mayWrite } = session.value!;
-  const folder = folderOf(id);
+  const { canWrite } = session.value!;
+  const prefix = prefixOf(id);
   return (
     <Section title={stored?.name.slice(0, 1_000) ?? (id.startsWith("base64url:") ? "…" : id.slice(0, 1_000))}>
       <div class="row">
-        <Link to={toFolder(folder)}>{`${text().up}: ${folder === "" ? "/" : folder.slice(0, 200)}`}</Link>
+        <Link to={toPrefix(prefix)}>{`${text().up}: ${prefix === "" ? "/" : prefix.slice(0, 200)}`}</Link>
       </div>
-      {isGone ? <Notice level="warning">{text().gone}</Notice> : <Trouble {...trouble} />}
+      {isGone ? <Notice level="warning">{text().gone}</Notice> : <ErrorNotice {...failure} />}
       {stored !== undefined && !isGone && <Facts stored={stored} />}
       {edited !== undefined ? (
         <ValueEditor stored={edited} latest={latest} onSaved={done} onCancel={done} />
@@ -127,13 +120,13 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
           <>
             <ValueView {...stored.value} yaml={stored.yaml} />
             <div class="actions">
-              {mayWrite && (
+              {canWrite && (
                 <button type="button" onClick={() => setEditing(true)}>
                   {text().edit}
                 </button>
               )}
               {stored.value.encoding === "utf-8" && <CopyButton text={stored.value.text}>{text().copy}</CopyButton>}
-              {mayWrite && (
+              {canWrite && (
                 <button type="button" class="danger" onClick={() => setRemoved(stored)}>
                   {text().remove}
                 </button>
@@ -166,12 +159,12 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
 }
 
 function Facts({ stored }: { readonly stored: StoredKey }): JSX.Element {
-  const { value, version, createRevision, modRevision, leaseId, leaseLeftMs } = stored;
+  const { value, version, createRevision, modRevision, leaseId, leaseRemainingMs } = stored;
   const facts: readonly (readonly [string, ComponentChildren])[] = [
     [text().size, bytes(value.bytes)],
     [text().changed, String(modRevision)],
     [text().created, String(createRevision)],
-    [text().version, text().times(version)],
+    [text().version, count(version)],
     [
       text().lease,
       leaseId === undefined ? (
@@ -179,7 +172,7 @@ function Facts({ stored }: { readonly stored: StoredKey }): JSX.Element {
       ) : (
         <>
           <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>{" "}
-          {leaseLeftMs !== undefined && <small>{text().left(duration(leaseLeftMs))}</small>}
+          {leaseRemainingMs !== undefined && <small>{text().left(duration(leaseRemainingMs))}</small>}
         </>
       ),
     ],
@@ -203,10 +196,10 @@ interface RemoveKeyProps {
 }
 
 function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element {
-  const { error, send } = useSending();
+  const { error, send } = useMutation();
   const remove = async (): Promise<void> => {
-    const order: DeleteOrder = { key: stored.id, revision: stored.modRevision };
-    if (!(await send("/keys/delete", order))) return;
+    const request: DeleteRequest = { key: stored.id, revision: stored.modRevision };
+    if (!(await send("/keys/delete", request))) return;
     toast(text().removed);
     onRemoved();
   };
@@ -216,10 +209,10 @@ function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element 
         <p class="key-in-full">{stored.name.slice(0, 1_000)}</p>
         <p>{text().removeHint}</p>
         {error !== undefined && (
-          <Notice level="problem">{error.code === "CHANGED" ? text().removeChanged : error.message}</Notice>
+          <Notice level="problem">{error.code === "CONFLICT" ? text().removeChanged : error.message}</Notice>
         )}
         <div class="actions">
-          <button type="button" class="danger" disabled={error?.code === "CHANGED"} onClick={() => void remove()}>
+          <button type="button" class="danger" disabled={error?.code === "CONFLICT"} onClick={() => void remove()}>
             {text().remove}
           </button>
           <button type="button" onClick={onClose}>

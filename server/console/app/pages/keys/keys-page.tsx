@@ -4,12 +4,12 @@ import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { Link, navigate, query } from "../../lib/router.tsx";
 import { Page } from "../../ui/page.tsx";
-import { FolderView } from "./folder-view.tsx";
 import { KeyBrowser } from "./key-browser.tsx";
 import { KeyTree } from "./key-tree.ts";
 import { KeyView } from "./key-view.tsx";
 import { NewKeyDialog } from "./new-key-dialog.tsx";
-import { folderOf, toKey } from "./places.ts";
+import { PrefixView } from "./prefix-view.tsx";
+import { prefixOf, toKey } from "./urls.ts";
 
 const text = texts({
   en: { title: "Keys", create: "New key", refresh: "Refresh", back: "All keys" },
@@ -22,8 +22,8 @@ export function KeysPage(): JSX.Element {
   const tree = useMemo(() => new KeyTree(), [user]);
   const [isCreating, setCreating] = useState(false);
   const key = query.value.get("key") ?? undefined;
-  const folder = query.value.get("folder") ?? "";
-  const chosen = key === undefined ? { id: folder, isFolder: true } : { id: key, isFolder: false };
+  const prefix = query.value.get("prefix") ?? "";
+  const selected = key === undefined ? { id: prefix, isPrefix: true } : { id: key, isPrefix: false };
   const refresh = (): void => void tree.refresh();
   return (
     <Page
@@ -33,7 +33,7 @@ export function KeysPage(): JSX.Element {
           <button type="button" onClick={refresh}>
             {text().refresh}
           </button>
-          {session.value?.mayWrite && (
+          {session.value?.canWrite && (
             <button type="button" class="primary" onClick={() => setCreating(true)}>
               {text().create}
             </button>
@@ -42,7 +42,7 @@ export function KeysPage(): JSX.Element {
       }
     >
       <div class={key === undefined ? "keys" : "keys has-key"}>
-        <KeyBrowser tree={tree} chosen={chosen} />
+        <KeyBrowser tree={tree} selected={selected} />
         <div class="keys-detail stack">
           {key !== undefined && (
             <p class="keys-back">
@@ -50,7 +50,7 @@ export function KeysPage(): JSX.Element {
             </p>
           )}
           {key === undefined ? (
-            <FolderView key={folder} id={folder} onTreeChanged={refresh} />
+            <PrefixView key={prefix} id={prefix} onTreeChanged={refresh} />
           ) : (
             <KeyView key={key} id={key} onTreeChanged={refresh} />
           )}
@@ -58,7 +58,7 @@ export function KeysPage(): JSX.Element {
       </div>
       {isCreating && (
         <NewKeyDialog
-          folder={key === undefined ? folder : folderOf(key)}
+          prefix={key === undefined ? prefix : prefixOf(key)}
           onClose={() => setCreating(false)}
           onCreated={(id) => {
             setCreating(false);

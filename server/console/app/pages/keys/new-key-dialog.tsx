@@ -1,6 +1,6 @@
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
-import type { KeyId, PutOrder, PutWireResponse } from "../../../shared/keys.ts";
+import type { KeyId, PutRequest, PutResponse } from "../../../shared/keys.ts";
 import { post, type RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { Dialog } from "../../ui/dialog.tsx";
@@ -10,7 +10,7 @@ import { Notice } from "../../ui/notice.tsx";
 const text = texts({
   en: {
     title: "New key",
-    name: "Name",
+    name: "Key",
     nameHint: "Use slashes to group keys in the tree.",
     value: "Value",
     create: "Create",
@@ -27,25 +27,25 @@ const text = texts({
 });
 
 export interface NewKeyDialogProps {
-  readonly folder: KeyId;
+  readonly prefix: KeyId;
   onClose(): void;
   onCreated(id: KeyId): void;
 }
 
-export function NewKeyDialog({ folder, onClose, onCreated }: NewKeyDialogProps): JSX.Element {
+export function NewKeyDialog({ prefix, onClose, onCreated }: NewKeyDialogProps): JSX.Element {
   const [error, setError] = useState<RequestError>();
   const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget);
     const value = String(fields.get("value")).replace(/\r\n/g, "\n");
-    const order: PutOrder = {
+    const request: PutRequest = {
       name: String(fields.get("name")),
       value: { text: value, encoding: "utf-8" },
       revision: 0,
     };
     setError(undefined);
     try {
-      onCreated((await post<PutWireResponse>("/keys/put", order)).id);
+      onCreated((await post<PutResponse>("/keys/put", request)).id);
     } catch (reason) {
       setError(reason as RequestError);
     }
@@ -54,13 +54,13 @@ export function NewKeyDialog({ folder, onClose, onCreated }: NewKeyDialogProps):
     <Dialog title={text().title} onClose={onClose} isWide>
       <form class="stack" onSubmit={(event) => void submit(event)}>
         <Field label={text().name} hint={text().nameHint}>
-          <input name="name" required defaultValue={folder} autocomplete="off" spellcheck={false} />
+          <input name="name" required defaultValue={prefix} autocomplete="off" spellcheck={false} />
         </Field>
         <Field label={text().value}>
           <textarea name="value" class="value-field" spellcheck={false} />
         </Field>
-        {error !== undefined && error.code !== "LOGIN_NEEDED" && (
-          <Notice level="problem">{error.code === "CHANGED" ? text().exists : error.message}</Notice>
+        {error !== undefined && error.code !== "LOGIN_REQUIRED" && (
+          <Notice level="problem">{error.code === "CONFLICT" ? text().exists : error.message}</Notice>
         )}
         <div class="actions">
           <button type="submit" class="primary">

@@ -1,6 +1,6 @@
 // Hook that runs a key search and accumulates the results.
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { KeyPage, NamedKey, SearchNews } from "../../../shared/keys.ts";
+import type { KeyPage, NamedKey, SearchUpdate } from "../../../shared/keys.ts";
 import { get, lines, loginCount, type RequestError, toRequestError } from "../../lib/api.ts";
 
 export type SearchMode = "prefix" | "contains";
@@ -27,9 +27,9 @@ export function useSearch(wanted: string, mode: SearchMode): Search {
   const running = useRef<AbortController>(undefined);
   const login = loginCount.value;
   useEffect(() => {
-    const ending = new AbortController();
-    running.current = ending;
-    const { signal } = ending;
+    const controller = new AbortController();
+    running.current = controller;
+    const { signal } = controller;
     const run = async (): Promise<void> => {
       try {
         if (mode === "prefix") {
@@ -38,8 +38,8 @@ export function useSearch(wanted: string, mode: SearchMode): Search {
           return;
         }
         setState(begun);
-        const query = new URLSearchParams({ text: wanted, folder: "" });
-        for await (const { found, searched, total, end } of lines<SearchNews>(`/keys/search?${query}`, { signal })) {
+        const query = new URLSearchParams({ text: wanted, prefix: "" });
+        for await (const { found, searched, total, end } of lines<SearchUpdate>(`/keys/search?${query}`, { signal })) {
           const progress = total === 0 ? 1 : Math.min(1, searched / total);
           const now = end === undefined ? "searching" : end === "full" ? "full" : "done";
           setState((old) => ({
@@ -58,7 +58,7 @@ export function useSearch(wanted: string, mode: SearchMode): Search {
     const timer = window.setTimeout(() => void run(), pauseMs[mode]);
     return () => {
       window.clearTimeout(timer);
-      ending.abort();
+      controller.abort();
     };
   }, [wanted, mode, login]);
 

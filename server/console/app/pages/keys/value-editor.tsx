@@ -1,7 +1,7 @@
 // Value editor: edit, review the diff, and save with a compare-and-swap on the mod revision.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import type { Collision, PutOrder, PutWireResponse, StoredKey } from "../../../shared/keys.ts";
+import type { Conflict, PutRequest, PutResponse, StoredKey } from "../../../shared/keys.ts";
 import { post, type RequestError } from "../../lib/api.ts";
 import { formatJson, parseJson } from "../../lib/json-tree.ts";
 import { texts } from "../../lib/language.ts";
@@ -26,13 +26,12 @@ const text = texts({
     badHex: "Enter each byte as two hex digits, such as 0a ff.",
     newer: "The key was modified after you started editing. You can review the conflict when you save.",
     lineEnds: "This value has mixed line endings. Saving will normalize them.",
-    collision:
-      "Another client modified this key while you were editing. Your draft is preserved. Their changes:",
+    conflict: "Another client modified this key while you were editing. Your draft is preserved. Their changes:",
     gone: "Another client deleted this key while you were editing. Your draft is preserved, and saving will recreate the key.",
     theirs: "Conflicting changes",
     keepMine: "Keep my draft",
     takeTheirs: "Use current value",
-    notSent: (why: string) => `Failed to save: ${why}. Your draft is preserved.`,
+    saveFailed: (why: string) => `Failed to save: ${why}. Your draft is preserved.`,
   },
   zh: {
     value: "新值",
@@ -48,12 +47,12 @@ const text = texts({
     badHex: "字节以成对的十六进制数字表示，例如 0a ff。",
     newer: "该键在您开始编辑后已被修改。保存时可查看冲突。",
     lineEnds: "此值的换行符不一致。从这里保存后将统一为一种。",
-    collision: "编辑期间，其他客户端修改了该键。您的草稿已保留。对方的变更如下：",
+    conflict: "编辑期间，其他客户端修改了该键。您的草稿已保留。对方的变更如下：",
     gone: "编辑期间，其他客户端删除了该键。您的草稿已保留，保存时会重新创建该键。",
     theirs: "冲突的变更",
     keepMine: "保留我的草稿",
     takeTheirs: "使用当前值",
-    notSent: (why: string) => `保存失败：${why}。您的草稿已保留。`,
+    saveFailed: (why: string) => `保存失败：${why}。您的草稿已保留。`,
   },
 });
 
@@ -67,7 +66,7 @@ export interface ValueEditorProps {
 
 const newDraft = (stored: StoredKey): Draft => ({ text: toEditable(stored.value), base: stored, kind: stored.value });
 
-const wrappedMax = 100_000;
+const maxWrapped = 100_000;
 
 type Step = "typing" | "reviewing";
 
@@ -78,7 +77,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   const [step, setStep] = useState<Step>("typing");
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<string>();
-  const [collision, setCollision] = useState<Collision>();
+  const [conflict, setConflict] = useState<Conflict>();
   const { base, kind } = draft.current;
 
   const type = (typed: string): void => {
@@ -103,25 +102,25 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     setBusy(true);
     setProblem(undefined);
     const value = fromEditable(draft.current.text, kind)!;
-    const order: PutOrder = { key: id, value, revision: base.modRevision };
+    const request: PutRequest = { key: id, value, revision: base.modRevision };
     try {
-      await post<PutWireResponse>("/keys/put", order);
+      await post<PutResponse>("/keys/put", request);
       dropDraft(id);
       toast(text().saved);
       onSaved();
     } catch (error) {
       const { code, message, details } = error as RequestError;
-      if (code === "CHANGED") setCollision(details as Collision);
+      if (code === "CONFLICT") setConflict(details as Conflict);
       // The login dialog handles an expired session.
-      else if (code !== "LOGIN_NEEDED") setProblem(text().notSent(message));
+      else if (code !== "LOGIN_REQUIRED") setProblem(text().saveFailed(message));
     } finally {
       setBusy(false);
     }
   };
-  const goOn = (next: Draft): void => {
+  const resumeEditing = (next: Draft): void => {
     draft.current = next;
     keepDraft(id, next);
-    setCollision(undefined);
+    setConflict(undefined);
     setStep("typing");
   };
   const cancel = (): void => {
@@ -129,25 +128,23 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     onCancel();
   };
 
-  if (collision !== undefined) {
-    const theirs = collision.current === null ? "" : toEditable(collision.current.value);
+  if (conflict !== undefined) {
+    const theirs = conflict.current === null ? "" : toEditable(conflict.current.value);
     const gone: StoredKey = { ...base, modRevision: 0, version: 0, value: { text: "", encoding: "utf-8", bytes: 0 } };
     return (
       <div class="stack">
-        <Notice level="warning">{collision.current === null ? text().gone : text().collision}</Notice>
-        {collision.current !== null && (
-          <DiffView label={text().theirs} before={toEditable(base.value)} after={theirs} />
-        )}
+        <Notice level="warning">{conflict.current === null ? text().gone : text().conflict}</Notice>
+        {conflict.current !== null && <DiffView label={text().theirs} before={toEditable(base.value)} after={theirs} />}
         <div class="actions">
           <button
             type="button"
             class="primary"
-            onClick={() => goOn({ ...draft.current, base: collision.current ?? gone })}
+            onClick={() => resumeEditing({ ...draft.current, base: conflict.current ?? gone })}
           >
             {text().keepMine}
           </button>
-          {collision.current !== null && (
-            <button type="button" onClick={() => goOn(newDraft(collision.current!))}>
+          {conflict.current !== null && (
+            <button type="button" onClick={() => resumeEditing(newDraft(conflict.current!))}>
               {text().takeTheirs}
             </button>
           )}
@@ -188,7 +185,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
         spellcheck={false}
         autocomplete="off"
         // Soft-wrapping a megabyte-long line takes the browser several seconds.
-        wrap={draft.current.text.length > wrappedMax ? "off" : "soft"}
+        wrap={draft.current.text.length > maxWrapped ? "off" : "soft"}
       />
       {problem !== undefined && <Notice level="problem">{problem}</Notice>}
       <div class="actions">

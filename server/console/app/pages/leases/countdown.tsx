@@ -4,8 +4,8 @@ import { texts } from "../../lib/language.ts";
 import { duration, now } from "../../lib/time.ts";
 
 const text = texts({
-  en: { ending: "expiring", ago: (age: string) => `${age} ago` },
-  zh: { ending: "即将过期", ago: (age) => `${age}前` },
+  en: { controller: "expiring", ago: (age: string) => `${age} ago` },
+  zh: { controller: "即将过期", ago: (age) => `${age}前` },
 });
 
 export interface CountdownProps {
@@ -19,10 +19,10 @@ const leftMs = ({ remainingMs, loadedAtMs }: CountdownProps): number =>
 
 export function Countdown(props: CountdownProps): JSX.Element {
   const left = leftMs(props);
-  return <span class="countdown">{left < 1_000 ? text().ending : duration(left)}</span>;
+  return <span class="countdown">{left < 1_000 ? text().controller : duration(left)}</span>;
 }
 
 /** Shows the time since the last keepalive, derived from the fact that each keepalive resets the remaining TTL. */
-export function LastSign({ ttlMs, ...props }: CountdownProps & { readonly ttlMs: number }): JSX.Element {
+export function LastRenewed({ ttlMs, ...props }: CountdownProps & { readonly ttlMs: number }): JSX.Element {
   return <span class="countdown">{text().ago(duration(Math.max(0, ttlMs - leftMs(props))))}</span>;
 }

@@ -13,7 +13,7 @@ const text = texts({
 export function KeyList({ lease: { keys, keyCount = 0 } }: { readonly lease: LeaseView }): JSX.Element | null {
   if (keys.length === 0) return null;
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: a long list is scrolled by keyboard too
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard
     <section class="key-list" aria-label={text().keys} tabIndex={0}>
       <ul>
         {keys.map((leased) => (

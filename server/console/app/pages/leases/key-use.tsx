@@ -16,7 +16,7 @@ const text = texts({
       member: "group member",
       item: "queue item",
       message: "message",
-      receipt: "receipt",
+      receipt: "idempotency key",
       key: "key",
     },
   },

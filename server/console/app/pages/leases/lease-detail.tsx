@@ -8,9 +8,9 @@ import { count } from "../../lib/number.ts";
 import { Link, navigate, pathTo } from "../../lib/router.tsx";
 import { duration } from "../../lib/time.ts";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice } from "../../ui/notice.tsx";
 import { Page, Section, Stat, Stats } from "../../ui/page.tsx";
-import { Countdown, LastSign } from "./countdown.tsx";
+import { Countdown, LastRenewed } from "./countdown.tsx";
 import { KeyList } from "./key-list.tsx";
 import { RevokeDialog } from "./revoke-dialog.tsx";
 
@@ -22,7 +22,7 @@ const text = texts({
     all: "All leases",
     left: "Remaining TTL",
     leftHint: "unless renewed",
-    sign: "Last renewed",
+    lastRenewed: "Last renewed",
     ttl: "Granted TTL",
     keys: (some: string) => `Attached keys: ${some}`,
     hidden: "Attached keys: permission denied",
@@ -35,7 +35,7 @@ const text = texts({
     all: "全部租约",
     left: "剩余 TTL",
     leftHint: "除非续约",
-    sign: "上次续约",
+    lastRenewed: "上次续约",
     ttl: "授予的 TTL",
     keys: (some) => `绑定的键：${some}`,
     hidden: "绑定的键：权限不足",
@@ -46,7 +46,7 @@ const text = texts({
 const refreshMs = 3_000;
 
 export function LeaseDetail({ id }: { readonly id: string }): JSX.Element {
-  const { value, error, loadedAtMs } = useLoaded<LeaseView>(pathTo("leases", id), { everyMs: refreshMs });
+  const { value, error, loadedAtMs } = useLoaded<LeaseView>(pathTo("leases", id), { intervalMs: refreshMs });
   const [isRevoking, setRevoking] = useState(false);
   const isGone = error?.code === "NOT_FOUND";
   return (
@@ -57,7 +57,7 @@ export function LeaseDetail({ id }: { readonly id: string }): JSX.Element {
         </>
       }
       actions={
-        session.value?.mayWrite && value !== undefined && !isGone ? (
+        session.value?.canWrite && value !== undefined && !isGone ? (
           <button type="button" class="danger" onClick={() => setRevoking(true)}>
             {text().revoke}
           </button>
@@ -70,7 +70,7 @@ export function LeaseDetail({ id }: { readonly id: string }): JSX.Element {
         </EmptyState>
       ) : (
         <>
-          <Trouble error={error} loadedAtMs={loadedAtMs} />
+          <ErrorNotice error={error} loadedAtMs={loadedAtMs} />
           {value !== undefined && (
             <>
               <Stats>
@@ -79,7 +79,7 @@ export function LeaseDetail({ id }: { readonly id: string }): JSX.Element {
                   value={<Countdown {...value} loadedAtMs={loadedAtMs} />}
                   hint={text().leftHint}
                 />
-                <Stat label={text().sign} value={<LastSign {...value} loadedAtMs={loadedAtMs} />} />
+                <Stat label={text().lastRenewed} value={<LastRenewed {...value} loadedAtMs={loadedAtMs} />} />
                 <Stat label={text().ttl} value={duration(value.ttlMs)} />
               </Stats>
               <Section title={value.keyCount === undefined ? text().hidden : text().keys(count(value.keyCount))}>

@@ -12,7 +12,7 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Page, Section } from "../../ui/page.tsx";
 import { Pager } from "../../ui/pager.tsx";
-import { Countdown, LastSign } from "./countdown.tsx";
+import { Countdown, LastRenewed } from "./countdown.tsx";
 import { KeyUse } from "./key-use.tsx";
 import { RevokeDialog } from "./revoke-dialog.tsx";
 
@@ -23,9 +23,9 @@ const text = texts({
     lease: "Lease",
     left: "Remaining TTL",
     ttl: "Granted TTL",
-    sign: "Last renewed",
+    lastRenewed: "Last renewed",
     holds: "Attached keys",
-    nothing: "nothing",
+    nothing: "none",
     hidden: "permission denied",
     more: (some: string) => `and ${some} more`,
     revoke: "Revoke",
@@ -44,7 +44,7 @@ const text = texts({
     lease: "租约",
     left: "剩余 TTL",
     ttl: "授予的 TTL",
-    sign: "上次续约",
+    lastRenewed: "上次续约",
     holds: "绑定的键",
     nothing: "无",
     hidden: "权限不足",
@@ -68,7 +68,7 @@ const typingMs = 300;
 export function LeaseList(): JSX.Element {
   const find = query.value.get("find") ?? "";
   const page = query.value.get("page") ?? "0";
-  const loaded = useLoaded<LeasePage>(`/leases?${new URLSearchParams({ find, page })}`, { everyMs: refreshMs });
+  const loaded = useLoaded<LeasePage>(`/leases?${new URLSearchParams({ find, page })}`, { intervalMs: refreshMs });
   const { error, loadedAtMs } = loaded;
   // Keep showing the previous results until the next search completes.
   const last = useRef<LeasePage | undefined>(undefined);
@@ -155,7 +155,7 @@ function Table({ leases, loadedAtMs, onRevoke }: TableProps): JSX.Element {
       ),
     },
     { title: text().left, cell: (lease) => <Countdown {...lease} loadedAtMs={loadedAtMs} /> },
-    { title: text().sign, isMinor: true, cell: (lease) => <LastSign {...lease} loadedAtMs={loadedAtMs} /> },
+    { title: text().lastRenewed, isMinor: true, cell: (lease) => <LastRenewed {...lease} loadedAtMs={loadedAtMs} /> },
     { title: text().ttl, isMinor: true, cell: ({ ttlMs }) => duration(ttlMs) },
     { title: text().holds, cell: (lease) => <Holds lease={lease} /> },
   ];
@@ -171,7 +171,7 @@ function Table({ leases, loadedAtMs, onRevoke }: TableProps): JSX.Element {
   return (
     <DataTable
       caption={text().title}
-      columns={session.value?.mayWrite ? [...columns, action] : columns}
+      columns={session.value?.canWrite ? [...columns, action] : columns}
       rows={leases}
       keyOf={({ id }) => id}
     />

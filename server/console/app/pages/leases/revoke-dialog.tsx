@@ -4,16 +4,17 @@ import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { pathTo } from "../../lib/router.tsx";
-import { useSending } from "../../lib/use-mutation.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { Dialog } from "../../ui/dialog.tsx";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "./key-list.tsx";
 
 const text = texts({
   en: {
     title: (id: string) => `Revoke lease ${id}?`,
-    keys: (some: string) => `Attached keys (${some}) will be deleted immediately, which releases any locks and registrations that they represent.`,
+    keys: (some: string) =>
+      `Attached keys (${some}) will be deleted immediately, which releases any locks and registrations that they represent.`,
     none: "No keys are attached to this lease.",
     hidden: "All attached keys will be deleted immediately. They are not listed because you cannot read all of them.",
     revoke: "Revoke lease",
@@ -38,7 +39,7 @@ export interface RevokeDialogProps {
 
 export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
   const { value: lease, error: loadError } = useLoaded<LeaseView>(pathTo("leases", id));
-  const { isBusy, error, send } = useSending();
+  const { isBusy, error, send } = useMutation();
   const revoke = async (): Promise<void> => {
     if (!(await send(pathTo("leases", id, "revoke"), {}))) return;
     toast(text().done);
@@ -47,7 +48,7 @@ export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
   return (
     <Dialog title={text().title(id)} onClose={() => onClose(false)}>
       <div class="stack">
-        <Trouble error={loadError} loadedAtMs={0} />
+        <ErrorNotice error={loadError} loadedAtMs={0} />
         {lease !== undefined && (
           <>
             <p>

@@ -14,10 +14,10 @@ const text = texts({
 export function Findings({ findings }: { readonly findings: readonly OverviewFinding[] }): JSX.Element {
   const good = findings.filter(({ level }) => level === "good");
   const others = findings.filter(({ level }) => level !== "good");
-  const isWell = others.every(({ level }) => level === "note");
+  const isHealthy = others.every(({ level }) => level === "note");
   return (
     <div class="findings">
-      {isWell && <Notice level="good">{text().well}</Notice>}
+      {isHealthy && <Notice level="good">{text().well}</Notice>}
       {others.map(({ code, level, text: sentence, advice }, index) => (
         <Notice key={`${code} ${index}`} level={level}>
           <p>{sentence}</p>

@@ -17,11 +17,11 @@ const text = texts({
     roles: { leader: "leader", follower: "follower", learner: "learner" },
     address: "Address",
     version: "Version",
-    answer: "Response time",
-    silent: "Unreachable",
-    lasted: (age: string, isOlder: boolean) => (isOlder ? `for at least ${age}` : `for ${age}`),
+    response: "Response time",
+    unreachable: "Unreachable",
+    lasted: (age: string, isLowerBound: boolean) => (isLowerBound ? `for at least ${age}` : `for ${age}`),
     lag: "Apply lag",
-    store: "Store",
+    store: "DB size",
     ofQuota: (size: string, quota: string) => `${size} of ${quota}`,
   },
   zh: {
@@ -31,9 +31,9 @@ const text = texts({
     roles: { leader: "领导者", follower: "跟随者", learner: "学习者" },
     address: "地址",
     version: "版本",
-    answer: "响应时间",
-    silent: "不可达",
-    lasted: (age, isOlder) => (isOlder ? `至少已 ${age}` : `已 ${age}`),
+    response: "响应时间",
+    unreachable: "不可达",
+    lasted: (age, isLowerBound) => (isLowerBound ? `至少已 ${age}` : `已 ${age}`),
     lag: "待应用条目",
     store: "数据库大小",
     ofQuota: (size, quota) => `${size} / ${quota}`,
@@ -52,7 +52,7 @@ export function Members({ members }: { readonly members: readonly OverviewMember
         <span class="row">
           {nameOf(member)}
           {/* Whether an unreachable voter is the leader or a follower is unknown. */}
-          {(member.silence === undefined || member.role === "learner") && (
+          {(member.outage === undefined || member.role === "learner") && (
             <span class={member.role === "leader" ? "badge leading" : "badge"}>{roles[member.role]}</span>
           )}
           {member.alarms.map((alarm) => (
@@ -63,7 +63,7 @@ export function Members({ members }: { readonly members: readonly OverviewMember
         </span>
       ),
     },
-    { title: names.answer, cell: (member) => <Answer member={member} /> },
+    { title: names.response, cell: (member) => <ResponseTime member={member} /> },
     { title: names.store, cell: ({ store }) => store !== undefined && <Store store={store} /> },
     { title: names.lag, isNumber: true, isMinor: true, cell: ({ lag }) => (lag === undefined ? "" : count(lag)) },
     { title: names.version, isMinor: true, cell: ({ version }) => version },
@@ -76,13 +76,14 @@ export function Members({ members }: { readonly members: readonly OverviewMember
   );
 }
 
-function Answer({ member: { silence, answerMs } }: { readonly member: OverviewMember }): JSX.Element {
-  if (silence === undefined) return <>{answerMs === undefined ? "" : shortTime(answerMs)}</>;
+function ResponseTime({ member: { outage, responseTimeMs } }: { readonly member: OverviewMember }): JSX.Element {
+  if (outage === undefined) return <>{responseTimeMs === undefined ? "" : shortTime(responseTimeMs)}</>;
   return (
     <>
-      <Badge level="problem">{text().silent}</Badge> {text().lasted(duration(silence.lastedMs), silence.isOlder)}
+      <Badge level="problem">{text().unreachable}</Badge>{" "}
+      {text().lasted(duration(outage.durationMs), outage.isLowerBound)}
       <br />
-      <small>{silence.reason}</small>
+      <small>{outage.reason}</small>
     </>
   );
 }

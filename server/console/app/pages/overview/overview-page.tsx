@@ -56,7 +56,7 @@ const text = texts({
 const refreshMs = 2_000;
 
 export function OverviewPage(): JSX.Element {
-  const { value, error, loadedAtMs } = useLoaded<Overview>("/overview", { everyMs: refreshMs });
+  const { value, error, loadedAtMs } = useLoaded<Overview>("/overview", { intervalMs: refreshMs });
   return (
     <Page title={text().title}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
@@ -117,7 +117,7 @@ const max = (a: number | undefined, b: number | undefined): number | undefined =
 /** Shows reachable voters and failure tolerance. Learners do not count toward quorum. */
 function Quorum({ members }: { readonly members: readonly OverviewMember[] }): JSX.Element {
   const voters = members.filter(({ role }) => role !== "learner");
-  const answering = voters.filter(({ silence }) => silence === undefined).length;
+  const answering = voters.filter(({ outage }) => outage === undefined).length;
   const spare = answering - (Math.floor(voters.length / 2) + 1);
   const hint = spare < 0 ? text().noQuorum : spare === 0 ? text().noneMayFail : text().mayFail(count(spare));
   return <Stat label={text().members} value={text().ofAll(count(answering), count(voters.length))} hint={hint} />;

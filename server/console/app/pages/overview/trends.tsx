@@ -13,13 +13,13 @@ const text = texts({
   en: {
     requests: "Request rate",
     requestsHint: "per second, all members",
-    latency: "Latency",
+    latency: "Request latency (p99)",
     latencyHint: "slowest member",
-    answer: "Response time",
-    answerHint: "Status RPC, slowest member",
+    response: "Response time",
+    responseTimeHint: "Status RPC, slowest member",
     disk: "WAL fsync latency (p99)",
     diskHint: "slowest member",
-    untold: (names: string) =>
+    noMetrics: (names: string) =>
       `No metrics from ${names}: /metrics is not available on the client URL. Members started with --listen-client-http-urls or --listen-metrics-urls may serve it on another address.`,
   },
   zh: {
@@ -27,11 +27,11 @@ const text = texts({
     requestsHint: "每秒，所有成员合计",
     latency: "请求延迟（p99）",
     latencyHint: "最慢的成员",
-    answer: "响应时间",
-    answerHint: "Status RPC，最慢的成员",
+    response: "响应时间",
+    responseTimeHint: "Status RPC，最慢的成员",
     disk: "WAL fsync 延迟（p99）",
     diskHint: "最慢的成员",
-    untold: (names) =>
+    noMetrics: (names) =>
       `未获得 ${names} 的指标：客户端 URL 上的 /metrics 端点不可用。以 --listen-client-http-urls 或 --listen-metrics-urls 启动的成员可能在其他地址提供该端点。`,
   },
 });
@@ -42,19 +42,19 @@ export interface TrendsProps {
 }
 
 export function Trends({ timeline, members }: TrendsProps): JSX.Element {
-  const [pointed, setPointed] = useState<number>();
-  const { agesMs, requestsPerSecond, latencyMs, diskSyncMs, answerMs } = timeline;
-  const shared = { agesMs, pointed, onPoint: setPointed };
-  const untold = members.filter(({ silence, hasMetrics }) => silence === undefined && !hasMetrics);
+  const [hovered, setHovered] = useState<number>();
+  const { agesMs, requestsPerSecond, latencyMs, walFsyncMs, responseTimeMs } = timeline;
+  const shared = { agesMs, hovered, onHover: setHovered };
+  const noMetrics = members.filter(({ outage, hasMetrics }) => outage === undefined && !hasMetrics);
   const isKnown = (values: readonly (number | null)[]): boolean => values.some((value) => value !== null);
-  const tellsMetrics = members.some(({ hasMetrics }) => hasMetrics) || isKnown(requestsPerSecond);
+  const showsMetrics = members.some(({ hasMetrics }) => hasMetrics) || isKnown(requestsPerSecond);
   // Some etcd configurations export no request latency histogram. Fall back to the response time that the console
   // measures.
-  const tellsLatency = isKnown(latencyMs);
+  const hasLatency = isKnown(latencyMs);
   return (
     <>
       <div class="charts">
-        {tellsMetrics && (
+        {showsMetrics && (
           <Chart
             {...shared}
             title={text().requests}
@@ -65,16 +65,16 @@ export function Trends({ timeline, members }: TrendsProps): JSX.Element {
         )}
         <Chart
           {...shared}
-          title={tellsLatency ? text().latency : text().answer}
-          hint={tellsLatency ? text().latencyHint : text().answerHint}
-          values={tellsLatency ? latencyMs : answerMs}
+          title={hasLatency ? text().latency : text().response}
+          hint={hasLatency ? text().latencyHint : text().responseTimeHint}
+          values={hasLatency ? latencyMs : responseTimeMs}
           format={shortTime}
         />
-        {tellsMetrics && (
-          <Chart {...shared} title={text().disk} hint={text().diskHint} values={diskSyncMs} format={shortTime} />
+        {showsMetrics && (
+          <Chart {...shared} title={text().disk} hint={text().diskHint} values={walFsyncMs} format={shortTime} />
         )}
       </div>
-      {untold.length > 0 && <p class="quiet">{text().untold(untold.map(nameOf).join(", "))}</p>}
+      {noMetrics.length > 0 && <p class="quiet">{text().noMetrics(noMetrics.map(nameOf).join(", "))}</p>}
     </>
   );
 }

@@ -1,24 +1,24 @@
 // Lists the recently removed instances of a service and why they were removed.
 import type { JSX } from "preact";
-import type { Departure, ServiceNews } from "../../../shared/services.ts";
+import type { Departure, ServiceUpdate } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
 import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
     title: "Removed instances",
     caption: "Recently removed instances",
     address: "Address",
-    how: "How",
-    hows: { farewell: "Deregistered", vanished: "Vanished" },
+    how: "Reason",
+    hows: { deregistered: "Deregistered", vanished: "Expired or deleted" },
     hints: {
-      farewell: "The instance deregistered itself during a graceful shutdown or drain.",
+      deregistered: "The instance deregistered itself during a graceful shutdown or drain.",
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
-    when: "When",
+    when: "Time",
     ago: (age: string) => `${age} ago`,
     atRevision: (revision: string) => `at revision ${revision}`,
     version: "Version",
@@ -30,9 +30,9 @@ const text = texts({
     caption: "最近移除的实例",
     address: "地址",
     how: "原因",
-    hows: { farewell: "已注销", vanished: "已过期或被删除" },
+    hows: { deregistered: "已注销", vanished: "已过期或被删除" },
     hints: {
-      farewell: "实例在优雅关闭或摘除流量时主动注销。",
+      deregistered: "实例在优雅关闭或摘除流量时主动注销。",
       vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
     when: "时间",
@@ -44,26 +44,26 @@ const text = texts({
   },
 });
 
-export function Departures({ news, atMs }: { readonly news: ServiceNews; readonly atMs: number }): JSX.Element {
-  const passedMs = Math.max(0, now.value - atMs);
+export function Departures({ update, atMs }: { readonly update: ServiceUpdate; readonly atMs: number }): JSX.Element {
+  const elapsedMs = Math.max(0, now.value - atMs);
   const t = text();
-  const { departures, watchedMs } = news;
+  const { departures, watchedMs } = update;
   return (
     <Section title={t.title}>
       {departures.length === 0 ? (
-        <p class="quiet">{t.none(duration(watchedMs + passedMs))}</p>
+        <p class="quiet">{t.none(duration(watchedMs + elapsedMs))}</p>
       ) : (
         <DataTable
           caption={t.caption}
           rows={departures}
           keyOf={({ revision, id }) => `${revision}/${id}`}
           columns={[
-            { title: t.address, cell: ({ address }) => <Word>{address}</Word> },
+            { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
             { title: t.how, cell: ({ how }) => <How how={how} /> },
             {
               title: t.when,
               cell: ({ goneMs, revision }) =>
-                goneMs === undefined ? t.atRevision(revision) : t.ago(duration(goneMs + passedMs)),
+                goneMs === undefined ? t.atRevision(revision) : t.ago(duration(goneMs + elapsedMs)),
             },
             { title: t.version, isMinor: true, cell: ({ version }) => version ?? "—" },
             { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },

@@ -1,13 +1,13 @@
 // Confirmation dialog for draining an instance.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { InstanceOrder, InstanceRow, OrderAnswer } from "../../../shared/services.ts";
+import type { DrainResponse, InstanceRequest, InstanceRow } from "../../../shared/services.ts";
 import { post, type RequestError, toRequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { Dialog } from "../../ui/dialog.tsx";
-import { Notice, Trouble } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
@@ -64,8 +64,8 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
     setBusy(true);
     setState({});
     try {
-      const order: InstanceOrder = { key, address, ...(instanceId === undefined ? {} : { instanceId }) };
-      const { result } = await post<OrderAnswer>("/service-orders/drain", { service, ...order });
+      const request: InstanceRequest = { key, address, ...(instanceId === undefined ? {} : { instanceId }) };
+      const { result } = await post<DrainResponse>("/instances/drain", { service, ...request });
       if (result === "unconfirmed" || result === "notFound") setState({ result });
       else {
         toast(t.done(address.slice(0, 100)));
@@ -82,9 +82,9 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
       <div class="stack">
         <p>
           <strong>
-            <Word>{address}</Word>
+            <TruncatedText>{address}</TruncatedText>
           </strong>{" "}
-          {t.of} <Word>{service}</Word>
+          {t.of} <TruncatedText>{service}</TruncatedText>
         </p>
         {state.result === undefined ? (
           <p>{instanceId === undefined ? t.whatOthers : t.what}</p>
@@ -92,7 +92,7 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
           <Notice level="warning">{t.results[state.result]}</Notice>
         )}
         {isLast && state.result === undefined && <Notice level="warning">{t.last}</Notice>}
-        <Trouble error={state.error} loadedAtMs={0} />
+        <ErrorNotice error={state.error} loadedAtMs={0} />
         <div class="actions">
           {state.result === undefined && (
             <button type="button" class="danger" disabled={isBusy} onClick={() => void drain()}>

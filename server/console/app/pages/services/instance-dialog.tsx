@@ -6,7 +6,7 @@ import { Link, pathTo } from "../../lib/router.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Notice } from "../../ui/notice.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
-import { toKey } from "../keys/places.ts";
+import { toKey } from "../keys/urls.ts";
 
 const text = texts({
   en: {
@@ -35,7 +35,7 @@ export interface InstanceDialogProps {
 }
 
 export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.Element {
-  const { address, key, leaseId, revision, metadata, isMetadataCut } = instance;
+  const { address, key, leaseId, revision, metadata, isMetadataTruncated } = instance;
   const t = text();
   return (
     <Dialog title={address.slice(0, 200)} isWide onClose={onClose}>
@@ -60,7 +60,7 @@ export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.
         </dl>
         <h3>{t.metadata}</h3>
         {metadata === "null" ? <p class="quiet">{t.none}</p> : <ValueView text={metadata} encoding="utf-8" />}
-        {isMetadataCut && <Notice level="note">{t.cut}</Notice>}
+        {isMetadataTruncated && <Notice level="note">{t.cut}</Notice>}
       </div>
     </Dialog>
   );

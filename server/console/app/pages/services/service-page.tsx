@@ -2,10 +2,10 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { shellQuote } from "../../../../lib/shell-quote.ts";
-import type { InstanceRow, ServiceNews } from "../../../shared/services.ts";
+import type { InstanceRow, ServiceUpdate } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { useLines, whileSeen } from "../../lib/load.ts";
+import { useStream, whileVisible } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
@@ -15,12 +15,12 @@ import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
 import { type Level, Notice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section, Stat, Stats } from "../../ui/page.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
 import { DrainedInstances } from "./drained-instances.tsx";
 import { InstanceDialog } from "./instance-dialog.tsx";
-import { PutBackButton } from "./put-back-button.tsx";
+import { ResumeButton } from "./resume-button.tsx";
 import { Shares } from "./shares.tsx";
 
 const text = texts({
@@ -28,15 +28,15 @@ const text = texts({
     services: "Services",
     instances: "Instances",
     caption: "Instance status",
-    alive: "Alive",
-    newest: "Youngest",
+    alive: "Healthy",
+    newest: "Newest instance",
     newestHint: "since registration",
     weight: "Weight",
     health: "Health",
-    healths: { alive: "Alive", silent: "Silent", unbound: "No lease", leaving: "Leaving" },
+    healths: { alive: "Healthy", overdue: "Renewal overdue", unbound: "No lease", leaving: "Draining" },
     healthHints: {
       alive: "The lease is being renewed on time.",
-      silent:
+      overdue:
         "More than half of the TTL has elapsed since the last renewal. The instance is removed if its lease expires.",
       unbound: "The instance has no lease, so it stays registered even if its process exits.",
       leaving: "The instance is being deregistered.",
@@ -56,8 +56,7 @@ const text = texts({
     none: "No registered instances",
     noneHint: "Clients that resolve this service get no endpoints. To run a command and register it:",
     stale: (age: string) => `The cluster is unavailable. Showing data from ${age} ago.`,
-    leftOut: (n: string) =>
-      `${n} more instances are not shown. Run quorate service list NAME to see all of them.`,
+    omitted: (n: string) => `${n} more instances are not shown. Run quorate service list NAME to see all of them.`,
   },
   zh: {
     services: "服务",
@@ -68,10 +67,10 @@ const text = texts({
     newestHint: "自注册以来",
     weight: "权重",
     health: "健康状况",
-    healths: { alive: "健康", silent: "续约逾期", unbound: "无租约", leaving: "摘除中" },
+    healths: { alive: "健康", overdue: "续约逾期", unbound: "无租约", leaving: "摘除中" },
     healthHints: {
       alive: "实例按时续约。",
-      silent: "距上次续约已超过 TTL 的一半。租约过期后实例将被移除。",
+      overdue: "距上次续约已超过 TTL 的一半。租约过期后实例将被移除。",
       unbound: "实例没有绑定租约，即使进程退出也会保持注册。",
       leaving: "实例正在注销。",
     },
@@ -90,66 +89,70 @@ const text = texts({
     none: "此服务目前没有已注册的实例",
     noneHint: "解析此服务的客户端会得到空列表。要启动程序并注册它：",
     stale: (age) => `集群不可用。显示的是 ${age}前的数据。`,
-    leftOut: (n) => `另有 ${n} 个实例未显示。在终端中运行 quorate service list NAME 可查看全部。`,
+    omitted: (n) => `另有 ${n} 个实例未显示。在终端中运行 quorate service list NAME 可查看全部。`,
   },
 });
 
 const levels: { readonly [health in InstanceRow["health"]]: Level } = {
   alive: "good",
-  silent: "warning",
+  overdue: "warning",
   unbound: "note",
   leaving: "note",
 };
 
 /** Codes of findings that duplicate the live instance table. */
-const toldAbove = /^service\.(?:none|instance|permanent|leaving)/;
+const shownLive = /^service\.(?:none|instance|permanent|leaving)/;
 
 const unknownAgeMs = 3_000;
 
 export function ServicePage({ name }: { readonly name: string }): JSX.Element {
-  const [{ news, atMs }, setNews] = useState<{ readonly news?: ServiceNews; readonly atMs: number }>({ atMs: 0 });
+  const [{ update, atMs }, setUpdate] = useState<{ readonly update?: ServiceUpdate; readonly atMs: number }>({
+    atMs: 0,
+  });
   const [openKey, setOpenKey] = useState<string>();
   const [leaving, setLeaving] = useState<InstanceRow>();
-  const error = useLines<ServiceNews>(whileSeen(`/services/${encodeURIComponent(name)}`), {
+  const error = useStream<ServiceUpdate>(whileVisible(`/services/${encodeURIComponent(name)}`), {
     onStart: () => undefined,
-    onLine: (line) => setNews({ news: line, atMs: Date.now() }),
+    onMessage: (line) => setUpdate({ update: line, atMs: Date.now() }),
   });
-  const open = news?.instances.find(({ key }) => key === openKey);
-  const passedMs = Math.max(0, now.value - atMs);
+  const open = update?.instances.find(({ key }) => key === openKey);
+  const elapsedMs = Math.max(0, now.value - atMs);
   const t = text();
   return (
     <Page title={<Title name={name} />}>
       <Progress error={error} loadedAtMs={atMs} />
-      {news !== undefined && news.staleMs > unknownAgeMs && (
-        <Notice level="warning">{t.stale(duration(news.staleMs + passedMs))}</Notice>
+      {update !== undefined && update.staleMs > unknownAgeMs && (
+        <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
       )}
-      {news !== undefined && news.instances.length > 0 && <Figures {...news} />}
-      {news?.instances.length === 0 && (
+      {update !== undefined && update.instances.length > 0 && <Figures {...update} />}
+      {update?.instances.length === 0 && (
         <EmptyState
           title={t.none}
           hint={t.noneHint}
           command={`quorate service run ${shellQuote(name)} --address HOST:PORT -- COMMAND`}
         />
       )}
-      {news !== undefined && news.instances.length > 0 && (
+      {update !== undefined && update.instances.length > 0 && (
         <Section title={t.instances}>
           <DataTable
             caption={t.caption}
-            rows={news.instances}
+            rows={update.instances}
             keyOf={({ key }) => key}
-            columns={columnsOf(name, passedMs, setOpenKey, setLeaving)}
+            columns={columnsOf(name, elapsedMs, setOpenKey, setLeaving)}
           />
-          {news.leftOut > 0 && <small>{t.leftOut(count(news.leftOut))}</small>}
+          {update.omitted > 0 && <small>{t.omitted(count(update.omitted))}</small>}
         </Section>
       )}
-      {news !== undefined && news.drained.length > 0 && <DrainedInstances service={name} news={news} atMs={atMs} />}
-      {news !== undefined && <Departures news={news} atMs={atMs} />}
-      <Explained title={t.history} kind="service" name={name} except={toldAbove} />
+      {update !== undefined && update.drained.length > 0 && (
+        <DrainedInstances service={name} update={update} atMs={atMs} />
+      )}
+      {update !== undefined && <Departures update={update} atMs={atMs} />}
+      <Explained title={t.history} kind="service" name={name} except={shownLive} />
       {leaving !== undefined && (
         <DrainDialog
           service={name}
           instance={leaving}
-          isLast={news?.instances.filter(({ health }) => health !== "leaving").length === 1}
+          isLast={update?.instances.filter(({ health }) => health !== "leaving").length === 1}
           onClose={() => setLeaving(undefined)}
         />
       )}
@@ -164,18 +167,18 @@ function Title({ name }: { readonly name: string }): JSX.Element {
       <span class="trail">
         <Link to="/services">{text().services}</Link> /{" "}
       </span>
-      <Word>{name}</Word>
+      <TruncatedText>{name}</TruncatedText>
     </>
   );
 }
 
-function Figures({ instances, versions, leftOut }: ServiceNews): JSX.Element {
+function Figures({ instances, versions, omitted }: ServiceUpdate): JSX.Element {
   const ages = instances.flatMap(({ ageMs }) => ageMs ?? []);
   const alive = instances.filter(({ health }) => health === "alive").length;
   const t = text();
   return (
     <Stats>
-      <Stat label={t.instances} value={count(instances.length + leftOut)} />
+      <Stat label={t.instances} value={count(instances.length + omitted)} />
       <Stat label={t.alive} value={`${count(alive)} / ${count(instances.length)}`} />
       {versions.length > 0 && <Stat label={t.versions} value={<Shares shares={versions} />} />}
       {ages.length > 0 && <Stat label={t.newest} value={duration(Math.min(...ages))} hint={t.newestHint} />}
@@ -185,7 +188,7 @@ function Figures({ instances, versions, leftOut }: ServiceNews): JSX.Element {
 
 function columnsOf(
   service: string,
-  passedMs: number,
+  elapsedMs: number,
   open: (key: string) => void,
   drain: (instance: InstanceRow) => void,
 ): readonly Column<InstanceRow>[] {
@@ -196,7 +199,7 @@ function columnsOf(
     cell: (instance) =>
       // A drain was requested but the process has not confirmed it.
       instance.health === "leaving" ? (
-        <PutBackButton service={service} instance={instance} />
+        <ResumeButton service={service} instance={instance} />
       ) : (
         <button type="button" aria-label={t.drainOf(instance.address)} onClick={() => drain(instance)}>
           {t.drain}
@@ -209,13 +212,21 @@ function columnsOf(
     {
       title: t.age,
       isMinor: true,
-      cell: ({ ageMs }) => (ageMs === undefined ? "—" : t.ago(duration(ageMs + passedMs))),
+      cell: ({ ageMs }) => (ageMs === undefined ? "—" : t.ago(duration(ageMs + elapsedMs))),
     },
-    { title: t.expires, cell: ({ remainingMs, ttlMs }) => <Lease {...{ remainingMs, ttlMs, passedMs }} /> },
-    { title: t.version, isMinor: true, cell: ({ version }) => (version === undefined ? "—" : <Word>{version}</Word>) },
-    { title: t.zone, isMinor: true, cell: ({ zone }) => (zone === undefined ? "—" : <Word>{zone}</Word>) },
+    { title: t.expires, cell: ({ remainingMs, ttlMs }) => <Lease {...{ remainingMs, ttlMs, elapsedMs }} /> },
+    {
+      title: t.version,
+      isMinor: true,
+      cell: ({ version }) => (version === undefined ? "—" : <TruncatedText>{version}</TruncatedText>),
+    },
+    {
+      title: t.zone,
+      isMinor: true,
+      cell: ({ zone }) => (zone === undefined ? "—" : <TruncatedText>{zone}</TruncatedText>),
+    },
     { title: t.weight, isNumber: true, isMinor: true, cell: ({ weight }) => count(weight) },
-    ...(session.value?.mayWrite ? [action] : []),
+    ...(session.value?.canWrite ? [action] : []),
   ];
 }
 
@@ -225,18 +236,18 @@ function Place({ instance, onOpen }: { readonly instance: InstanceRow; readonly 
   return (
     <>
       <button type="button" class="link" title={text().details} onClick={onOpen}>
-        <Word>{address}</Word>
+        <TruncatedText>{address}</TruncatedText>
       </button>
       {id !== address && (
         <span class="sub">
-          <Word>{id}</Word>
+          <TruncatedText>{id}</TruncatedText>
         </span>
       )}
       {tags.length > 0 && (
         <span class="shares">
           {tags.map((tag) => (
             <Badge key={tag}>
-              <Word>{tag}</Word>
+              <TruncatedText>{tag}</TruncatedText>
             </Badge>
           ))}
         </span>
@@ -257,13 +268,13 @@ export function Health({ health }: { readonly health: InstanceRow["health"] }): 
 interface LeaseProps {
   readonly remainingMs: number | undefined;
   readonly ttlMs: number | undefined;
-  readonly passedMs: number;
+  readonly elapsedMs: number;
 }
 
 /** Shows the remaining TTL, counted down locally between updates. */
-function Lease({ remainingMs, ttlMs, passedMs }: LeaseProps): ComponentChildren {
+function Lease({ remainingMs, ttlMs, elapsedMs }: LeaseProps): ComponentChildren {
   if (remainingMs === undefined || ttlMs === undefined) return "—";
-  const leftMs = Math.max(0, remainingMs - passedMs);
+  const leftMs = Math.max(0, remainingMs - elapsedMs);
   const level = leftMs < ttlMs / 2 ? "warning" : "good";
   return <Meter label={text().expires} share={leftMs / ttlMs} text={duration(leftMs)} level={level} />;
 }

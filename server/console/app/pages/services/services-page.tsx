@@ -1,10 +1,10 @@
 // Lists all services with live updates, or shows the one that the URL names.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import type { ServiceRow, ServicesNews } from "../../../shared/services.ts";
+import type { ServiceListUpdate, ServiceRow } from "../../../shared/services.ts";
 import type { RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { useLines, whileSeen } from "../../lib/load.ts";
+import { useStream, whileVisible } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
@@ -13,7 +13,7 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
 import { Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ServicePage } from "./service-page.tsx";
 import { Shares } from "./shares.tsx";
 
@@ -41,8 +41,7 @@ const text = texts({
     noMatchHint: "The search matches names, versions and zones.",
     clear: "Clear search",
     shown: (n: string, all: string) => `Showing ${n} of ${all}. Use search to find the rest.`,
-    leftOut: (n: string) =>
-      `${n} more services are not shown. Add ?prefix=… to the URL to filter by name prefix.`,
+    omitted: (n: string) => `${n} more services are not shown. Add ?prefix=… to the URL to filter by name prefix.`,
     stale: (age: string) => `The cluster is unavailable. Showing data from ${age} ago.`,
     mayRead: "You have read access to:",
   },
@@ -68,13 +67,13 @@ const text = texts({
     noMatchHint: "搜索范围包括名称、版本和可用区。",
     clear: "清除搜索",
     shown: (n, all) => `共 ${all} 个，显示 ${n} 个：请通过搜索查找其余服务。`,
-    leftOut: (n) => `另有 ${n} 个服务未显示。在 URL 后添加 ?prefix=… 可按名称前缀筛选。`,
+    omitted: (n) => `另有 ${n} 个服务未显示。在 URL 后添加 ?prefix=… 可按名称前缀筛选。`,
     stale: (age) => `集群不可用。显示的是 ${age}前的数据。`,
     mayRead: "您有权读取：",
   },
 });
 
-const rowsMax = 300;
+const maxRows = 300;
 const unknownAgeMs = 3_000;
 
 /** `rest` is the service name, split at slashes. */
@@ -89,18 +88,18 @@ interface Known extends ServiceRow {
 
 function ServiceList(): JSX.Element {
   const services = useRef(new Map<string, Known>());
-  const [state, setState] = useState<{ readonly leftOut: number; readonly staleMs: number; readonly atMs: number }>();
+  const [state, setState] = useState<{ readonly omitted: number; readonly staleMs: number; readonly atMs: number }>();
   const prefix = query.value.get("prefix") ?? "";
   const search = query.value.get("search") ?? "";
-  const error = useLines<ServicesNews>(whileSeen(`/services?prefix=${encodeURIComponent(prefix)}`), {
+  const error = useStream<ServiceListUpdate>(whileVisible(`/services?prefix=${encodeURIComponent(prefix)}`), {
     onStart: () => undefined,
-    onLine: ({ isWhole, services: rows, gone, leftOut, staleMs }) => {
+    onMessage: ({ isWhole, services: rows, gone, omitted, staleMs }) => {
       const atMs = Date.now();
       const known = isWhole ? new Map<string, Known>() : services.current;
       for (const row of rows) known.set(row.name, { ...row, changedAtMs: atMs - row.unchangedMs });
       for (const name of gone) known.delete(name);
       services.current = known;
-      setState({ leftOut, staleMs, atMs });
+      setState({ omitted, staleMs, atMs });
     },
   });
   const setSearch = (value: string): void => {
@@ -116,7 +115,7 @@ function ServiceList(): JSX.Element {
   return (
     <Page title={title} actions={<SearchField label={t.search} value={search} onSearch={setSearch} />}>
       <Progress error={error} loadedAtMs={state?.atMs ?? 0} />
-      <Places error={error} />
+      <ReadablePrefixes error={error} />
       {state !== undefined && state.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(state.staleMs))}</Notice>
       )}
@@ -136,14 +135,14 @@ function ServiceList(): JSX.Element {
         <div class="card">
           <DataTable
             caption={t.caption}
-            rows={found.slice(0, rowsMax)}
+            rows={found.slice(0, maxRows)}
             keyOf={({ name }) => name}
             columns={[
               {
                 title: t.name,
                 cell: ({ name }) => (
                   <Link to={pathTo("services", name)}>
-                    <Word>{name}</Word>
+                    <TruncatedText>{name}</TruncatedText>
                   </Link>
                 ),
               },
@@ -154,10 +153,10 @@ function ServiceList(): JSX.Element {
             ]}
           />
           <small>{t.total(count(found.length), count(found.reduce((sum, { instances }) => sum + instances, 0)))}</small>
-          {found.length > rowsMax && <small>{t.shown(count(rowsMax), count(found.length))}</small>}
+          {found.length > maxRows && <small>{t.shown(count(maxRows), count(found.length))}</small>}
         </div>
       )}
-      {(state?.leftOut ?? 0) > 0 && <small>{t.leftOut(count(state!.leftOut))}</small>}
+      {(state?.omitted ?? 0) > 0 && <small>{t.omitted(count(state!.omitted))}</small>}
     </Page>
   );
 }
@@ -172,7 +171,7 @@ function Change({ changedAtMs, changeSource }: Pick<Known, "changedAtMs" | "chan
 }
 
 /** Links to the readable prefixes when the user cannot list all services. */
-function Places({ error }: { readonly error: RequestError | undefined }): JSX.Element | null {
+function ReadablePrefixes({ error }: { readonly error: RequestError | undefined }): JSX.Element | null {
   const { prefixes = [] } = (error?.details ?? {}) as { readonly prefixes?: readonly string[] };
   if (prefixes.length === 0) return null;
   return (
@@ -180,7 +179,7 @@ function Places({ error }: { readonly error: RequestError | undefined }): JSX.El
       {text().mayRead}
       {prefixes.map((prefix) => (
         <Link key={prefix} to={`/services?prefix=${encodeURIComponent(prefix)}`}>
-          <Word>{`${prefix}…`}</Word>
+          <TruncatedText>{`${prefix}…`}</TruncatedText>
         </Link>
       ))}
     </div>

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import type { Share } from "../../../shared/services.ts";
 import { count } from "../../lib/number.ts";
 import { Badge } from "../../ui/page.tsx";
-import { Word } from "../../ui/truncated-text.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 /** Shows versions or zones as badges, with instance counts if there is more than one value. */
 export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.Element {
@@ -10,7 +10,7 @@ export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.E
     <span class="shares">
       {shares.map(({ name, count: n }) => (
         <Badge key={name}>
-          <Word>{name}</Word>
+          <TruncatedText>{name}</TruncatedText>
           {shares.length > 1 && ` × ${count(n)}`}
         </Badge>
       ))}

@@ -1,0 +1,267 @@
+// The list of roles, with dialogs for creating and deleting roles and for granting and revoking permissions.
+import type { JSX, TargetedSubmitEvent } from "preact";
+import { useState } from "preact/hooks";
+import type { Access, Permission, Role } from "../../../shared/rbac.ts";
+import { texts } from "../../lib/language.ts";
+import { Dialog } from "../../ui/dialog.tsx";
+import { EmptyState } from "../../ui/empty-state.tsx";
+import { Field } from "../../ui/field.tsx";
+import { ErrorNotice } from "../../ui/notice.tsx";
+import { Section } from "../../ui/page.tsx";
+import { permissionText } from "./permission-text.ts";
+import { useRbacMutation } from "./use-rbac-mutation.ts";
+import type { RbacSectionProps } from "./users-section.tsx";
+
+const text = texts({
+  en: {
+    title: "Roles",
+    add: "New role",
+    none: "No roles",
+    noneHint: "A role grants read or write access to key ranges. Assign roles to users.",
+    name: "Name",
+    create: "Create",
+    grant: "Grant",
+    grantTitle: (role: string) => `Grant permission to ${role}`,
+    access: "Permission type",
+    accesses: { read: "Read", write: "Write", readwrite: "Read/write" },
+    scope: "Scope",
+    reaches: { prefix: "Prefix", key: "Single key", all: "All keys" },
+    path: "Key or prefix",
+    placeHint: "End the prefix with a slash: /app also matches /application, but /app/ does not.",
+    revoke: "Revoke",
+    revokeTitle: "Revoke this permission?",
+    revokeHint: (role: string, users: readonly string[]) =>
+      users.length === 0
+        ? `No users have the role ${role}.`
+        : `Affected users: ${users.join(", ")}. Their watches on this range are canceled immediately.`,
+    remove: "Delete role",
+    removeTitle: (role: string) => `Delete role ${role}?`,
+    removeHint: (users: readonly string[]) =>
+      users.length === 0 ? "No users have this role." : `The role will be revoked from ${users.join(", ")}.`,
+    everything: "Full access, including user and role management",
+    nothing: "No permissions",
+    keep: "Cancel",
+  },
+  zh: {
+    title: "角色",
+    add: "新建角色",
+    none: "暂无角色",
+    noneHint: "角色用于授予键范围的读写权限，可分配给用户。",
+    name: "名称",
+    create: "创建",
+    grant: "授权",
+    grantTitle: (role: string) => `为 ${role} 添加权限`,
+    access: "权限类型",
+    accesses: { read: "读取", write: "写入", readwrite: "读写" },
+    scope: "范围",
+    reaches: { prefix: "前缀", key: "单个键", all: "所有键" },
+    path: "键或前缀",
+    placeHint: "前缀请以斜杠结尾：/app 也会匹配 /application，/app/ 则不会。",
+    revoke: "撤销",
+    revokeTitle: "撤销这项权限？",
+    revokeHint: (role: string, users: readonly string[]) =>
+      users.length === 0
+        ? `目前没有用户拥有角色 ${role}。`
+        : `受影响的用户：${users.join("、")}。他们在该范围上的监视将立即取消。`,
+    remove: "删除角色",
+    removeTitle: (role: string) => `删除角色 ${role}？`,
+    removeHint: (users: readonly string[]) =>
+      users.length === 0 ? "没有用户拥有此角色。" : `将从以下用户收回此角色：${users.join("、")}。`,
+    everything: "全部权限，包括用户和角色管理",
+    nothing: "暂无权限",
+    keep: "取消",
+  },
+});
+
+type PendingAction =
+  | { readonly what: "add" }
+  | { readonly what: "grant"; readonly role: string }
+  | { readonly what: "remove"; readonly role: string }
+  | { readonly what: "revoke"; readonly role: string; readonly permission: Permission };
+
+export function RolesSection({ rbac, canEdit, onChanged }: RbacSectionProps): JSX.Element {
+  const [pending, setPending] = useState<PendingAction>();
+  const close = (): void => setPending(undefined);
+  const done = (): void => {
+    close();
+    onChanged();
+  };
+  const usersOf = (role: string): readonly string[] =>
+    rbac.users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
+  return (
+    <Section
+      title={text().title}
+      actions={
+        canEdit && (
+          <button type="button" onClick={() => setPending({ what: "add" })}>
+            {text().add}
+          </button>
+        )
+      }
+    >
+      {rbac.roles.length === 0 && (
+        <EmptyState title={text().none} hint={text().noneHint} command="quorate role add NAME" />
+      )}
+      {rbac.roles.map((role) => (
+        <RoleEntry key={role.name} role={role} canEdit={canEdit} onAction={setPending} />
+      ))}
+      {pending?.what === "add" && <AddRole onClose={close} onDone={done} />}
+      {pending?.what === "grant" && <Grant role={pending.role} onClose={close} onDone={done} />}
+      {(pending?.what === "remove" || pending?.what === "revoke") && (
+        <ConfirmRemoval pending={pending} users={usersOf(pending.role)} onClose={close} onDone={done} />
+      )}
+    </Section>
+  );
+}
+
+interface RoleEntryProps {
+  readonly role: Role;
+  readonly canEdit: boolean;
+  onAction(pending: PendingAction): void;
+}
+
+function RoleEntry({ role: { name, permissions }, canEdit, onAction }: RoleEntryProps): JSX.Element {
+  // The root role always has full access, so its permissions are not editable.
+  const isRoot = name === "root";
+  return (
+    <article class="role" aria-label={name}>
+      <div class="section-head">
+        <h3>{name}</h3>
+        {canEdit && !isRoot && (
+          <div class="actions">
+            <button type="button" onClick={() => onAction({ what: "grant", role: name })}>
+              {text().grant}
+              <span class="hidden"> {name}</span>
+            </button>
+            <button type="button" class="danger" onClick={() => onAction({ what: "remove", role: name })}>
+              {text().remove}
+              <span class="hidden"> {name}</span>
+            </button>
+          </div>
+        )}
+      </div>
+      {permissions.length === 0 && <p class="quiet">{isRoot ? text().everything : text().nothing}</p>}
+      <ul class="permissions">
+        {permissions.map((permission) => (
+          <li key={`${permission.key.id}\n${permission.end.id}`}>
+            {permissionText(permission)}
+            {canEdit && !isRoot && (
+              <button type="button" class="plain" onClick={() => onAction({ what: "revoke", role: name, permission })}>
+                {text().revoke}
+                <span class="hidden"> {permissionText(permission)}</span>
+              </button>
+            )}
+          </li>
+        ))}
+      </ul>
+    </article>
+  );
+}
+
+interface StepProps {
+  onClose(): void;
+  onDone(): void;
+}
+
+function AddRole({ onClose, onDone }: StepProps): JSX.Element {
+  const { isBusy, error, send } = useRbacMutation();
+  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
+    event.preventDefault();
+    if (await send({ do: "add-role", role: String(new FormData(event.currentTarget).get("name")) })) onDone();
+  };
+  return (
+    <Dialog title={text().add} onClose={onClose}>
+      <form class="stack" onSubmit={(event) => void submit(event)}>
+        <Field label={text().name}>
+          <input name="name" required autocomplete="off" />
+        </Field>
+        <ErrorNotice error={error} loadedAtMs={0} />
+        <button type="submit" class="primary" disabled={isBusy}>
+          {text().create}
+        </button>
+      </form>
+    </Dialog>
+  );
+}
+
+type Reach = "prefix" | "key" | "all";
+
+function Grant({ role, onClose, onDone }: StepProps & { readonly role: string }): JSX.Element {
+  const { isBusy, error, send } = useRbacMutation();
+  const [access, setAccess] = useState<Access>("read");
+  const [scope, setReach] = useState<Reach>("prefix");
+  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
+    event.preventDefault();
+    const path = String(new FormData(event.currentTarget).get("place") ?? "");
+    if (await send({ do: "grant", role, access, scope, path })) onDone();
+  };
+  const { accesses, reaches } = text();
+  return (
+    <Dialog title={text().grantTitle(role)} onClose={onClose}>
+      <form class="stack" onSubmit={(event) => void submit(event)}>
+        <Field label={text().access}>
+          <select value={access} onChange={({ currentTarget }) => setAccess(currentTarget.value as Access)}>
+            {Object.entries(accesses).map(([value, title]) => (
+              <option key={value} value={value}>
+                {title}
+              </option>
+            ))}
+          </select>
+        </Field>
+        <Field label={text().scope}>
+          <select value={scope} onChange={({ currentTarget }) => setReach(currentTarget.value as Reach)}>
+            {Object.entries(reaches).map(([value, title]) => (
+              <option key={value} value={value}>
+                {title}
+              </option>
+            ))}
+          </select>
+        </Field>
+        {scope !== "all" && (
+          <Field label={text().path} {...(scope === "prefix" ? { hint: text().placeHint } : {})}>
+            <input name="place" class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
+          </Field>
+        )}
+        <ErrorNotice error={error} loadedAtMs={0} />
+        <button type="submit" class="primary" disabled={isBusy}>
+          {text().grant}
+        </button>
+      </form>
+    </Dialog>
+  );
+}
+
+interface ConfirmRemovalProps extends StepProps {
+  readonly pending: Extract<PendingAction, { readonly what: "remove" | "revoke" }>;
+  /** Users that have the role. */
+  readonly users: readonly string[];
+}
+
+function ConfirmRemoval({ pending, users, onClose, onDone }: ConfirmRemovalProps): JSX.Element {
+  const { isBusy, error, send } = useRbacMutation();
+  const { role } = pending;
+  const isRevoke = pending.what === "revoke";
+  const take = async (): Promise<void> => {
+    const request = isRevoke
+      ? ({ do: "revoke", role, key: pending.permission.key.id, end: pending.permission.end.id } as const)
+      : ({ do: "delete-role", role } as const);
+    if (await send(request)) onDone();
+  };
+  return (
+    <Dialog title={isRevoke ? text().revokeTitle : text().removeTitle(role)} onClose={onClose}>
+      <div class="stack">
+        {isRevoke && <p class="key-in-full">{`${role} · ${permissionText(pending.permission)}`}</p>}
+        <p>{isRevoke ? text().revokeHint(role, users) : text().removeHint(users)}</p>
+        <ErrorNotice error={error} loadedAtMs={0} />
+        <div class="actions">
+          <button type="button" class="danger" disabled={isBusy} onClick={() => void take()}>
+            {isRevoke ? text().revoke : text().remove}
+          </button>
+          <button type="button" onClick={onClose}>
+            {text().keep}
+          </button>
+        </div>
+      </div>
+    </Dialog>
+  );
+}

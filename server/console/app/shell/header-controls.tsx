@@ -1,0 +1,72 @@
+// Header controls: language, theme, current user and logout.
+import type { JSX } from "preact";
+import { logOut, session } from "../lib/api.ts";
+import { type Language, language, languages, texts } from "../lib/language.ts";
+import { type Theme, theme } from "./preferences.ts";
+
+const text = texts({
+  en: {
+    language: "Language",
+    theme: "Theme",
+    themes: { system: "System", light: "Light", dark: "Dark" },
+    readOnly: "Read-only",
+    readOnlyHint: "Start the console with --console-write to enable editing",
+    logOut: "Log out",
+  },
+  zh: {
+    language: "语言",
+    theme: "主题",
+    themes: { system: "跟随系统", light: "浅色", dark: "深色" },
+    readOnly: "只读",
+    readOnlyHint: "使用 --console-write 启动控制台以启用编辑",
+    logOut: "退出登录",
+  },
+});
+
+export function HeaderControls(): JSX.Element {
+  const { readOnly, readOnlyHint, themes } = text();
+  const state = session.value;
+  return (
+    <div class="account">
+      {state !== undefined && !state.canWrite && (
+        <span class="badge" title={readOnlyHint}>
+          {readOnly}
+        </span>
+      )}
+      <select
+        aria-label={text().language}
+        value={language.value}
+        onChange={({ currentTarget }) => {
+          language.value = currentTarget.value as Language;
+        }}
+      >
+        {Object.entries(languages).map(([code, name]) => (
+          <option key={code} value={code} lang={code}>
+            {name}
+          </option>
+        ))}
+      </select>
+      <select
+        aria-label={text().theme}
+        value={theme.value}
+        onChange={({ currentTarget }) => {
+          theme.value = currentTarget.value as Theme;
+        }}
+      >
+        {Object.entries(themes).map(([code, name]) => (
+          <option key={code} value={code}>
+            {name}
+          </option>
+        ))}
+      </select>
+      {state?.user !== undefined && (
+        <>
+          <strong>{state.user}</strong>
+          <button type="button" onClick={() => void logOut()}>
+            {text().logOut}
+          </button>
+        </>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,166 @@
+// Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
+// with the first request and continues for a while after the last one, so a reopened page has recent history.
+import type { Client, TlsSource } from "../../../sdk/index.ts";
+import {
+  type ClusterReport,
+  type Finding,
+  judge,
+  type ReportOptions,
+  readSurroundings,
+  reportCluster,
+  type Surroundings,
+} from "../../diagnostics/index.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
+import type { Overview } from "../shared/overview.ts";
+import { withKnownMembers } from "./known-members.ts";
+import { MemberClients } from "./member-clients.ts";
+import { HealthRecord } from "./record.ts";
+import { withoutResolved } from "./resolved-findings.ts";
+
+export interface HealthMonitorOptions {
+  readonly clock: Clock;
+  /** TLS settings for scraping the members' metrics endpoints. */
+  readonly tls: TlsSource | undefined;
+  readonly logger: Logger;
+  readonly intervals?: Partial<HealthIntervals> | undefined;
+}
+
+export interface HealthIntervals {
+  readonly intervalMs: number;
+  /** Delay before the second poll. It is short because rates need two samples. */
+  readonly secondPollDelayMs: number;
+  /** How long history is retained, and how long polling continues after the last request. */
+  readonly retentionMs: number;
+  /** Timeout of each request to a member. */
+  readonly timeoutMs: number;
+}
+
+const surroundingsMs = 60_000;
+const defaultIntervals: HealthIntervals = {
+  intervalMs: 5_000,
+  secondPollDelayMs: 1_000,
+  retentionMs: 10 * 60_000,
+  timeoutMs: 2_000,
+};
+
+/** A snapshot of cluster health, with untranslated findings. */
+export interface Health extends Omit<Overview, "findings"> {
+  /** Sorted by severity, most severe first. */
+  readonly findings: readonly Finding[];
+}
+
+interface Run {
+  readonly record: HealthRecord;
+  readonly firstPoll: Promise<void>;
+  readonly ended: Promise<void>;
+}
+
+export class HealthMonitor {
+  readonly #clock: Clock;
+  readonly #tls: TlsSource | undefined;
+  readonly #logger: Logger;
+  readonly #intervals: HealthIntervals;
+  readonly #abort = new AbortController();
+  #members: MemberClients | undefined;
+  /** True if members are reachable but all of them reject the status request. */
+  #isRejected = false;
+  #surroundings: (Surroundings & { readonly of: string; readonly atMs: number }) | undefined;
+  #findings: readonly Finding[] = [];
+  #requestedAtMs = 0;
+  #run: Run | undefined;
+
+  constructor({ clock, tls, logger, intervals }: HealthMonitorOptions) {
+    this.#clock = clock;
+    this.#tls = tls;
+    this.#logger = logger;
+    this.#intervals = { ...defaultIntervals, ...intervals };
+  }
+
+  /** Returns the current cluster health. The first call waits for the first poll. */
+  async snapshot(client: Client): Promise<Health> {
+    this.#requestedAtMs = this.#clock.nowMs();
+    // Switch to the caller's client if the previous one was closed by a logout or lost its permissions.
+    const origin = this.#isRejected ? undefined : this.#members?.origin;
+    if (this.#members === undefined || origin === undefined || origin.status === "closed") {
+      void this.#members?.close();
+      this.#isRejected = false;
+      this.#members = new MemberClients(client);
+    }
+    this.#run ??= this.#start();
+    const { record, firstPoll } = this.#run;
+    await firstPoll;
+    return { ...record.snapshot(this.#clock.nowMs()), findings: this.#findings };
+  }
+
+  async close(): Promise<void> {
+    this.#abort.abort();
+    await this.#run?.ended;
+  }
+
+  #start(): Run {
+    const record = new HealthRecord(this.#clock.nowMs(), this.#intervals.retentionMs);
+    const firstPoll = this.#poll(record);
+    return { record, firstPoll, ended: this.#pollLoop(record, firstPoll) };
+  }
+
+  async #pollLoop(record: HealthRecord, firstPoll: Promise<void>): Promise<void> {
+    const { signal } = this.#abort;
+    const { secondPollDelayMs, intervalMs, retentionMs } = this.#intervals;
+    try {
+      await firstPoll;
+      await sleep(this.#clock, secondPollDelayMs, signal);
+      while (!signal.aborted && this.#clock.nowMs() - this.#requestedAtMs < retentionMs) {
+        if (this.#members?.origin.status !== "closed") await this.#poll(record);
+        await sleep(this.#clock, intervalMs, signal);
+      }
+    } catch (error) {
+      // Cluster failures are part of the report and do not throw; local errors such as unreadable certificates do. The
+      // next request restarts polling and receives the error.
+      if (!signal.aborted) this.#logger.log("warn", "failed to poll cluster status", { error });
+    } finally {
+      const members = this.#members;
+      this.#members = undefined;
+      this.#run = undefined;
+      await members?.close();
+    }
+  }
+
+  async #poll(record: HealthRecord): Promise<void> {
+    const members = this.#members!;
+    const options = {
+      signal: this.#abort.signal,
+      tls: this.#tls,
+      timeoutMs: this.#intervals.timeoutMs,
+      clientOf: async (url: string) => members.of(url),
+      knownMembers: record.report?.members,
+    };
+    const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
+    const surroundings = await this.#checkEnvironment(report, options);
+    // The client was closed during the poll. Discard the report: its failures are not member outages.
+    if (members.origin.status === "closed" && record.report !== undefined) return;
+    const reachable = report.members.filter(({ endpoint }) => endpoint !== undefined);
+    const responding = reachable.filter(({ status }) => status !== undefined);
+    members.keep(new Set(responding.map(({ endpoint }) => endpoint!)));
+    // Without a leader, authentication fails for every user, so switching credentials would not help.
+    const hasNoLeader = report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+    this.#isRejected = responding.length === 0 && reachable.length > 0 && !hasNoLeader;
+    const nowMs = this.#clock.nowMs();
+    const findings = judge({ report, ...surroundings });
+    this.#findings = withoutResolved(findings, record.reportBefore(nowMs), report);
+    record.add(report, nowMs);
+  }
+
+  /**
+   * Checks addresses and certificates. The result is cached until it expires or the set of reachable members changes.
+   */
+  async #checkEnvironment(report: ClusterReport, options: ReportOptions): Promise<Surroundings> {
+    const of = report.members.map(({ id, endpoint }) => `${id} ${endpoint}`).join();
+    const known = this.#surroundings;
+    if (known?.of === of && this.#clock.nowMs() - known.atMs < surroundingsMs) return known;
+    const surroundings = await readSurroundings(report, options);
+    this.#surroundings = { ...surroundings, of, atMs: this.#clock.nowMs() };
+    return surroundings;
+  }
+}

@@ -1,0 +1,21 @@
+// Request validation with zod.
+import { z } from "zod";
+import { ApiError } from "./api-error.ts";
+
+/** @throws {ApiError} `INVALID`, naming the first field that does not match `schema`. */
+export function validate<T>(schema: z.ZodType<T>, value: unknown): T {
+  const result = schema.safeParse(value);
+  if (result.success) return result.data;
+  const { path, message } = result.error.issues[0]!;
+  throw new ApiError("INVALID", `invalid ${path.join(".") || "request"}: ${message.replace(/^Invalid \w+: /, "")}`);
+}
+
+export const nonEmptyString = z.string().min(1, "expected a non-empty string");
+
+export const revisionSchema = z.int().min(0, "expected a non-negative integer");
+
+/** Parses a lease ID in hex, as `quorate lease list` prints it. */
+export const leaseIdSchema = z
+  .string()
+  .regex(/^[0-9a-f]{1,16}$/i, "expected a lease ID of up to 16 hex digits")
+  .transform((hex) => BigInt.asIntN(64, BigInt(`0x${hex}`)));
