@@ -232,13 +232,21 @@ function checkCsrf(isDownload = false): MiddlewareHandler<Env> {
   };
 }
 
-const limitBody = (maxSize: number): MiddlewareHandler<Env> =>
-  bodyLimit({
+function limitBody(maxSize: number): MiddlewareHandler<Env> {
+  const limit = bodyLimit({
     maxSize,
     onError: () => {
       throw new ApiError("TOO_LARGE", `request body exceeds ${maxSize} bytes`);
     },
   });
+  return (c, next) => {
+    // Without Content-Length, `bodyLimit` copies the request with the global Request constructor, which rejects the
+    // Node adapter's request class (findings/hono-body-limit-chunked.sh). Give it a native request.
+    const { url, method, headers, body } = c.req.raw;
+    if (body !== null) c.req.raw = new Request(url, { method, headers, body, duplex: "half" });
+    return limit(c, next);
+  };
+}
 
 async function readJson(c: Context<Env>): Promise<unknown> {
   const text = await c.req.text();
