@@ -29,9 +29,9 @@ export async function* watchChanges(
   // Starting with `false` forces a first update, which tells the UI that the watch is established.
   let wasLive = false;
   while (!watch.isEnded) {
-    const news = { ...buffer.take(), isLive: watch.staleForMs() === 0 };
-    if (news.changes.length > 0 || news.isLive !== wasLive) yield news;
-    wasLive = news.isLive;
+    const update = { ...buffer.take(), isLive: watch.staleForMs() === 0 };
+    if (update.changes.length > 0 || update.isLive !== wasLive) yield update;
+    wasLive = update.isLive;
     await sleep(clock, pauseMs, signal);
   }
   await collected;

@@ -47,7 +47,7 @@ export class LeaseReader {
   }
 
   /** Returns `undefined` if the lease does not exist. */
-  async read(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
+  async read(id: bigint, maxKeys: number): Promise<LeaseView | undefined> {
     const { atMs, value } = this.#lease(id);
     const found = await value;
     if (found === undefined) return undefined;
@@ -58,14 +58,14 @@ export class LeaseReader {
       ttlMs,
       remainingMs: Math.max(0, Math.round(remainingMs - ageMs)),
       keyCount: canReadKeys ? keys.length : undefined,
-      keys: await Promise.all(keys.slice(0, keysMax).map((key) => this.#use(key, id))),
+      keys: await Promise.all(keys.slice(0, maxKeys).map((key) => this.#use(key, id))),
     };
   }
 
   /** Bypasses the cache, because users decide from the attached keys whether to revoke the lease. */
-  readUncached(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
+  readUncached(id: bigint, maxKeys: number): Promise<LeaseView | undefined> {
     this.#leases.delete(id);
-    return this.read(id, keysMax);
+    return this.read(id, maxKeys);
   }
 
   /** Invalidates the cache after the lease was modified. */

@@ -90,10 +90,10 @@ export type InstanceRequest = Pick<InstanceRow, "key" | "address" | "instanceId"
 
 export interface DrainResponse {
   /**
-   * - `done`: its process has done it;
-   * - `unconfirmed`: its process did not answer; one that was to leave is passed over until it writes its key again;
-   * - `removed`: another language's client had registered it, and its key is deleted;
-   * - `notFound`: there is no such instance any more.
+   * - `done`: the process confirmed the request.
+   * - `unconfirmed`: the process did not respond. After a drain, clients skip it until it rewrites its key.
+   * - `removed`: another client library had registered the instance, so its key was deleted.
+   * - `notFound`: the instance is no longer registered.
    */
   readonly result: "done" | "unconfirmed" | "removed" | "notFound";
 }

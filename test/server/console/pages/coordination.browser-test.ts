@@ -32,7 +32,7 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   await using browserPage = await openPage(`${server.url}coordination`);
   const { page } = browserPage;
   await page.getByRole("link", { name: "q/mails" }).click();
-  await page.getByText("Ready: 1").waitFor();
+  await page.getByText(": 1 ready").waitFor();
   await page.goBack();
   await page.getByRole("link", { name: "l/invoices" }).click();
   const holders = page.getByRole("table", { name: "Holders", exact: true });

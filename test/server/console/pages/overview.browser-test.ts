@@ -52,20 +52,20 @@ test("reports failed members and the loss of quorum", async () => {
     await page.getByText("3 of 3", { exact: true }).waitFor();
     await page.getByText("failure tolerance: 1").waitFor();
     await members[2]!.kill();
-    await page.getByText("m3 does not answer").waitFor();
+    await page.getByText("m3 is unreachable").waitFor();
     await page.getByRole("row", { name: /m3 Unreachable/ }).waitFor();
     await page.getByText("failure tolerance: 0").waitFor();
     await expectAccessible(page);
     // Without quorum writes fail, and the page must show why.
     await members[1]!.kill();
-    await page.getByText("m2 does not answer").waitFor();
+    await page.getByText("m2 is unreachable").waitFor();
     await page.getByText("quorum lost").waitFor();
     // A console that starts after quorum was lost must show it too.
     await using lateServer = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
     await using late = await openPage(lateServer.url);
     await late.page.getByText("quorum lost").waitFor();
     await members[0]!.kill();
-    await page.getByText("m1 does not answer").waitFor();
+    await page.getByText("m1 is unreachable").waitFor();
     await page.getByText("0 of 3", { exact: true }).waitFor();
   } finally {
     await Promise.all(members.map((member) => member.dispose()));

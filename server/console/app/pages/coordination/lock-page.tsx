@@ -34,7 +34,7 @@ const text = texts({
     release: "Release…",
     releaseOf: (who: string) => `Release the lock held by ${who}`,
     action: "Action",
-    nobodyWaits: "No waiters.",
+    noWaiters: "No waiters.",
     noneEarlier: (age: string) => `No releases observed since monitoring started ${age} ago.`,
     gone: "Released",
     ago: (age: string) => `${age} ago`,
@@ -59,7 +59,7 @@ const text = texts({
     release: "释放……",
     releaseOf: (who) => `释放 ${who} 持有的锁`,
     action: "操作",
-    nobodyWaits: "没有等待者。",
+    noWaiters: "没有等待者。",
     noneEarlier: (age) => `自 ${age}前开始监控以来，未观察到释放。`,
     gone: "释放时间",
     ago: (age) => `${age}前`,
@@ -113,7 +113,7 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
 
 /** Codes of findings that duplicate the live holder and waiter tables. */
 const shownLive =
-  /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|takeAway)|election\.(?:none|leader|candidate)|line\.|holder\.)/;
+  /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|revoke)|election\.(?:none|leader|candidate)|waiters\.|holder\.)/;
 
 function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly LockKind[] }): JSX.Element {
   return (
@@ -177,7 +177,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
       </Section>
       <Section title={t.waiters}>
         {waiters.length === 0 ? (
-          <p class="quiet">{t.nobodyWaits}</p>
+          <p class="quiet">{t.noWaiters}</p>
         ) : (
           <DataTable
             caption={t.captions.waiters}

@@ -117,8 +117,8 @@ const max = (a: number | undefined, b: number | undefined): number | undefined =
 /** Shows reachable voters and failure tolerance. Learners do not count toward quorum. */
 function Quorum({ members }: { readonly members: readonly OverviewMember[] }): JSX.Element {
   const voters = members.filter(({ role }) => role !== "learner");
-  const answering = voters.filter(({ outage }) => outage === undefined).length;
-  const spare = answering - (Math.floor(voters.length / 2) + 1);
+  const reachable = voters.filter(({ outage }) => outage === undefined).length;
+  const spare = reachable - (Math.floor(voters.length / 2) + 1);
   const hint = spare < 0 ? text().noQuorum : spare === 0 ? text().noneMayFail : text().mayFail(count(spare));
-  return <Stat label={text().members} value={text().ofAll(count(answering), count(voters.length))} hint={hint} />;
+  return <Stat label={text().members} value={text().ofAll(count(reachable), count(voters.length))} hint={hint} />;
 }
