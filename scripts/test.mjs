@@ -1,7 +1,7 @@
 // Runs the compiled tests: all of them, or those whose path contains one of the given words (`npm test -- raft log`).
 // With --stress, servers and recipes are put under faults for half a minute each. With --long, random tests draw many times as
 // much; that takes hours. With --browser, a browser looks at the console; what it sees of a million keys takes minutes, and waits to
-// be named (`npm run test:browser -- million`). With --stalls, every process stands still now and then (stalls.cjs).
+// be named (`npm run test:browser -- million`). With --stalls, every process is paused at intervals (stalls.cjs).
 import { spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { dirname, join, relative } from "node:path";

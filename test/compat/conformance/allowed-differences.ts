@@ -82,7 +82,7 @@ export const allowedDifferences: readonly AllowedDifference[] = [
         lines: [{ errorCode: 102, message: "Not a file", cause: "/d", index: "+1" }],
       },
     },
-    reason: "etcd refuses it with a text from its inside and calls it its own failure",
+    reason: "etcd rejects the request with an internal server error",
   },
   {
     cases: ["v2-keys: /v2/stats/self"],
@@ -100,12 +100,12 @@ export const allowedDifferences: readonly AllowedDifference[] = [
         },
       },
     },
-    reason: "what members sent one another is counted in /metrics",
+    reason: "peer traffic statistics are exported at /metrics",
   },
   {
     cases: ["gateway-values: texts that are no bytes"],
     kind: "other words",
-    reason: "Go's JSON library names another place of the same fault",
+    reason: "Go's JSON library reports the same error at a different position",
   },
   {
     cases: ["v2-keys: names with slashes too many"],
@@ -131,7 +131,7 @@ export const allowedDifferences: readonly AllowedDifference[] = [
         },
       },
     },
-    reason: "etcd sends such names elsewhere, which loses a PUT's form; we take them for what they mean",
+    reason: "etcd redirects such paths, which drops the form body of a PUT; we normalize the path",
   },
   {
     cases: ["v2-keys: a change by condition that has happened"],
@@ -154,13 +154,13 @@ export const allowedDifferences: readonly AllowedDifference[] = [
         ],
       },
     },
-    reason: "one store keeps what became of a key, not in which words it was asked for",
+    reason: "the MVCC store records the result of a change, not the v2 action that caused it",
   },
   {
     cases: ["v2-keys: a beginning that has happened"],
     kind: "answers of our own",
     answers: { 0: { status: 200, ...v2At(2), lines: [{ action: "set", node: v2Node("/a", 1) }] } },
-    reason: "one store keeps what became of a key, not in which words it was asked for",
+    reason: "the MVCC store records the result of a change, not the v2 action that caused it",
   },
   {
     cases: ["two-faults: a watch from before the beginning, with an empty range"],
@@ -176,36 +176,36 @@ export const allowedDifferences: readonly AllowedDifference[] = [
         },
       ],
     },
-    reason: "both are wrong with it",
+    reason: "the request has two errors, and either may be reported",
   },
   {
     cases: ["two-faults: a leader of nothing proclaims and resigns"],
     kind: "answers of our own",
     answers: { end: { revision: "+2", keys: ["a=1 c+1 m+1 v1 l5", "b=1 c+2 m+2 v1"], leases: 1 } },
-    reason: "as of requests without a leader in them",
+    reason: "etcd grants an unused lease for a Proclaim or Resign that specifies none",
   },
   {
     cases: ["hosts: a host that is not on the list"],
     kind: "answers of our own",
     answers: { 0: unknownHost("example.com"), 3: unknownHost("localhost") },
-    reason: "the same refusal in our words",
+    reason: "the same rejection with a different message",
   },
   {
     cases: ["gateway-paths: cluster/member/update: an empty message"],
     kind: "answers of our own",
     answers: { 0: { status: 400, body: { error: "InvalidArgument: etcdserver: given member URLs are invalid" } } },
-    reason: "etcd would give a member no URLs at all; we refuse that before we look for the member",
+    reason: "etcd allows an empty URL list; we reject it before looking up the member",
   },
   {
     cases: ["accounts-keys: ranges"],
     kind: "answers of our own",
-    reason: "etcd lets a user read a range that ends before it begins; there is nothing in it, and nobody may",
+    reason: "etcd allows reading an inverted range, which is always empty; we deny it",
     answers: { 8: { error: "PermissionDenied: etcdserver: permission denied" } },
   },
   {
     cases: ["accounts-keys: a watch whose right is taken back"],
     kind: "answers of our own",
-    reason: "etcd looks at rights when a watch begins; ours ends with them",
+    reason: "etcd checks permissions only when a watch is created; we cancel the watch on revocation",
     answers: {
       2: [
         {
@@ -225,23 +225,23 @@ export const allowedDifferences: readonly AllowedDifference[] = [
       "services: a deadline that has room and garbage on a stream",
     ],
     kind: "other words",
-    reason: "Go's protobuf and gRPC libraries word what is wrong with the bytes, and reword it between versions",
+    reason: "the message comes from Go's protobuf and gRPC libraries and varies between versions",
   },
   {
     cases: ["limits: a message over 2 MiB", "small-limits: messages of more than the limit and 512 KiB"],
     kind: "other words",
-    reason: "refused by the gRPC library before etcd sees it, in the library's words",
+    reason: "the gRPC library rejects the request with its own message before etcd receives it",
   },
   {
     cases: ["services: an unknown method and an unknown service"],
     kind: "other words",
-    reason: "the gRPC library's words",
+    reason: "the message comes from the gRPC library",
   },
   {
     cases: ["ownership: requests without a leader in them"],
     kind: "answers of our own",
     answers: { end: { revision: "+0" } },
-    reason: "etcd grants a lease of a minute for every Proclaim and Resign that names none, and uses it for nothing",
+    reason: "etcd grants an unused 60-second lease for every Proclaim and Resign that specifies none",
   },
   {
     cases: ["ownership: a second call under the same lease"],
@@ -254,8 +254,7 @@ export const allowedDifferences: readonly AllowedDifference[] = [
       5: { header: "+4", kvs: ["a/64 c+1 m+2 v2 l100", "e/64 c+3 m+4 v2 l100"], count: 2 },
       end: { revision: "+4", keys: ["a/64 c+1 m+2 v2 l100", "e/64=two c+3 m+4 v2 l100"], leases: 1 },
     },
-    reason:
-      "each call writes the key, so that what an earlier one of its client does when it ends late cannot take it away",
+    reason: "every call rewrites the key, so that late cleanup of the client's earlier call cannot delete it",
   },
 ];
 

@@ -27,7 +27,10 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader, a read waits until its timeout" },
   X9: { file: "test/server/replica/admission.test.ts", test: "proposals are rejected when more than 5000" },
   X10: cluster("a partitioned leader serves no reads"),
-  X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },
+  X11: {
+    file: "test/server/transport/lifecycle.test.ts",
+    test: "keepalive: pings must be at least five seconds apart while a stream is open",
+  },
   C8: { file: "test/compat/conformance/conformance.test.ts", test: "member and cluster IDs are derived as in etcd" },
   C2: cluster("strict reconfiguration"),
   C3: learner,

@@ -77,12 +77,12 @@ check v2store:
 
 /** Unsupported commands and flags ("command --flag"), with the reason. */
 export const missingCommands: { readonly [command: string]: string } = {
-  "get --stream": "large lists come whole as they are",
-  "defrag --data-dir": "a member does it itself before it serves: --bootstrap-defrag-threshold-megabytes",
-  migrate: "the store's format is the program's own affair; to another etcd one moves by a snapshot",
-  bbolt: "the store is no bbolt file",
-  backup: "of etcd's first store, which is not here",
-  "check v2store": "of etcd's first store, which is not here",
+  "get --stream": "large ranges are returned in a single response",
+  "defrag --data-dir": "a member defragments at startup with --bootstrap-defrag-threshold-megabytes",
+  migrate: "the storage format is internal; use a snapshot to migrate to etcd",
+  bbolt: "the store is not a bbolt file",
+  backup: "applies to etcd's v2 store, which Quorate does not have",
+  "check v2store": "applies to etcd's v2 store, which Quorate does not have",
 };
 
 function words(text: string): readonly string[] {
@@ -139,7 +139,7 @@ export const commandRows: readonly Row[] = [
   ),
   row(
     "CT23",
-    "flags of all commands, variables for them, and how commands end",
+    "global flags, their environment variables, and exit codes",
     sameOutput,
     text("flags come from the command line, then QUORATECTL_"),
     text("commands can be abbreviated to a unique prefix"),
@@ -154,16 +154,16 @@ export const commandRows: readonly Row[] = [
   row("UT2", "snapshot restore", tutorial, operators),
   row(
     "UT3",
-    "defrag without a member",
+    "offline defragmentation",
     inFile("robustness/crash/defragment")(
       "a member killed during defragmentation loses nothing, and can defragment at startup",
     ),
-    otherwise("a member does it before it serves; nothing else opens its store"),
+    otherwise("a member defragments at startup; no other program opens its store"),
   ),
   row("UT4", "hashkv of a file", operators),
-  row("UT5", "migrate", otherwise("one moves to another etcd by a snapshot")),
-  row("UT6", "bbolt", otherwise("the store is no bbolt file")),
-  row("UT7", "backup, check v2store", otherwise("of etcd's first store, which is not here")),
+  row("UT5", "migrate", otherwise("use a snapshot to migrate to etcd")),
+  row("UT6", "bbolt", otherwise("the store is not a bbolt file")),
+  row("UT7", "backup, check v2store", otherwise("applies to etcd's v2 store, which Quorate does not have")),
   row(
     "UT8",
     "completion, version",

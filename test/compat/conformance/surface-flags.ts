@@ -54,19 +54,21 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   [
     "max-concurrent-streams",
     flags("defaults match etcd's"),
-    inFile("server/transport/protocol")("protocol: streams over the limit are refused"),
+    inFile("server/transport/protocol")(
+      "protocol: streams over the limit are rejected, and a stream counts until its handler finishes",
+    ),
   ],
   [
     "grpc-keepalive-min-time",
     flags("defaults match etcd's"),
-    keepalive("keepalive: pings no closer than five seconds"),
+    keepalive("keepalive: pings must be at least five seconds apart while a stream is open"),
   ],
   [
     "grpc-keepalive-interval grpc-keepalive-timeout",
     flags("defaults match etcd's"),
     keepalive("keepalive: an idle client is pinged, and closed if it does not respond"),
   ],
-  ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
+  ["socket-reuse-port", notShown("SO_REUSEPORT requires Node.js 22.12, and the tests must also pass on Node.js 20")],
   [
     "enable-grpc-gateway enable-v2 cors",
     inFile("server/services/feature-flags")(
@@ -95,7 +97,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     `discovery-dial-timeout discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout discovery-insecure-transport
      discovery-insecure-skip-tls-verify discovery-cert discovery-key discovery-cacert discovery-user discovery-password`,
     flags("nested TLS, discovery and socket settings map to the same flags as in etcd"),
-    notShown("a registry behind TLS or with accounts: they become options of the client, which is shown with both"),
+    notShown("discovery with TLS or auth: the flags map to client options, which are tested separately"),
   ],
   [
     "auto-compaction-mode auto-compaction-retention",
@@ -112,7 +114,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   [
     "peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth peer-crl-file peer-cert-allowed-cn",
     outsiders,
-    peerTls("members over TLS: they replicate"),
+    peerTls("peer TLS: members replicate before and after certificate rotation"),
   ],
   [
     "peer-cert-allowed-hostname",
@@ -120,10 +122,18 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ],
   [
     "peer-client-cert-file peer-client-key-file peer-skip-client-san-verification",
-    inFile("server/transport/member-client-certificates")("members over TLS: a certificate for calls alone"),
+    inFile("server/transport/member-client-certificates")(
+      "peer TLS: a separate client certificate may have a different SAN",
+    ),
   ],
-  ["auto-tls self-signed-cert-validity", tls("member: --auto-tls makes a certificate, keeps it")],
-  ["peer-auto-tls", peerTls("members over TLS: --peer-auto-tls makes a certificate on each")],
+  [
+    "auto-tls self-signed-cert-validity",
+    tls("member: --auto-tls generates and reuses a certificate, and can still require client certificates"),
+  ],
+  [
+    "peer-auto-tls",
+    peerTls("peer TLS: --peer-auto-tls generates certificates, and a member of another cluster is rejected"),
+  ],
   ["cipher-suites tls-min-version tls-max-version", tls("member: --tls-min-version, --tls-max-version")],
   [
     "auth-token",

@@ -39,7 +39,7 @@ function faultsOf(what: string, shown: Shown): readonly string[] {
 
 test("every row refers to existing cases or tests, or gives a reason", (t) => {
   const ids = [...surface.keys(), ...rows.map(({ id }) => id)];
-  assert.equal(new Set(ids).size, ids.length, "two rows have one name");
+  assert.equal(new Set(ids).size, ids.length, "duplicate row ID");
   const older = Object.entries(shownElsewhere).map(([id, { file, test }]) => {
     const name = file.replace(/^test\//, "").replace(/\.test\.ts$/, "");
     return [id, inFile(name)(test)] as const;
@@ -99,6 +99,6 @@ test("no metric that is listed as missing is exported", async (t) => {
   assert.deepEqual(
     [...missingMetrics.keys()].filter((name) => offered.has(name)),
     [],
-    "said to be missing, and there",
+    "metrics listed as missing are exported",
   );
 });

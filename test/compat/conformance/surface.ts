@@ -4,162 +4,162 @@
 /** Keyed by row ID, such as KV12 or W3. */
 export const surface: ReadonlyMap<string, string> = new Map(
   `
-KV1 one key, a range, everything from a key on, everything; a range that ends before it begins is empty
-KV2 reads of a past revision; of the future and of what was compacted: refused
-KV3 limits, and whether there is more
-KV4 a count that knows neither limits nor filters
-KV5 only a count
-KV6 only keys
-KV7 an order by something else than the key, with and without a direction
-KV8 orders and targets that nobody knows
-KV9 filters by revision, before the limit
-KV10 reads that ask this member alone
-KV11 ranges as a stream, in chunks
-KV12 puts, the pair before, puts under a lease
-KV13 puts that keep a value or a lease
-KV14 deletions, one revision each, none where nothing goes
-KV15 comparisons of each kind, over one key and over ranges
-KV16 comparisons with a key that is not there
-KV17 how many operations a txn may have, inside others too
-KV18 a key that is written twice in one txn
-KV19 operations of nothing, txns of nothing
-KV20 one revision for a txn; conditions see what was before, reads what was written in it
-KV21 one fault refuses the whole txn
-KV22 revisions below zero
-KV23 txns that only read
-KV24 compactions that cannot be
-KV25 compactions that are waited for
-KV26 what a compaction keeps
-KV27 a store that is full
-KV28 a store that is said to be damaged
-KV29 revisions and versions, where they begin and how they grow
-W1 a watch is confirmed before its first event
-W2 what is watched, and ranges that are empty
-W3 ids of watches, chosen by either side
-W4 beginnings in the past, the future and nowhere
-W5 beginnings that were compacted
-W6 the compacted revision itself
-W7 one revision in one response, a thousand revisions in one batch
+KV1 single key, range, from-key and all keys; an inverted range is empty
+KV2 reads at a past revision; future and compacted revisions are rejected
+KV3 limit and the more flag
+KV4 count ignores limits and filters
+KV5 count-only reads
+KV6 keys-only reads
+KV7 sort targets other than the key, with and without a sort order
+KV8 unknown sort orders and targets
+KV9 revision filters apply before the limit
+KV10 serializable reads
+KV11 RangeStream chunks
+KV12 puts, prev_kv, and puts with a lease
+KV13 ignore_value and ignore_lease
+KV14 a delete takes one revision, or none if no key matches
+KV15 every comparison target, on single keys and ranges
+KV16 comparisons on a missing key
+KV17 maximum operations per txn, including nested txns
+KV18 duplicate keys in a txn
+KV19 empty operations and empty txns
+KV20 a txn takes one revision; comparisons see the prior state, reads see the txn's writes
+KV21 one error rejects the whole txn
+KV22 negative revisions
+KV23 read-only txns
+KV24 invalid compactions
+KV25 physical compactions
+KV26 revisions retained by a compaction
+KV27 the NOSPACE alarm
+KV28 the CORRUPT alarm
+KV29 initial values and increments of revisions and versions
+W1 the created response precedes the first event
+W2 watch ranges, including empty ranges
+W3 watch IDs assigned by the client or the server
+W4 past, future and unset start revisions
+W5 compacted start revisions
+W6 watching from the compact revision
+W7 a revision is never split across responses; a batch has at most 1,000 revisions
 W8 filters
-W9 the pair before
-W10 responses in fragments
-W11 progress by the clock
-W12 progress when asked
-W13 what a progress response promises
+W9 prev_kv
+W10 fragmented responses
+W11 periodic progress notifications
+W12 progress requests
+W13 guarantees of a progress notification
 W14 cancellation
-W15 who may not watch
-W16 a right that ends during a watch
-W17 order, without gaps and repetitions
-W18 many watches that catch up
-W19 the end of a stream
-L1 ids of leases, chosen by either side
-L2 the shortest time
-L3 the longest time
-L4 a revoked lease takes its keys, in one revision
-L5 heartbeats, and those of leases that are gone
-L6 heartbeats that do not wait for what the member has still to apply
-L7 heartbeats while leadership is in doubt
-L8 the time left, with and without keys
-L9 the list of leases
-L10 leases that end by themselves
-L11 leases under a new leader
-L12 checkpoints keep leader changes
-L13 keys that leave a lease
-S1 services and methods that are not there
-S9 health by gRPC
-X1 requests that want a leader to be there
-X2 the client's version in its metadata
-X3 where a token may stand
-X4 what a learner serves
-X5 the header of each response
-X6 faults that have no code of their own
-X7 how large messages may be
-X8 how long a request may take
-X9 refusals while too much waits to be applied
-X10 reads that are confirmed by a majority
+W15 watches without permission
+W16 permission revoked during a watch
+W17 events are ordered, without gaps or duplicates
+W18 many unsynced watchers
+W19 stream closure
+L1 lease IDs assigned by the client or the server
+L2 minimum TTL
+L3 maximum TTL
+L4 revoking a lease deletes its keys in one revision
+L5 keepalives, including those for expired leases
+L6 keepalives do not wait for the apply backlog
+L7 keepalives while leadership is unconfirmed
+L8 remaining TTL, with and without keys
+L9 listing leases
+L10 lease expiry
+L11 leases after a leader change
+L12 checkpoints preserve the remaining TTL across leader changes
+L13 detaching keys from a lease
+S1 unknown services and methods
+S9 gRPC health checks
+X1 requests that require a leader
+X2 the client API version in metadata
+X3 metadata keys that carry a token
+X4 requests served by a learner
+X5 response headers
+X6 errors without a dedicated code
+X7 message size limits
+X8 request timeouts
+X9 rejections while the apply backlog is too large
+X10 linearizable reads
 X11 clients that ping too often
-C1 new members, and addresses that cannot be
-C2 changes that would cost the majority
-C3 how many learners there may be
-C4 removals, also of nobody and of the last one
-C5 other addresses for a member
-C6 promotions, of whom and when
-C7 the list of members
-C8 the cluster's id
-C9 who may change the cluster
+C1 adding members; invalid peer URLs
+C2 reconfigurations that would lose quorum
+C3 maximum number of learners
+C4 removing members, including an unknown member and the last member
+C5 updating peer URLs
+C6 conditions for promoting a learner
+C7 listing members
+C8 the cluster ID
+C9 permissions for membership changes
 M1 alarms
 M2 status
-M3 defragmentation while others go on
-M4 the hash of everything
-M5 the hash of keys at a revision
-M6 how that hash is made
-M7 a snapshot in pieces, with its checksum
-M8 leadership that is handed over
-M9 a downgrade that is checked, begun and called off
-M10 who may look after a member
-A1 the switch, and what it needs
-A2 tokens and the accounts' revision
-A3 requests without a token, and with a wrong one
+M3 online defragmentation
+M4 the backend hash
+M5 HashKV at a revision
+M6 the HashKV algorithm
+M7 chunked snapshots with a checksum
+M8 leadership transfer
+M9 downgrade validate, enable and cancel
+M10 permissions for maintenance RPCs
+A1 enabling and disabling auth, and the prerequisites
+A2 tokens and the auth revision
+A3 missing and invalid tokens
 A4 simple tokens
 A5 JSON web tokens
-A6 members without tokens
-A7 users by certificate
+A6 members without a token provider
+A7 client certificate authentication
 A8 permissions and their ranges
-A9 ranges that several permissions cover together
-A10 the role of root
+A9 ranges covered by the union of several permissions
+A10 the root role
 A11 root cannot be locked out
-A12 what users may see of themselves
+A12 users may read their own user and roles
 A13 users without a password
-A14 what else a request reads and writes
-A15 leases with keys of others
+A14 permissions for a request's implicit reads and writes
+A15 leases attached to other users' keys
 A16 passwords
-A17 tokens end with their user and password
-A18 the order of lists
-A19 whether accounts are on
+A17 deleting a user or changing a password invalidates tokens
+A18 sort order of lists
+A19 auth status
 Q1 locks
-Q2 locks that are given back
+Q2 unlock
 Q3 campaigns
-Q4 leaders that proclaim and resign
-Q5 who leads
-Q6 a leader that is followed
-E1 two faults whose code is Unknown
-E2 faults in words of an inner part
-E3 requests that the client gave up
-H1 the version
-H2 health, with and without alarms
-H3 is it alive
-H4 is it ready
+Q4 proclaim and resign
+Q5 querying the leader
+Q6 observing an election
+E1 two errors with the code Unknown
+E2 errors with messages from internal packages
+E3 requests cancelled by the client
+H1 /version
+H2 /health, with and without alarms
+H3 /livez
+H4 /readyz
 H5 metrics
-H6 what a process says of itself
+H6 /debug/vars
 H7 profiles
-H8 traces of requests
-H9 pages that are not there
-H10 what browsers ask first
-H11 hosts that a request may name
+H8 request traces
+H9 unknown paths
+H10 CORS preflight requests
+H11 allowed Host headers
 H12 one port for gRPC and plain HTTP
-G1 keys by JSON
-G2 watches by JSON
-G3 leases by JSON
-G4 members by JSON
-G5 maintenance by JSON
-G6 accounts by JSON
-G7 locks by JSON
-G8 elections by JSON
-G9 how values are written, read and left out
-G10 spaces in answers, which nobody may depend on
-G11 other methods, other names, no message
+G1 gateway: KV
+G2 gateway: watch
+G3 gateway: leases
+G4 gateway: cluster membership
+G5 gateway: maintenance
+G6 gateway: auth
+G7 gateway: locks
+G8 gateway: elections
+G9 JSON encoding, decoding and omitted values
+G10 whitespace in responses is unspecified
+G11 other HTTP methods, unknown paths and empty bodies
 G12 tokens in a header
-G13 a snapshot by JSON
+G13 gateway: snapshots
 V1 /v2/keys: values
 V2 /v2/keys: directories
 V3 /v2/keys: conditions
-V4 /v2/keys: fields that make no sense
-V5 /v2/keys: nodes that end
-V6 /v2/keys: keys in order
+V4 /v2/keys: invalid fields
+V5 /v2/keys: node expiry
+V6 /v2/keys: in-order keys
 V7 /v2/keys: waiting for changes
 V8 /v2: members and machines
-N1 the largest request
-N2 the largest message
+N1 maximum request size
+N2 maximum message size
 `
     .trim()
     .split("\n")

@@ -1,4 +1,4 @@
-"""Runs the cases of a program here and prints one JSON object for each."""
+"""Runs a program's test cases and prints one JSON object per case."""
 
 import json
 import time
@@ -10,7 +10,7 @@ def run(cases):
         fault = None
         try:
             case()
-        except Exception as error:  # Whatever it is, the other cases have something to say.
+        except Exception as error:  # Report any failure and continue with the remaining cases.
             fault = f"{type(error).__name__}: {error}"
         milliseconds = round((time.monotonic() - started) * 1000)
         print(json.dumps({"case": name, "fault": fault, "milliseconds": milliseconds}), flush=True)

@@ -186,7 +186,7 @@ async function membersDie(nodes: readonly Node[], members: readonly ServerUnderT
       await sleep(200);
     }
   });
-  assert.equal((await statusOf(nodes[0]!))?.timeline, before?.timeline, "nobody else led meanwhile");
+  assert.equal((await statusOf(nodes[0]!))?.timeline, before?.timeline, "no other node became leader in the meantime");
   await untilSo("the replica has every write", nodes, async () => {
     return Number(await query(nodes[1]!, "SELECT count(*) FROM events")) === writes;
   });

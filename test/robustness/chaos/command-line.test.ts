@@ -141,7 +141,7 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   assert.match(await run(m1.endpoint, "put", "after", "all"), /OK/);
   assert.match(await run(m2.endpoint, "get", "after"), /after\nall/);
   assert.deepEqual(cluster.unexpectedEnds, []);
-  t.diagnostic("nobody ended by itself");
+  t.diagnostic("no member exited on its own");
 }
 
 type Member = Cluster["members"][number];

@@ -100,7 +100,7 @@ test("two wiped members of three do not form a new cluster", async () => {
     assert(performance.now() < endMs, a.process.logTail);
     await sleep(100);
   }
-  assert(!a.process.isReady && !b.process.isReady, "those who forgot began anew");
+  assert(!a.process.isReady && !b.process.isReady, "the wiped members bootstrapped a new cluster");
   c.process.start();
   for (const member of [a, b]) await endsWithAdvice(member);
 });

@@ -18,7 +18,7 @@ for (const story of stories)
       const found = await transferUnderLoad(cluster, { how, writes });
       const failed = [...found.answers].filter(([said]) => said !== "");
       const failures = failed.reduce((sum, [, count]) => sum + count, 0);
-      t.diagnostic(`${how}: ${found.underWay} under way, ${found.answers.get("")} acknowledged, ${failures} not`);
+      t.diagnostic(`${how}: ${found.underWay} in flight, ${found.answers.get("")} acknowledged, ${failures} not`);
       assert(found.wasAsked, `${how}: the members waited for an election timeout`);
       assert.deepEqual(found.lost, [], how);
       assert.deepEqual(found.repeated, [], how);

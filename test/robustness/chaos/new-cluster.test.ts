@@ -34,7 +34,7 @@ async function addTo(cluster: Cluster, through: ClusterMember): Promise<ClusterM
     const added = await cluster.add(through, false);
     if (added !== undefined) return added;
   }
-  return assert.fail("the cluster takes nobody in");
+  return assert.fail("failed to add a member to the cluster");
 }
 
 async function logged({ process }: ClusterMember, text: string): Promise<void> {

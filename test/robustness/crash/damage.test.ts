@@ -142,7 +142,7 @@ async function reportOf(dataDir: string, expected: readonly string[], what: stri
   await waitFor(`${what}: an alarm`, async () => (await fetch(health)).status === 503);
   await member.close();
   for (const [index, answer] of answers.entries()) if (answer !== "") assert.equal(answer, expected[index], what);
-  assert(errors.length > 0, `${what}: nobody noticed`);
+  assert(errors.length > 0, `${what}: not detected`);
   return `${errors.length} reads`;
 }
 

@@ -150,7 +150,7 @@ test("another machine takes the lock only after the holder's heartbeats stop", a
   assert(clock.nowMs() - startedMs >= 8000, "it was waited for");
   assert.deepEqual(lost, []);
   await still.advance(2000);
-  assert.equal(lost.length, 1, "whoever was taken for dead learns of it");
+  assert.equal(lost.length, 1, "the process whose lock was taken over is notified");
 });
 
 test("a process with nothing else pending waits out a holder that died while taking the lock", (t) => {

@@ -116,7 +116,7 @@ export class Ledger {
       const changes = this.#at(revision);
       const owner = open.get(textOf(changes))?.shift();
       const isExpiry = changes.every(({ key, value }) => value === undefined && isFree(key));
-      assert(owner !== undefined || isExpiry, `nobody asked for revision ${revision}: ${textOf(changes)}`);
+      assert(owner !== undefined || isExpiry, `no request accounts for revision ${revision}: ${textOf(changes)}`);
       assert(owner === undefined || revision > owner.floor, `revision ${revision} came before it was asked for`);
     }
   }

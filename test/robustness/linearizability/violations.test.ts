@@ -90,7 +90,7 @@ const violations: readonly Violation[] = [
     good: [get([0, 2], key("a"), [a1], 2), put([2, 3], "a", "1", 2)],
   },
   {
-    title: "a value that nobody wrote",
+    title: "a value that was never written",
     bad: [put([0, 1], "a", "1", 2), get([2, 3], key("a"), [kv("a", "9", 2)], 2)],
   },
   {
@@ -116,7 +116,7 @@ const violations: readonly Violation[] = [
     bad: [put([0, 1], "a", "1", 2), put([2, 3], "a", "2", 3), get([4, 5], key("a"), [kv("a", "2", 3, 3, 2)], 3)],
   },
   {
-    title: "a key that is created anew and remembers its former life",
+    title: "a re-created key that keeps its metadata from before the delete",
     bad: [
       put([0, 1], "a", "1", 2),
       remove([2, 3], key("a"), 1, 3),

@@ -103,14 +103,14 @@ const watches: {
       watch(3, [created(3), seenWith(a3, undefined)], { keys: key("a"), wantsPrevious: true, wantsDeletes: false }),
     ],
   },
-  "a previous version that nobody asked for": {
+  "an unrequested previous version": {
     bad: [watch(3, [created(3), seenWith(a3, a2), seen(["a", 5]), seen(a6)], onlyA)],
   },
-  "an end by a compaction that does not concern it": {
+  "cancellation by a compaction that does not affect the watch": {
     bad: [watch(4, [created(3), ...Array.from({ length: 10 }, () => progress(3)), canceled(4)])],
     good: [watch(2, [created(3), ...Array.from({ length: 10 }, () => progress(1)), canceled(4)])],
   },
-  "an end by a compaction that there was not": {
+  "cancellation by a compaction that never happened": {
     bad: [watch(2, [created(3), canceled(4)])],
   },
   "words after the end": {

@@ -146,9 +146,9 @@ class WatchCheck {
     this.#isOver = true;
     if (compactRevision === 0) return;
     if (this.#next !== undefined && compactRevision <= this.#next)
-      this.#fail(`was ended by a compaction to ${compactRevision}, though all it needs is from ${this.#next} on`);
+      this.#fail(`was cancelled by a compaction to ${compactRevision}, but its next revision is ${this.#next}`);
     const isReal = this.#truth.compactions.some((known) => known.revision === compactRevision && known.time <= time);
-    if (!isReal) this.#fail(`was ended by a compaction to ${compactRevision} that nobody asked for`);
+    if (!isReal) this.#fail(`was cancelled by an unrequested compaction to ${compactRevision}`);
   }
 
   #takeChanges(time: number, { revision, changes, isPart }: Extract<WatchResponse, { kind: "changes" }>): void {

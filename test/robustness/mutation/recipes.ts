@@ -13,7 +13,7 @@ export type RecipeMutant = Mutant & {
 export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/lease-from-keys-only-read",
-    description: "Rivals are judged by what a keys-only read returns on etcd 3.7, so a lock has two holders.",
+    description: "Waiters are identified without lease IDs, as in etcd 3.7 keys-only reads, so a lock has two holders.",
     file: "recipes/internal/ownership/waiter-spec.ts",
     line: "place.isWaiter(info));",
     broken: "place.isWaiter({ ...info, leaseId: 0n }));",
@@ -29,7 +29,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/page-skips-revision",
-    description: "The search for rivals skips the remaining keys of the revision at which a page ends.",
+    description: "The scan for waiters skips the remaining keys of the revision at which a page ends.",
     file: "recipes/internal/ownership/queue-entry.ts",
     line: "this.#readWaiters(pageSize, last.createRevision)",
     broken: "this.#readWaiters(pageSize, last.createRevision - 1n)",
@@ -37,7 +37,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/any-name-contends",
-    description: "Data below a lock's name counts as somebody who holds it.",
+    description: "An unrelated key under a lock's prefix is treated as a holder.",
     file: "recipes/internal/ownership/contenders.ts",
     line: "return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));",
     broken: "return /^-?[0-9a-f]+$/.test(key.slice(prefix.length));",
@@ -45,7 +45,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/lost-session-lives-on",
-    description: "A session that is lost here goes on holding things on the server.",
+    description: "A session that expires locally is not revoked on the server.",
     file: "recipes/session/session.ts",
     line: 'if (reason === "deadline") void this.#leaveNothing();',
     broken: "",
@@ -54,7 +54,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/one-permit-too-many",
-    description: "A semaphore lets one more in than it has permits.",
+    description: "A semaphore admits one more holder than it has permits.",
     file: "recipes/lock/semaphore.ts",
     line: "capacity: permits,",
     broken: "capacity: permits + 1,",
@@ -62,7 +62,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/readers-ignore-writers",
-    description: "Whoever wants to read does not wait for a writer.",
+    description: "Readers do not wait for writers.",
     file: "recipes/lock/read-write-lock.ts",
     line: 'waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },',
     broken: 'waiters: { prefix: side === "read" ? `${name}/nobody` : `${name}/` },',
@@ -70,7 +70,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/some-locks-stay",
-    description: "When one of several locks is not to be had, the others stay held.",
+    description: "When one of several locks cannot be acquired, the others are not released.",
     file: "recipes/lock/multi-lock.ts",
     line: "await Promise.allSettled(held.reverse().map((lock) => lock.release()));",
     broken: "",
@@ -78,7 +78,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/barrier-forgets-its-closer",
-    description: "Who closed a barrier and lost the answer is told that somebody else did.",
+    description: "A client that retries hold() after a lost response is told that another client holds the barrier.",
     file: "recipes/barrier/barrier.ts",
     line: "return result.succeeded || result.responses[0]?.value === mark;",
     broken: "return result.succeeded;",
@@ -86,7 +86,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/old-round-counts",
-    description: "Those who are leaving a round count as having come to the next.",
+    description: "Participants that are leaving one round count as having entered the next.",
     file: "recipes/barrier/double-barrier.ts",
     line: "if (readyRevision > entry.token) return readyRevision;",
     broken: "if (readyRevision > 0n) return readyRevision;",
@@ -94,7 +94,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/late-write-not-barred",
-    description: "A change that was made again is carried out a second time when the first request arrives late.",
+    description: "A retried write is applied twice when the original request arrives late.",
     file: "recipes/values/idempotent-writer.ts",
     line: '...wanted.conditions, compare(key).modRevision("==", receipts.revision))',
     broken: "...wanted.conditions)",
@@ -102,7 +102,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/late-write-finds-no-receipt",
-    description: "What keeps a late request out is tidied away, and it is carried out after all.",
+    description: "An idempotency key is deleted too early, so a delayed request is applied again.",
     file: "recipes/values/idempotency-keys.ts",
     line: 'unanswered === "none" ? setTimeout',
     broken: 'unanswered !== "unknown" ? setTimeout',
@@ -110,7 +110,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/late-worker-is-believed",
-    description: "What a consumer says of an item counts, though another has the item by now.",
+    description: "A consumer can settle an item that another consumer now owns.",
     file: "recipes/queue/item.ts",
     line: "const settling = txn.if(this.ifOwner()).then(",
     broken: "const settling = txn.then(",
@@ -118,7 +118,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/dead-worker-keeps-items",
-    description: "Nobody gets the items of a consumer that has died.",
+    description: "The items of a failed consumer are never redelivered.",
     file: "recipes/queue/fetcher.ts",
     line: "if (owned.has(text) || record === undefined) continue;",
     broken: "if (record !== undefined) continue;",
@@ -127,7 +127,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/message-read-before-its-time",
-    description: "A message counts as read when it is handed out, so that a crash loses it.",
+    description: "A message is marked as read on delivery, so a crash loses it.",
     file: "recipes/topic/topic-reader.ts",
     line: "this.#position = kv.createRevision;",
     broken: "this.#position = kv.createRevision; this.#read = kv.createRevision;",
@@ -135,7 +135,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/singleton-runs-everywhere",
-    description: "Work that belongs to one instance begins without being elected.",
+    description: "A singleton job runs on every instance.",
     file: "recipes/jobs/singleton.ts",
     line: "new Election(client, name, {",
     broken: "new Election(client, `${name}/${Math.random()}`, {",
@@ -143,7 +143,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/slot-not-written-down",
-    description: "What ran is not written down, so the next instance runs it again.",
+    description: "A completed slot is not recorded, so the next instance runs it again.",
     file: "recipes/jobs/schedule.ts",
     line: "await retry(deadline, (signal) => leadership.commit(txn, { signal }));",
     broken: "void txn;",
@@ -151,7 +151,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/mark-apart-from-work",
-    description: "The mark that something is done is written whatever became of the lock.",
+    description: "The completion marker is written even if the lock was lost.",
     file: "recipes/jobs/once.ts",
     line: ".if(lock.ifOwner(), compare(name).missing())",
     broken: ".if(compare(name).missing())",
@@ -159,7 +159,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/wishes-unheard",
-    description: "An instance that is asked to leave its list does not hear it.",
+    description: "An instance ignores a remote drain request.",
     file: "recipes/registry/registration.ts",
     line: "onExternalWrite: (value) => this.#follow(readEndpoint(value)?.instance?.ask),",
     broken: "",

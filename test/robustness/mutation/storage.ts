@@ -4,7 +4,7 @@ import type { Mutant } from "./mutant.ts";
 export const storageMutants: readonly Mutant[] = [
   {
     name: "storage/layer-dropped-early",
-    description: "Rows on their way to disk cannot be read until they are there.",
+    description: "Rows cannot be read while they are being flushed.",
     file: "server/storage/buffered-backend.ts",
     line: "await this.#store.write(this.#sealed.batch(), () => {",
     broken:
@@ -12,7 +12,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: "storage/failed-flush-forgotten",
-    description: "Rows that found no room on disk are not tried again.",
+    description: "Rows are dropped instead of retried after a flush fails.",
     file: "server/storage/buffered-backend.ts",
     line: "this.#deletedRanges[table].clear();\n    });",
     broken:
@@ -20,14 +20,14 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: "storage/load-keeps-buffer",
-    description: "Rows written before a snapshot was loaded stay on top of it.",
+    description: "Buffered rows written before a snapshot was loaded shadow the snapshot.",
     file: "server/storage/buffered-backend.ts",
     line: "      this.#active = new Layer();\n      this.#sealed = undefined;",
     broken: "      this.#sealed = undefined;",
   },
   {
     name: "storage/oldest-files-count",
-    description: "After a crash in the middle of defragmenting, the files of before are opened again.",
+    description: "After a crash during defragmentation, the superseded store is reopened.",
     file: "server/storage/generations.ts",
     line: "Math.max(1, highest(storeDir, generationName))",
     broken: "1",
@@ -42,7 +42,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: "storage/copy-truncates-values",
-    description: "Defragmentation drops the end of large values.",
+    description: "Defragmentation truncates large values.",
     file: "server/storage/lmdb-copy-worker.ts",
     line: "table.putSync(key, value, append);",
     broken: "table.putSync(key, value.subarray(0, 65536), append);",

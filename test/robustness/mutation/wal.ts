@@ -4,21 +4,21 @@ import type { Mutant } from "./mutant.ts";
 export const walMutants: readonly Mutant[] = [
   {
     name: "log/acknowledged-before-sync",
-    description: "A save is reported as durable when it is only written.",
+    description: "A save is reported as durable without an fsync.",
     file: "server/wal/wal.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.write(bytes, offset)",
   },
   {
     name: "log/failed-sync-forgotten",
-    description: "A save that the disk failed to make durable is reported as durable.",
+    description: "A save is reported as durable although its fsync failed.",
     file: "server/wal/wal.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.writeDurably(bytes, offset).catch(() => undefined)",
   },
   {
     name: "log/vote-not-saved",
-    description: "A hard state without entries keeps its term and forgets whom it voted for.",
+    description: "A hard state that is saved without entries loses its vote.",
     file: "server/wal/wal.ts",
     line: "this.#unwritten.addHardState(save.hardState);",
     broken:
@@ -26,28 +26,28 @@ export const walMutants: readonly Mutant[] = [
   },
   {
     name: "log/damage-taken-for-torn",
-    description: "Entries that were durable and are damaged are cut off as if they had never been.",
+    description: "Corrupt durable entries are truncated as if they were a torn write.",
     file: "server/wal/recover.ts",
     line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
     broken: 'if (isLast) return bytes.length - offset;\n  if (frame.kind === "damaged" || !isLast || isFollowed) {',
   },
   {
     name: "log/torn-tail-refused",
-    description: "A write that a crash cut short is taken for damage.",
+    description: "A torn write is reported as corruption.",
     file: "server/wal/recover.ts",
     line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
     broken: "if (true) {",
   },
   {
     name: "log/releases-overtake",
-    description: "A release of files goes on while an earlier one has not ended.",
+    description: "A segment release starts before the previous one has finished.",
     file: "server/wal/wal.ts",
     line: "this.#removing = this.#removing.then(() => this.#remove(gone));",
     broken: "this.#removing = this.#remove(gone);",
   },
   {
     name: "log/snapshot-digest-ignored",
-    description: "A snapshot that was damaged on its way is installed.",
+    description: "A snapshot that was corrupted in transit is installed.",
     file: "server/wal/snapshot-store.ts",
     line: 'if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");',
     broken: "",

@@ -41,7 +41,7 @@ async function disturb(
     if (now?.id === leader.id && state?.term === term) return;
     throw new Error(
       `${kind}: ${when} member ${follower} was disturbed, leader ${leader.id} of term ${term} was replaced by ` +
-        `${now?.id ?? "nobody"} of term ${state?.term ?? "none"}`,
+        `${now?.id ?? "no leader"} of term ${state?.term ?? "none"}`,
     );
   };
   await scheduler.sleep(profile.electionTimeoutMs * 4);

@@ -101,7 +101,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
     });
     const alarms = context.mock.method(client.maintenance, "alarms");
     const helpless = await examine(client, unhurried);
-    assert.equal(alarms.mock.callCount(), 0, "nobody could answer");
+    assert.equal(alarms.mock.callCount(), 0, "no member could respond");
     assert(helpless.some(({ code }) => code === "quorum.lost"));
     await servers[0]!.kill();
     const last = await reportCluster(client, { timeoutMs: 500 });

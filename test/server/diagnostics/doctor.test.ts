@@ -97,7 +97,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "ssh 10.0.0.3 systemctl status quorate etcd",
   ],
   [
-    "nobody's question to a cluster with accounts",
+    "an anonymous request to a cluster with auth enabled",
     { members: [], report: { failure: { code: "UNAUTHENTICATED", reason: "user name is empty" } } },
     ["login.missing"],
     "quorate doctor --user=root",

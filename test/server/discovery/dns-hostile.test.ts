@@ -157,8 +157,8 @@ test("applies backpressure to a TCP client that does not read, and responds once
     const count = 1_000;
     socket.pause();
     socket.write(Buffer.concat(Array.from({ length: count }, () => prefixed(question))));
-    await waitFor("it answers", () => asked > 0);
-    assert(asked < count, "an answer has 64 kB, and nobody takes it");
+    await waitFor("the first query", () => asked > 0);
+    assert(asked < count, "the server stops reading while its 64 kB responses are unread");
     let answers = 0;
     const reader = new MessageReader(() => answers++);
     socket.on("data", (bytes) => reader.read(bytes)).resume();

@@ -214,7 +214,10 @@ for (const [stream, open] of Object.entries(streams)) {
         client.open(serve, pushes);
         client.send();
         for (let rounds = 0; client.answers < requests.length; rounds++) {
-          assert(rounds < requests.length * 4, `stands still after ${client.answers} answers to ${requests.length}`);
+          assert(
+            rounds < requests.length * 4,
+            `stalled after ${client.answers} responses to ${requests.length} requests`,
+          );
           answerSome(1 + random.below(700));
           await new Promise(setImmediate);
           client.read(appetite(random));

@@ -101,7 +101,7 @@ test("cancelled, excess and failing reads are rejected", async () => {
     reads.run(bench.machine.readRange({ ...operationOf("k", "l"), revision: 3 }), caller),
   );
   bench.compact();
-  assert.equal((await overtaken).count, 2, "compaction waits for whoever was let in");
+  assert.equal((await overtaken).count, 2, "compaction waits for admitted reads");
 
   let steps = 0;
   let isClosed = false;

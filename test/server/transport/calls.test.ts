@@ -59,7 +59,7 @@ async function* each(...messages: EchoMessage[]): AsyncIterable<EchoMessage> {
   yield* messages;
 }
 
-onEach("unary calls are answered, one after the other and all at once", async ({ client }) => {
+onEach("sequential and concurrent unary calls succeed", async ({ client }) => {
   assert.deepEqual(await client.unary({ text: "one" }), { text: "one" });
   const many = Array.from({ length: 200 }, (_, i) => `call ${i}`);
   const answers = await Promise.all(many.map((text, i) => client.unary({ text, delayMs: (i % 7) * 3 })));
@@ -87,7 +87,7 @@ onEach("client, server and bidi streams carry their messages in order", async ({
   );
 });
 
-onEach("a bidi call answers before the client has said all", async ({ client }) => {
+onEach("a bidi call responds before the client half-closes", async ({ client }) => {
   const answered: string[] = [];
   let onAnswer = (): void => undefined;
   async function* requests(): AsyncIterable<EchoMessage> {
@@ -106,7 +106,7 @@ onEach("a bidi call answers before the client has said all", async ({ client }) 
   assert.deepEqual(answered, ["one", "two", "three"]);
 });
 
-onEach("every status arrives with its text, for every kind of call", async ({ client }) => {
+onEach("every status code and message reaches the client, for every call type", async ({ client }) => {
   for (let code = 1; code <= 16; code++) {
     const request: EchoMessage = { error: code, errorText: `failed with ${code}` };
     const expected = [code, `failed with ${code}`];
@@ -117,24 +117,30 @@ onEach("every status arrives with its text, for every kind of call", async ({ cl
   }
 });
 
-onEach("status texts keep every character", async ({ client }) => {
+onEach("status messages preserve every character", async ({ client }) => {
   for (const errorText of ["", "100 % sure", "Grüße, 世界 \u{1f510}", 'quotes " and \\ back', "tab\tand\nnewline"]) {
     assert.deepEqual(await statusOf(client.unary({ error: Status.ABORTED, errorText })), [Status.ABORTED, errorText]);
   }
 });
 
-onEach("what is no status becomes UNKNOWN and is not shown; AbortError becomes CANCELLED", async ({ client }) => {
-  const [unknownCode, unknownText] = await statusOf(client.unary({ error: "bug" }));
-  assert.equal(unknownCode, Status.UNKNOWN);
-  assert(!unknownText.includes("secret"), unknownText);
-  assert.deepEqual(await statusOf(client.unary({ error: "abort" })), [Status.CANCELLED, "The operation was cancelled"]);
-  assert.deepEqual(await statusOf(all(client.expand({ error: "abort", count: 2 }))), [
-    Status.CANCELLED,
-    "The operation was cancelled",
-  ]);
-});
+onEach(
+  "other errors become UNKNOWN without exposing their message; AbortError becomes CANCELLED",
+  async ({ client }) => {
+    const [unknownCode, unknownText] = await statusOf(client.unary({ error: "bug" }));
+    assert.equal(unknownCode, Status.UNKNOWN);
+    assert(!unknownText.includes("secret"), unknownText);
+    assert.deepEqual(await statusOf(client.unary({ error: "abort" })), [
+      Status.CANCELLED,
+      "The operation was cancelled",
+    ]);
+    assert.deepEqual(await statusOf(all(client.expand({ error: "abort", count: 2 }))), [
+      Status.CANCELLED,
+      "The operation was cancelled",
+    ]);
+  },
+);
 
-onEach("metadata travels both ways, text and binary, in header and trailer", async ({ client }) => {
+onEach("text and binary metadata is sent in both directions, in headers and trailers", async ({ client }) => {
   const metadata = Metadata({ "x-text": "plain", "x-many": ["a", "b"], "x-raw-bin": Buffer.from("00ff10", "hex") });
   assert.equal((await client.unary({ metadata: "x-text" }, { metadata })).text, "plain");
   assert.equal((await client.unary({ metadata: "X-Many" }, { metadata })).text, "a, b");
@@ -164,7 +170,7 @@ onEach("headers can be sent before the first message", async ({ client, journal 
   await journal.until("aborted");
 });
 
-onEach("giving a call up aborts its handler's signal", async ({ client, journal }) => {
+onEach("cancelling a call aborts its handler's signal", async ({ client, journal }) => {
   for (const start of [
     (signal: AbortSignal) => client.unary({ waitForAbort: true }, { signal }),
     (signal: AbortSignal) => client.collect(each({ waitForAbort: true }), { signal }),
@@ -181,12 +187,12 @@ onEach("giving a call up aborts its handler's signal", async ({ client, journal 
   }
 });
 
-onEach("a generator whose client is gone is ended", async ({ client, journal }) => {
+onEach("a generator is closed when its client disconnects", async ({ client, journal }) => {
   const iterator = client.expand({ text: "x", sizeBytes: 100_000, count: 1_000_000 })[Symbol.asyncIterator]();
   await iterator.next();
   await iterator.return?.();
   await journal.until("expand ended");
-  assert(journal.events.length < 500, `${journal.events.length} messages were made for nobody`);
+  assert(journal.events.length < 500, `${journal.events.length} messages were produced after the client disconnected`);
 });
 
 onEach("a deadline ends the call and aborts the handler", async ({ client, journal }) => {
@@ -205,7 +211,7 @@ onEach("a deadline ends the call and aborts the handler", async ({ client, journ
   assert.equal((await client.unary({ text: "in time" }, { metadata })).text, "in time");
 });
 
-onEach("large messages pass in both directions, too large ones are refused", async ({ client }) => {
+onEach("large messages are delivered in both directions, and oversized ones are rejected", async ({ client }) => {
   const text = "m".repeat(1_500_000);
   assert.equal((await client.unary({ text })).text?.length, text.length);
   assert.equal((await client.collect(each({ text }, { text }))).text?.length, 2 * text.length);
@@ -215,12 +221,12 @@ onEach("large messages pass in both directions, too large ones are refused", asy
   assert.equal((await client.unary({ sizeBytes: 8_000_000 })).text?.length, 8_000_000);
 });
 
-onEach("a handler is as fast as its client", async ({ client, journal }) => {
+onEach("a slow client applies backpressure to the handler", async ({ client, journal }) => {
   const iterator = client.expand({ sizeBytes: 10_000, count: 5_000 })[Symbol.asyncIterator]();
   await iterator.next();
   await sleep(300);
   const sent = journal.events.length;
-  assert(sent < 4_000, `${sent} messages of 10 kB were made for a client that reads none`);
+  assert(sent < 4_000, `${sent} messages of 10 kB were produced for a client that is not reading`);
   let count = 1;
   while ((await iterator.next()).done !== true) count += 1;
   assert.equal(count, 5_000);

@@ -25,7 +25,7 @@ function isInstalled(t: TestContext, program: string, argument: string): boolean
   return false;
 }
 
-test("clients: etcdctl puts, gets, watches and keeps leases alive, with TLS and without", async (t) => {
+test("clients: etcdctl puts, gets, watches and keeps leases alive, with and without TLS", async (t) => {
   const program = findProgram(t, "etcdctl");
   if (program === undefined) return;
   using pki = new TestPki();
@@ -170,7 +170,7 @@ test("clients: h2load, with many connections and streams", async (t) => {
   }
 });
 
-test("clients: h2spec finds no fault in a member, with TLS and without", async (t) => {
+test("clients: h2spec passes against a member, with and without TLS", async (t) => {
   const h2spec = findH2spec();
   if (h2spec === undefined) {
     t.diagnostic("h2spec is not installed: `npm run h2spec` would build it; this comparison was left out");

@@ -160,7 +160,7 @@ test("a listener can be restricted to one protocol", async () => {
   channel.close();
 });
 
-test("HTTP/1.1: headers that are too large or never end, and bodies that never come, end the connection", async () => {
+test("HTTP/1.1: oversized or incomplete headers and missing bodies close the connection", async () => {
   const limits = { incompleteFrameTimeoutMs: 300, requestTimeoutMs: 600, maxHeaderListBytes: 8_000 };
   await using open = await createTestMux({ limits });
   const { port } = await open.listen("http://127.0.0.1:0");
@@ -243,7 +243,7 @@ test("connections above the limit are closed until others end", async () => {
   assert.equal((await http1(`${url}/page`)).status, 200);
 });
 
-test("listen URLs are read as etcd writes them", () => {
+test("listen URLs are parsed as in etcd", () => {
   const tcp = (isTls: boolean, host: string, port: number) => ({ isTls, target: { kind: "tcp", host, port } });
   assert.deepEqual(parseListenUrl("http://127.0.0.1:2379"), tcp(false, "127.0.0.1", 2379));
   assert.deepEqual(parseListenUrl("https://[::1]:0/"), tcp(true, "::1", 0));

@@ -135,7 +135,7 @@ test("pre-encoded messages are sent unchanged by both transports", async () => {
   channel.close();
 });
 
-test("messages written in place: any size, an upper bound that is not reached, an encoder that throws", async () => {
+test("in-place encoding handles any size, an overestimated size and an encoder that throws", async () => {
   const inPlace = {
     ...unary,
     requestDecode: (bytes: Buffer, start: number, end: number) =>
@@ -238,7 +238,7 @@ test("a push source can fail, and detects cancellation through the signal", asyn
   );
 });
 
-test("a push source that throws, at once or when it is called back, ends its own call only", async () => {
+test("a push source that throws, immediately or in a callback, fails only its own call", async () => {
   const throwing = (when: string): PushSource<EchoMessage> => ({
     [pushTo](sink: MessageSink<EchoMessage>) {
       if (when === "at once") throw new ServerError(Status.ABORTED, when);
@@ -383,7 +383,7 @@ test("nice-grpc middleware runs around handlers, outermost first, and may extend
   assert.deepEqual(order, [...round, ...round, "outer before", "outer after"]);
 });
 
-test("gzip is understood in requests, and used in responses only when asked for by both sides", async () => {
+test("gzip requests are accepted, and responses are compressed only if both sides enable it", async () => {
   const service = (server: GrpcServer): unknown => server.add(EchoDefinition, createEchoService(journal));
   const post = async (url: string, path: string, body: Buffer, more: Record<string, string>) => {
     const headers = { "content-type": "application/grpc", te: "trailers", ...more };

@@ -320,7 +320,7 @@ test("queued compressed messages are charged until decompressed or cancelled", a
 
 const seed = Number(process.env["QUORATE_SEED"] ?? 4711);
 
-test("random windows: never exceeded, and everything arrives in order", async (t) => {
+test("random flow control windows are never exceeded, and all data arrives in order", async (t) => {
   t.diagnostic(`QUORATE_SEED=${seed}`);
   for (let round = 0; round < 30; round++) {
     const random = createRandom(seed + round);

@@ -19,7 +19,7 @@ function collect(chunks: readonly Buffer[]): { frames: Frame[]; isMidFrame: bool
 
 const seed = Number(process.env["QUORATE_SEED"] ?? 20_240_611);
 
-test("frames are the same wherever the bytes are cut", (t) => {
+test("chunk boundaries do not affect frame parsing", (t) => {
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
   const expected: Frame[] = Array.from({ length: 60 }, (_, i) => ({

@@ -7,7 +7,7 @@ import { runSequence } from "./fuzz/session-fuzzer.ts";
 
 const sequences = iterations(1_200, 20_000);
 
-test("fuzz: no sequence of frames crashes the server, fills its buffers or gets a wrong answer", async (t) => {
+test("fuzz: no sequence of frames crashes the server, fills its buffers or gets an invalid response", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const outcomes = { goaway: 0, "still open": 0 };

@@ -144,7 +144,7 @@ for (const [name, attack] of Object.entries(bounded)) {
   });
 }
 
-test("hostile: a header list that is too large is answered with 431, and the connection goes on", async () => {
+test("hostile: an oversized header list gets a 431 response, and the connection stays open", async () => {
   const { link } = openLink({ maxHeaderListBytes: 10_000 });
   const large = [...grpcHeaders("/test.Echo/Unary"), ["x-large", "l".repeat(12_000)] as const];
   link.send(headersFrame(1, large, false));
@@ -180,7 +180,7 @@ test("hostile: a client that floods and does not read makes the server stop read
   }
 });
 
-test("hostile: one read may not keep the event loop for long", () => {
+test("hostile: a single read cannot block the event loop for long", () => {
   const { link } = openLink({ maxReadBytesPerTurn: 100_000 });
   const chunk = Buffer.concat(Array.from({ length: 10 }, () => frame(0x77, 0, 0, Buffer.alloc(12_000))));
   link.socket.deliver(chunk);

@@ -143,7 +143,7 @@ test("hpack: Huffman coding round-trips every symbol", () => {
   }
 });
 
-test("hpack: Huffman padding that is long, or not all ones, and the end-of-string symbol are refused", () => {
+test("hpack: invalid Huffman padding and the end-of-string symbol are rejected", () => {
   const target = Buffer.alloc(64);
   const refused = (...bytes: number[]): void => {
     assert.equal(huffmanDecode(Buffer.from(bytes), 0, bytes.length, target), -1);
@@ -174,7 +174,7 @@ test("hpack: invalid indexes, truncation and late size updates are rejected", ()
   assert.deepEqual(decodeWith(fresh(), block), [[":method", "GET"]]);
 });
 
-test("hpack: a smaller table evicts, a field larger than the table empties it", () => {
+test("hpack: shrinking the table evicts entries, and a field larger than the table empties it", () => {
   const decoder = new HpackDecoder(1 << 20, 4096);
   const fill = Buffer.concat(Array.from({ length: 40 }, (_, i) => hpackLiteral(`name-${i}`, "value", "incremental")));
   decoder.decode(fill, 0, fill.length);
@@ -276,7 +276,7 @@ test("hpack: a changed table size is acknowledged in the next block, the smalles
   }
 });
 
-test("hpack: a response's header list that needs several frames arrives whole", () => {
+test("hpack: a response header list that spans several frames arrives intact", () => {
   const output = new OutputBuffer(new SlabPool());
   const encoder = new HpackEncoder(output);
   const fields = Array.from({ length: 50 }, (_, i) => [`x-field-${i}`, "v".repeat(1000)] as const);

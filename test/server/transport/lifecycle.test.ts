@@ -35,7 +35,7 @@ const request = (id: number, body = message, name = "Unary"): Buffer =>
 const answeredPings = (link: MemoryLink): number =>
   link.of(frameType.ping).filter(({ flags }) => flags === frameFlag.ack).length;
 
-test("keepalive: pings no closer than five seconds while a stream is open", () => {
+test("keepalive: pings must be at least five seconds apart while a stream is open", () => {
   const link = open();
   link.send(request(1, waiting));
   for (let i = 0; i < 20; i++) {
@@ -57,7 +57,7 @@ test("keepalive: pings no closer than five seconds while a stream is open", () =
   assert.equal(link.goawayText(), "too_many_pings");
 });
 
-test("keepalive: hardly any pings while no stream is open, unless they are permitted", () => {
+test("keepalive: pings without an open stream are restricted unless explicitly permitted", () => {
   for (const [permitWithoutStream, expected] of [
     [false, errorCode.enhanceYourCalm],
     [true, undefined],
@@ -105,7 +105,7 @@ test("keepalive: an idle client is pinged, and closed if it does not respond", (
   assert.equal(link.socket.isEnded, true);
 });
 
-test("a preface, frame or header block that is never finished ends the connection", () => {
+test("an incomplete preface, frame or header block times out and closes the connection", () => {
   const limits = { incompleteFrameTimeoutMs: 10_000 };
   const block = hpackBlock(grpcHeaders(path));
   const cases: readonly Buffer[] = [
@@ -154,7 +154,7 @@ test("a busy client that is always mid-frame does not time out", async () => {
   assert.equal(link.statusOf(1), 0);
 });
 
-test("a unary request that is never complete ends with DEADLINE_EXCEEDED", async () => {
+test("an incomplete unary request fails with DEADLINE_EXCEEDED", async () => {
   const link = open(createJournal(), { limits: { requestTimeoutMs: 60_000 } });
   link.send(headersFrame(1, grpcHeaders(path), false));
   link.send(headersFrame(3, grpcHeaders("/test.Echo/Expand"), false), dataFrame(3, message.subarray(0, 8), false));
@@ -214,7 +214,7 @@ test("thousands of deadlines fire on time, never early, and leak no timers", asy
   assert.equal(link.clock.timerCount, 1);
 });
 
-test("the context knows the deadline", async () => {
+test("the call context exposes the deadline", async () => {
   let deadlineMs: number | undefined;
   const link = MemoryLink.open({}, (server) =>
     server.add(
@@ -234,7 +234,7 @@ test("the context knows the deadline", async () => {
   assert.equal(deadlineMs, undefined);
 });
 
-test("drain: two GOAWAYs around a ping, late streams served in between, refused after", async () => {
+test("drain: streams are served until the second GOAWAY, which follows a ping, and rejected after it", async () => {
   const journal = createJournal();
   const link = open(journal);
   link.send(request(1, grpcMessage(Buffer.from('{"text":"slow","delayMs":50}'))));
@@ -271,7 +271,7 @@ test("drain: two GOAWAYs around a ping, late streams served in between, refused 
   await drained;
 });
 
-test("drain: a client that does not answer the ping is not waited for; one that stays is closed in the end", async () => {
+test("drain: a missing ping response does not block shutdown, and remaining clients are eventually closed", async () => {
   const link = open();
   link.send(request(1, waiting));
   await link.settle();
@@ -356,7 +356,7 @@ test("close aborts in-flight calls and is idempotent", async () => {
   channel.close();
 });
 
-test("a client that goes away aborts its calls with the reason", async () => {
+test("a client disconnect aborts its calls with the reason", async () => {
   const reasons: string[] = [];
   const link = MemoryLink.open({}, (server) =>
     server.add(

@@ -8,7 +8,7 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { TestPki } from "./support/certificates.ts";
 
-test("members over TLS: a certificate for calls alone, which may be of another place", async (t) => {
+test("peer TLS: a separate client certificate may have a different SAN", async (t) => {
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const listening = authority.issue({ commonName: "member", hosts: ["127.0.0.1"], usage: "server" });

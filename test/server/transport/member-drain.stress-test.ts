@@ -47,7 +47,7 @@ async function putWhileStopping(member: ServerUnderTest, count: number, handsOve
   const faults = results.flatMap((result) => (result.status === "rejected" ? [String(result.reason)] : []));
   // As in etcd, proposals in flight during a leadership transfer may fail with "leader changed".
   const unexpected = faults.filter((fault) => !handsOver || !fault.endsWith("UNAVAILABLE: etcdserver: leader changed"));
-  assert.deepEqual([...new Set(unexpected)], [], `${unexpected.length} of ${count} puts under way did not finish`);
+  assert.deepEqual([...new Set(unexpected)], [], `${unexpected.length} of ${count} in-flight puts did not finish`);
   return count - faults.length;
 }
 
@@ -58,14 +58,14 @@ async function assertHas(endpoint: string, acknowledged: number): Promise<void> 
   assert(found >= acknowledged, `${found} of ${acknowledged}`);
 }
 
-test("drain: unary calls under way finish, on a member that is alone", async () => {
+test("drain: in-flight unary calls finish on a single member", async () => {
   await using member = await startMember();
   assert.equal(await putWhileStopping(member, 300), 300);
   await member.start();
   await assertHas(member.endpoint, 300);
 });
 
-test("drain: unary calls under way finish on a leader, which hands over, and on a follower", async (t) => {
+test("drain: in-flight unary calls finish on a follower, and on a leader that transfers leadership", async (t) => {
   // A long election timeout prevents unrelated elections, which would fail puts.
   const args = ["--heartbeat-interval", "300", "--election-timeout", "3000"];
   const members = await startCluster(t, { size: 3, args: () => args });
@@ -164,7 +164,7 @@ async function assertSawAll(client: Client, seen: Seen, acknowledged: ReadonlyMa
   assert(acknowledged.size > 0);
 }
 
-test("drain: members restart one after the other, watches go on elsewhere and miss nothing", async (t) => {
+test("drain: during a rolling restart, watches resume on other members without missing events", async (t) => {
   const members = await startCluster(t, { size: 3 });
   const endpoints = members.map(({ endpoint }) => endpoint);
   await using writer = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
@@ -203,7 +203,7 @@ test("drain: members restart one after the other, watches go on elsewhere and mi
   await Promise.allSettled(following);
 });
 
-test("drain: a member that is alone restarts, and its watches go on where they were", async (t) => {
+test("drain: watches resume at their last revision after a single member restarts", async (t) => {
   await using member = await startMember();
   await using writer = await connect({ endpoints: member.endpoint });
   await using client = await connect({ endpoints: member.endpoint });

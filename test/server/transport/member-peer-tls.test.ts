@@ -78,7 +78,7 @@ function shownAt(port: number): Promise<string> {
   });
 }
 
-test("members over TLS: they replicate, also after their certificates have changed", async (t) => {
+test("peer TLS: members replicate before and after certificate rotation", async (t) => {
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const identities = names.map((name) => authority.issue({ commonName: name, hosts }));
@@ -115,7 +115,7 @@ test("members over TLS: they replicate, also after their certificates have chang
   await assertReplicates(members, "again");
 });
 
-test("members over TLS: one of another authority stays outside, the others serve without it", async (t) => {
+test("peer TLS: a member with a certificate from another CA is rejected, and the others keep serving", async (t) => {
   using pki = new TestPki();
   const own = pki.authority("authority");
   const identities = names.map((name) => own.issue({ commonName: name, hosts }));
@@ -145,7 +145,7 @@ test("members over TLS: one of another authority stays outside, the others serve
   assert.equal(third.log.slice(saidBefore).includes(readyText), false);
 });
 
-test("members over TLS: --peer-auto-tls makes a certificate on each; another cluster's member stays outside", async (t) => {
+test("peer TLS: --peer-auto-tls generates certificates, and a member of another cluster is rejected", async (t) => {
   const members = await startCluster(t, { size: 3, peerScheme: "https", args: () => ["--peer-auto-tls"] });
   await assertReplicates(members, "k");
   const made = members.map(({ dataDir }) =>
@@ -178,7 +178,7 @@ test("members over TLS: --peer-auto-tls makes a certificate on each; another clu
   await assertReplicates(members, "with the right one");
 });
 
-test("members over TLS: one that speaks plainly to a TLS port is not understood", async () => {
+test("peer TLS: a plaintext peer cannot connect to a TLS port", async () => {
   const [port] = await freePorts(1);
   await using member = await startMember({ peerUrl: `https://127.0.0.1:${port}`, args: ["--peer-auto-tls"] });
   const socket = connectTcp(port!, "127.0.0.1", () => socket.write('{"purpose":"members"}\n'));

@@ -83,7 +83,7 @@ function handshake(options: ConnectionOptions): Promise<TLSSocket> {
 const rejections = (member: ServerUnderTest): readonly string[] =>
   logLines(member, "rejected connection on client endpoint").map(({ reason }) => String(reason));
 
-test("member over TLS and unix sockets: every client gets in with a good certificate and with no other", async (t) => {
+test("member over TLS and Unix sockets: clients are accepted only with a valid certificate", async (t) => {
   const etcdctl = findProgram(t, "etcdctl");
   const curl = findProgram(t, "curl");
   using pki = new TestPki();
@@ -118,7 +118,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     ["grpc-js", putByGrpcJs],
   ];
 
-  await t.test("a good one", async () => {
+  await t.test("a valid certificate", async () => {
     for (const endpoint of Object.values(endpoints)) {
       for (const [name, put] of puts) {
         // grpc-js does not support TLS on Unix sockets.
@@ -146,7 +146,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     assert.deepEqual(rejections(member), []);
   });
 
-  await t.test("pages by HTTP/1.1 and HTTP/2", async () => {
+  await t.test("HTTP endpoints over HTTP/1.1 and HTTP/2", async () => {
     if (curl === undefined) return;
     const run = commandOf(curl);
     const identity = ["--cacert", authority.certFile, "--cert", alice.certFile, "--key", alice.keyFile];
@@ -180,7 +180,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     assert.equal(naked.stdout.toString(), "client certificate is missing\n");
   });
 
-  await t.test("any other one", async () => {
+  await t.test("invalid certificates", async () => {
     const others: readonly (readonly [RegExp, CertificateFiles | undefined])[] = [
       [/^client certificate is missing$/, undefined],
       [/^client certificate not trusted: UNABLE_TO_/, stranger.issue({ commonName: "alice", ...host })],
@@ -224,7 +224,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     );
   });
 
-  await t.test("certificates that change", async () => {
+  await t.test("certificate rotation", async () => {
     const ca = authority.certPem;
     const identity = { cert: alice.certPem, key: alice.keyPem };
     const serialNow = async (): Promise<string> => {
@@ -331,7 +331,7 @@ test("member: --tls-min-version, --tls-max-version and --cipher-suites", async (
   }
 });
 
-test("member: --auto-tls makes a certificate, keeps it, and still asks for the clients' if told to", async (t) => {
+test("member: --auto-tls generates and reuses a certificate, and can still require client certificates", async (t) => {
   const etcdctl = findProgram(t, "etcdctl");
   using pki = new TestPki();
   const authority = pki.authority("authority");

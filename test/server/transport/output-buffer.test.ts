@@ -5,7 +5,7 @@ import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { OutputBuffer, SlabPool } from "../../../server/transport/output-buffer.ts";
 
-test("bytes come out in order, and stay what they were after they were handed over", (t) => {
+test("bytes are written in order and are not modified after being passed to the socket", (t) => {
   const seed = Number(process.env["QUORATE_SEED"] ?? 99);
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);

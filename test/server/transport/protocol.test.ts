@@ -57,9 +57,9 @@ const table: readonly (readonly [string, readonly Buffer[], object])[] = [
   // 4.1, 4.2, 4.3: frames
   ["unknown frame type", [frame(0x77, 0xff, 5, Buffer.alloc(20))], nothing],
   ["unknown flags and the reserved bit", [frame(frameType.ping, 0x16, 0x8000_0000, Buffer.alloc(8))], nothing],
-  ["DATA larger than a frame may be", [open1, frame(0, 0, 1, Buffer.alloc(16_385))], goaway(frameSizeError)],
-  ["HEADERS larger than a frame may be", [frame(1, endHeaders, 1, Buffer.alloc(16_385))], goaway(frameSizeError)],
-  ["header block that is no HPACK", [frame(1, endHeaders, 1, Buffer.from([0xff, 0xff]))], goaway(compressionError)],
+  ["DATA above the maximum frame size", [open1, frame(0, 0, 1, Buffer.alloc(16_385))], goaway(frameSizeError)],
+  ["HEADERS above the maximum frame size", [frame(1, endHeaders, 1, Buffer.alloc(16_385))], goaway(frameSizeError)],
+  ["invalid HPACK in a header block", [frame(1, endHeaders, 1, Buffer.from([0xff, 0xff]))], goaway(compressionError)],
   [
     "another frame within a header block",
     [frame(1, 0, 1, block), frame(frameType.ping, 0, 0, Buffer.alloc(8))],
@@ -137,7 +137,7 @@ const table: readonly (readonly [string, readonly Buffer[], object])[] = [
   ["PUSH_PROMISE", [frame(5, endHeaders, 1, Buffer.concat([uint32(2), block]))], goaway(protocolError)],
   ["PING on a stream", [frame(6, 0, 1, Buffer.alloc(8))], goaway(protocolError)],
   ["PING of the wrong length", [frame(6, 0, 0, Buffer.alloc(7))], goaway(frameSizeError)],
-  ["PING acknowledgement of nothing", [frame(6, ack, 0, Buffer.alloc(8))], nothing],
+  ["unsolicited PING acknowledgement", [frame(6, ack, 0, Buffer.alloc(8))], nothing],
   ["GOAWAY on a stream", [frame(7, 0, 1, Buffer.alloc(8))], goaway(protocolError)],
   ["GOAWAY too short", [frame(7, 0, 0, Buffer.alloc(7))], goaway(frameSizeError)],
   ["GOAWAY with an unknown code", [frame(7, 0, 0, Buffer.concat([uint32(0), uint32(99)]))], nothing],
@@ -159,7 +159,7 @@ const table: readonly (readonly [string, readonly Buffer[], object])[] = [
   ["empty field name", [withField("", "1")], reset(protocolError)],
   ["field value with a line break", [withField("x", "a\nb")], reset(protocolError)],
   ["field value with NUL", [withField("x", "a\0b")], reset(protocolError)],
-  ["field value with a blank in front", [withField("x", " a")], reset(protocolError)],
+  ["field value with a leading space", [withField("x", " a")], reset(protocolError)],
   ["unknown pseudo-header field", [withField(":unknown", "1")], reset(protocolError)],
   ["response pseudo-header field", [withField(":status", "200")], reset(protocolError)],
   ["pseudo-header field after a regular one", [withField(":authority", "x")], reset(protocolError)],
@@ -244,7 +244,7 @@ test("protocol: the first frame must be SETTINGS", () => {
   }
 });
 
-test("protocol: the preface says what the server allows, and SETTINGS are acknowledged", () => {
+test("protocol: the preface advertises the server's limits, and SETTINGS are acknowledged", () => {
   const clock = new ManualClock();
   const link = new MemoryLink(createGrpcServer({ clock, limits: { maxStreams: 77 } }), clock);
   link.send(preface);
@@ -258,7 +258,7 @@ test("protocol: the preface says what the server allows, and SETTINGS are acknow
   assert.equal(link.of(frameType.windowUpdate, 0).length, 1);
 });
 
-test("protocol: streams over the limit are refused, and count while their handlers run", async () => {
+test("protocol: streams over the limit are rejected, and a stream counts until its handler finishes", async () => {
   const journal = createJournal();
   const link = MemoryLink.open({ limits: { maxStreams: 3 } }, (server) =>
     server.add({ unary: EchoDefinition.unary }, { unary: () => journal.until("finish").then(() => ({})) }),
@@ -286,7 +286,7 @@ test("protocol: streams over the limit are refused, and count while their handle
   );
 });
 
-test("protocol: frames for a stream that we ended early are ignored", async () => {
+test("protocol: frames for a stream that the server closed early are ignored", async () => {
   const link = openLink();
   // An unknown method is rejected before the request is complete.
   link.send(headersFrame(1, grpcHeaders("/test.Echo/Nothing"), false));
@@ -303,7 +303,7 @@ test("protocol: frames for a stream that we ended early are ignored", async () =
   assert.deepEqual(link.frames, []);
 });
 
-test("protocol: the same header block means the same only while the table is unchanged", async () => {
+test("protocol: a repeated header block is decoded again after the HPACK table changes", async () => {
   const link = openLink();
   const post = (id: number, headerBlock: Buffer): void =>
     link.send(frame(frameType.headers, endHeaders, id, headerBlock), dataFrame(id, message, true));
@@ -329,7 +329,7 @@ test("protocol: the same header block means the same only while the table is unc
   );
 });
 
-test("protocol: header blocks in pieces, with padding and priority, are read", async () => {
+test("protocol: fragmented header blocks with padding and priority are parsed", async () => {
   const link = openLink();
   const pieces = [block.subarray(0, 10), block.subarray(10, 11), Buffer.alloc(0), block.subarray(11)];
   const first = Buffer.concat([Buffer.from([4]), uint32(0), Buffer.from([200]), pieces[0]!, Buffer.alloc(4)]);
@@ -341,7 +341,7 @@ test("protocol: header blocks in pieces, with padding and priority, are read", a
   assert.equal(link.statusOf(1), 0);
 });
 
-test("protocol: a wrong content type is answered with 415, a wrong method with 405", async () => {
+test("protocol: an invalid content type gets 415, and an invalid method gets 405", async () => {
   const link = openLink();
   const replace = (name: string, value: string) =>
     grpcHeaders(path).map(([other, before]) => [other, other === name ? value : before] as const);
@@ -360,7 +360,7 @@ test("protocol: a wrong content type is answered with 415, a wrong method with 4
   );
 });
 
-test("protocol: requests that are not one message are refused with grpc-go's words", async () => {
+test("protocol: unary requests without exactly one message are rejected with grpc-go's errors", async () => {
   const cases: readonly (readonly [Buffer[], number, string, (readonly [string, string])[]?])[] = [
     [[Buffer.alloc(0)], 13, "cardinality violation: received no request message from non-client-streaming RPC"],
     [[message, message], 13, "cardinality violation: received multiple request messages for non-client-streaming RPC"],
@@ -390,7 +390,7 @@ test("protocol: requests that are not one message are refused with grpc-go's wor
   }
 });
 
-test("protocol: a stream without messages is answered with a status all the same", async () => {
+test("protocol: a stream without messages still receives a status", async () => {
   const link = openLink();
   const none = grpcMessage(Buffer.from('{"count":0}'));
   link.send(headersFrame(1, grpcHeaders("/test.Echo/Expand"), false), dataFrame(1, none, true));
@@ -404,7 +404,7 @@ test("protocol: a stream without messages is answered with a status all the same
   ]);
 });
 
-test("protocol: messages may be cut anywhere", async () => {
+test("protocol: messages may be split at any byte", async () => {
   const body = Buffer.concat([message, grpcMessage(Buffer.from('{"text":"there"}')), grpcMessage(Buffer.from("{}"))]);
   for (const size of [1, 2, 5, 7, 30]) {
     const link = openLink();

@@ -63,7 +63,7 @@ test("a stored self-signed certificate is reused until it expires", async () => 
   }
 });
 
-test("der: integers stay positive, object ids and times are encoded as X.509 wants them", () => {
+test("der: integers stay positive, and object IDs and times are encoded as X.509 requires", () => {
   assert.equal(derInteger(Buffer.from([0x00, 0x80])).toString("hex"), "02020080");
   assert.equal(derInteger(Buffer.from([0x00, 0x00, 0x7f])).toString("hex"), "02017f");
   assert.equal(derInteger(Buffer.from([0])).toString("hex"), "020100");

@@ -92,7 +92,7 @@ test("every port rejects clients without a valid certificate", async (t) => {
     ["TLS 1.1", { minVersion: "TLSv1.1", maxVersion: "TLSv1.1", ciphers: weak }],
     ["a block cipher", { maxVersion: "TLSv1.2", ciphers: "ECDHE-ECDSA-AES128-SHA" }],
     ["no forward secrecy", { maxVersion: "TLSv1.2", ciphers: "AES128-GCM-SHA256" }],
-    ["nobody's certificate", { maxVersion: "TLSv1.2", ciphers: `AECDH-AES128-SHA:${weak}` }],
+    ["an anonymous cipher suite", { maxVersion: "TLSv1.2", ciphers: `AECDH-AES128-SHA:${weak}` }],
   ];
 
   for (const [name, url, request, welcome] of [

@@ -39,7 +39,7 @@ function handshake(options: ConnectionOptions): Promise<TLSSocket> {
   });
 }
 
-test("tls: HTTP/2 and HTTP/1.1 by ALPN, and by first bytes without it", async () => {
+test("tls: the protocol is negotiated by ALPN, or detected from the first bytes without it", async () => {
   using pki = new TestPki();
   await withTls(
     {},
@@ -62,7 +62,7 @@ test("tls: HTTP/2 and HTTP/1.1 by ALPN, and by first bytes without it", async ()
   );
 });
 
-test("tls: only the versions and suites that are allowed", async () => {
+test("tls: only the configured versions and cipher suites are accepted", async () => {
   using pki = new TestPki();
   const negotiated = async (options: Partial<TlsOptions>, client: ConnectionOptions): Promise<string> => {
     let result = "";
@@ -208,7 +208,7 @@ async function ask(options: ConnectionOptions & { readonly ALPNProtocols: readon
   }
 }
 
-test("tls: the client's certificate is known to the calls", async () => {
+test("tls: handlers can access the client certificate", async () => {
   using pki = new TestPki();
   const authority = pki.authority("client authority");
   const client = authority.issue({ commonName: "alice", hosts: ["a.example.com", "10.1.2.3"] });
@@ -239,7 +239,7 @@ test("tls: the client's certificate is known to the calls", async () => {
   assert.deepEqual(certificate, { commonName: "alice", dnsNames: ["a.example.com"], ipAddresses: ["10.1.2.3"] });
 });
 
-test("tls: a session is not resumed where clients are checked", async () => {
+test("tls: sessions are not resumed when client certificates are verified", async () => {
   using pki = new TestPki();
   const authority = pki.authority("client authority");
   const client = authority.issue({ commonName: "alice" });
@@ -279,7 +279,7 @@ test("tls: a session is not resumed where clients are checked", async () => {
   }
 });
 
-test("tls: changed files take effect for new connections, broken ones do not", async () => {
+test("tls: updated certificate files apply to new connections, and invalid files are ignored", async () => {
   using pki = new TestPki();
   const clients = pki.authority("client authority");
   const client = clients.issue({ commonName: "alice" });
@@ -328,7 +328,7 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   await waitFor("the open connection of the revoked client is closed", () => before.destroyed);
 });
 
-test("tls: plaintext on a TLS port is closed, and the log says why", async () => {
+test("tls: a plaintext connection to a TLS port is closed and logged", async () => {
   using pki = new TestPki();
   await withTls(
     {},
@@ -352,7 +352,7 @@ test("tls: plaintext on a TLS port is closed, and the log says why", async () =>
   );
 });
 
-test("tls: unfinished handshakes are bounded and end, honest clients get in", async () => {
+test("tls: pending handshakes are limited and time out, while normal clients still connect", async () => {
   using pki = new TestPki();
   const authority = pki.authority("server authority");
   const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });

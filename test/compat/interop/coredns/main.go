@@ -1,4 +1,4 @@
-// CoreDNS with the plugin that answers from etcd's keys, and its cache.
+// CoreDNS built with the etcd and cache plugins.
 package main
 
 import (

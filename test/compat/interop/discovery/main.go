@@ -1,5 +1,5 @@
-// Prometheus' own way to find targets by Consul's catalogue. Takes the catalogue's address, and prints each list of targets
-// that it gets as one JSON object: {"source": "shop/billing", "targets": [{"__address__": "...", ...}]}.
+// Runs Prometheus' Consul service discovery against the catalog address given as the argument. Prints each target group
+// as one JSON object: {"source": "shop/billing", "targets": [{"__address__": "...", ...}]}.
 package main
 
 import (

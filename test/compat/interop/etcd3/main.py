@@ -1,6 +1,6 @@
-"""Drives a cluster with etcd3, Python's client over gRPC: `python main.py ENDPOINTS`, with commas between.
+"""Tests a cluster with the Python gRPC client etcd3. Usage: `python main.py ENDPOINTS` (comma-separated).
 
-What the cases are is said in ../README.md.
+The cases are described in ../README.md.
 """
 
 import io

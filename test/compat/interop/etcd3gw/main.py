@@ -1,6 +1,6 @@
-"""Drives a cluster with etcd3gw, over the JSON gateway: `python main.py ENDPOINTS`, with commas between.
+"""Tests the JSON gateway with etcd3gw. Usage: `python main.py ENDPOINTS` (comma-separated).
 
-What the cases are is said in ../README.md.
+The cases are described in ../README.md.
 """
 
 import sys

@@ -1,5 +1,5 @@
-// Drives a cluster with etcd's own Go client and the packages that come with it: `interop ENDPOINTS`, with commas
-// between. Prints one JSON object per case; what the cases are is said in ../README.md.
+// Tests a cluster with etcd's Go client and its helper packages. Usage: `interop ENDPOINTS` (comma-separated).
+// Prints one JSON object per case. The cases are described in ../README.md.
 package main
 
 import (
@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// How long a case may take, on a busy machine too.
+// Timeout per case, with a margin for loaded machines.
 const patience = 60 * time.Second
 
 type scenario struct {
@@ -58,7 +58,7 @@ func main() {
 	}
 }
 
-// runAlone gives each case a client of its own, and an error where the case panics.
+// runAlone runs a case with its own client and converts a panic to an error.
 func runAlone(scenario scenario, config clientv3.Config) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -75,7 +75,7 @@ func runAlone(scenario scenario, config clientv3.Config) (err error) {
 	return scenario.run(ctx, client)
 }
 
-// expect says what was found where it is not what a case counts on.
+// expect returns an error that describes the actual value if an expectation fails.
 func expect[T comparable](what string, found, expected T) error {
 	if found == expected {
 		return nil
@@ -83,7 +83,7 @@ func expect[T comparable](what string, found, expected T) error {
 	return fmt.Errorf("%s: %v instead of %v", what, found, expected)
 }
 
-// first returns the first error there is.
+// first returns the first non-nil error.
 func first(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {

@@ -19,7 +19,7 @@ func twoSessions(client *clientv3.Client) (one, other *concurrency.Session, err 
 	return one, other, err
 }
 
-// mutex: one holds it, a second waits and has it when the first one's session ends.
+// mutex checks that a waiter acquires the lock when the holder's session ends.
 func mutex(ctx context.Context, client *clientv3.Client) error {
 	holder, waiter, err := twoSessions(client)
 	if err != nil {
@@ -46,7 +46,7 @@ func mutex(ctx context.Context, client *clientv3.Client) error {
 	return first(err, expect("the former owner writes", late != nil && late.Succeeded, false), wanted.Unlock(ctx))
 }
 
-// election: an observer sees each leader and what it proclaims, over a resignation and the end of a session.
+// election checks that an observer sees every leader and proclaimed value, across a resignation and a closed session.
 func election(ctx context.Context, client *clientv3.Client) error {
 	one, other, err := twoSessions(client)
 	if err != nil {
@@ -80,7 +80,7 @@ func election(ctx context.Context, client *clientv3.Client) error {
 	return first(waitForKeys(ctx, client, "go/election/", 2), other.Close(), <-elected, sees("one returns"))
 }
 
-// transactionalMemory moves money between accounts in each isolation, many at once: none is made, none is lost.
+// transactionalMemory runs concurrent transfers at each isolation level and checks that the total balance is unchanged.
 func transactionalMemory(ctx context.Context, client *clientv3.Client) error {
 	const accounts, transfers, balance = 5, 40, 100
 	account := func(index int) string { return fmt.Sprintf("go/account/%d", index%accounts) }
@@ -109,7 +109,7 @@ func transactionalMemory(ctx context.Context, client *clientv3.Client) error {
 		go func() {
 			options := []concurrency.STMOption{concurrency.WithAbortContext(ctx), concurrency.WithIsolation(isolation)}
 			_, err := concurrency.NewSTM(client, transfer, options...)
-			// Later reads of a transaction may go to a member that is not as far as its first one: the package gives up.
+			// A later read may reach a member that lags behind the first read's revision. The STM package does not retry this.
 			for errors.Is(err, rpctypes.ErrFutureRev) {
 				_, err = concurrency.NewSTM(client, transfer, options...)
 			}
@@ -136,7 +136,7 @@ func transactionalMemory(ctx context.Context, client *clientv3.Client) error {
 	return expect("the money", sum, accounts*balance)
 }
 
-// waitForKeys waits until a prefix has this many keys.
+// waitForKeys waits until a prefix has the given number of keys.
 func waitForKeys(ctx context.Context, client *clientv3.Client, prefix string, count int64) error {
 	found, err := client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || found.Count == count {

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/client/v3/ordering"
 )
 
-// leasingCache: two caches of the same keys, each of which gives its copy up before the other one writes.
+// leasingCache checks that each of two leasing clients invalidates its cached key before the other one writes it.
 func leasingCache(ctx context.Context, client *clientv3.Client) error {
 	one, closeOne, err := leasing.NewKV(client, "go/leases/")
 	if err != nil {
@@ -43,7 +43,7 @@ func leasingCache(ctx context.Context, client *clientv3.Client) error {
 		if _, err := writer.Put(ctx, "go/cached", written); err != nil {
 			return err
 		}
-		// The second read is answered by the cache.
+		// The second read is served from the cache.
 		for range 2 {
 			found, err := value(reader)
 			if err := first(err, expect("the value", found, written)); err != nil {
@@ -69,7 +69,7 @@ func leasingCache(ctx context.Context, client *clientv3.Client) error {
 	return first(err, expect("the value", found, ""))
 }
 
-// mirrorPrefix: more keys than one page has, and what changes after them.
+// mirrorPrefix mirrors more than one page of keys, followed by updates.
 func mirrorPrefix(ctx context.Context, client *clientv3.Client) error {
 	const keys = 1500
 	for begin := 0; begin < keys; begin += 100 {
@@ -112,7 +112,7 @@ func mirrorPrefix(ctx context.Context, client *clientv3.Client) error {
 	return expect("the events", fmt.Sprint(events), "[PUT go/mirrored/new DELETE go/mirrored/0000]")
 }
 
-// orderedReads: reads that any member answers from its own store, held to the newest revision that this client has seen.
+// orderedReads checks that serializable reads never return a revision older than one the client has seen.
 func orderedReads(ctx context.Context, client *clientv3.Client) error {
 	ordered := ordering.NewKV(client, ordering.NewOrderViolationSwitchEndpointClosure(client))
 	if _, err := client.Put(ctx, "go/ordered", "v"); err != nil {
@@ -128,7 +128,7 @@ func orderedReads(ctx context.Context, client *clientv3.Client) error {
 			options = nil
 		}
 		found, err := ordered.Get(ctx, "go/ordered", options...)
-		// All members may be behind for a moment: the package then says so instead of an older answer.
+		// All members may lag briefly. The ordering package then returns an error instead of a stale response.
 		if errors.Is(err, ordering.ErrNoGreaterRev) {
 			continue
 		}
@@ -143,7 +143,7 @@ func orderedReads(ctx context.Context, client *clientv3.Client) error {
 	return nil
 }
 
-// kubernetesStorage: what an API server asks of its store.
+// kubernetesStorage issues the storage requests of a Kubernetes API server.
 func kubernetesStorage(ctx context.Context, client *clientv3.Client) error {
 	store := kubernetes.Client{Client: client}
 	store.Kubernetes = store
@@ -209,7 +209,7 @@ func listInPages(ctx context.Context, store kubernetes.Client, prefix string) er
 	}
 }
 
-// compactedHistory: reads and watches of what is compacted say so, and a watch begun there says from where it can go on.
+// compactedHistory checks that reads and watches of compacted revisions fail, and that the watch reports the compact revision.
 func compactedHistory(
 	ctx context.Context, client *clientv3.Client, store kubernetes.Client, key string, old, current int64,
 ) error {
@@ -227,7 +227,7 @@ func compactedHistory(
 	)
 }
 
-// namedEndpoints: the addresses of a gRPC service, kept below a prefix and followed.
+// namedEndpoints registers and watches the endpoints of a gRPC service under a prefix.
 func namedEndpoints(ctx context.Context, client *clientv3.Client) error {
 	manager, err := endpoints.NewManager(client, "go/service")
 	if err != nil {
@@ -251,7 +251,7 @@ func namedEndpoints(ctx context.Context, client *clientv3.Client) error {
 	return first(expect("one change", len(gone), 1), expect("it is gone", gone[0].Op, endpoints.Delete))
 }
 
-// namespaced: a client that knows only the keys below its prefix.
+// namespaced checks that a namespaced client sees only the keys under its prefix.
 func namespaced(ctx context.Context, client *clientv3.Client) error {
 	inside := namespace.NewKV(client, "go/tenant/")
 	events := namespace.NewWatcher(client, "go/tenant/").Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())

@@ -1,5 +1,5 @@
-// Package testserver takes the place of Kubernetes' own, which starts an etcd inside the test. This one starts the program
-// that SERVER names, a JSON array with its first arguments, for each test anew.
+// Package testserver replaces the Kubernetes package that starts an embedded etcd. For each test, it starts the program
+// given in SERVER, a JSON array of the command and its initial arguments.
 package testserver
 
 import (
@@ -24,12 +24,12 @@ const (
 	lastWords = 500
 )
 
-// NewTestConfig returns what the tests change before they call RunEtcd.
+// NewTestConfig returns a configuration that tests can modify before calling RunEtcd.
 func NewTestConfig(testing.TB) *embed.Config {
 	return embed.NewConfig()
 }
 
-// RunEtcd starts a server that ends with the test, and returns a client of it that counts its requests.
+// RunEtcd starts a server that is stopped when the test ends, and returns a client that counts its requests.
 func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
 	t.Helper()
 	if config == nil {
@@ -47,7 +47,7 @@ func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
 	return client
 }
 
-// start returns where the server listens, and a channel that is closed when it has ended.
+// start returns the server's address and a channel that is closed when the server exits.
 func start(t testing.TB, config *embed.Config) (string, <-chan struct{}) {
 	t.Helper()
 	var command []string

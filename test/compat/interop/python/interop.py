@@ -1,7 +1,7 @@
-"""Drives members with Python's grpcio: `python interop.py TARGET STUCK_TARGET [CA_FILE]`, over TLS given an authority.
+"""Tests members with grpcio. Usage: `python interop.py TARGET STUCK_TARGET [CA_FILE]`. Uses TLS if CA_FILE is given.
 
-The second target is a member without a quorum, whose reads wait. The generated modules are on PYTHONPATH. Prints one
-JSON object per case; what the cases are is said in ../README.md.
+STUCK_TARGET is a member without a quorum, on which reads block. The generated modules must be on PYTHONPATH. Prints one
+JSON object per case. The cases are described in ../README.md.
 """
 
 import json
@@ -19,7 +19,7 @@ LARGEST_REQUEST_BYTES = 1_572_864
 
 
 class Stream:
-    """A bidirectional stream: requests are put, responses are iterated over."""
+    """A bidirectional stream with a request queue and a response iterator."""
 
     def __init__(self, method):
         self._requests = queue.Queue()
@@ -91,7 +91,7 @@ class Interop:
         for value in [b"1", b"2", b"3"]:
             self.kv.Put(rpc_pb2.PutRequest(key=key, value=value))
             assert [event.kv.value for event in next(watch.responses).events] == [value]
-        # A watch goes on when its client has nothing more to ask.
+        # A watch continues after the client half-closes the stream.
         watch.end()
         self.kv.Put(rpc_pb2.PutRequest(key=key, value=b"4"))
         assert [event.kv.value for event in next(watch.responses).events] == [b"4"]
@@ -112,7 +112,7 @@ class Interop:
         chunks = list(self.kv.RangeStream(request))
         assert len(chunks) > 1
         assert [kv.key for chunk in chunks for kv in chunk.range_response.kvs] == keys
-        # One that is left in the middle, and one that is read slowly.
+        # One stream is abandoned midway, and another is read slowly.
         left = self.kv.RangeStream(request)
         next(left)
         left.cancel()
@@ -167,7 +167,7 @@ class Interop:
         )
 
     def concurrent_streams(self):
-        """A reader thread per stream: grpcio's own asynchronous form would show no more of the member."""
+        """Uses one reader thread per stream. grpcio's asyncio API would not exercise the server any differently."""
         seen = {}
 
         def follow(index):
@@ -242,7 +242,7 @@ def main():
         fault = None
         try:
             case()
-        except Exception as error:  # Whatever it is, the other cases have something to say.
+        except Exception as error:  # Report any failure and continue with the remaining cases.
             fault = f"{type(error).__name__}: {error}"
         milliseconds = round((time.monotonic() - started) * 1000)
         print(json.dumps({"case": name, "fault": fault, "milliseconds": milliseconds}), flush=True)

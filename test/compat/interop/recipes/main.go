@@ -1,5 +1,5 @@
-// One side of a pair: uses etcd's Go recipes as it is told, line by line: `ID COMMAND ARGUMENTS...` on standard input. Answers
-// `ID ok TEXT` or `ID error TEXT` when the command has ended; commands run side by side.
+// Runs etcd's Go recipes for the mixed-client tests. Reads `ID COMMAND ARGUMENTS...` lines from stdin and prints
+// `ID ok TEXT` or `ID error TEXT` when a command finishes. Commands run concurrently.
 package main
 
 import (
@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// held is what commands have taken and others give back, by kind and name.
+// held stores acquired resources by kind and name, so that later commands can release them.
 type peer struct {
 	client *clientv3.Client
 	mutex  sync.Mutex
@@ -143,7 +143,7 @@ func (p *peer) release(kind, name string) error {
 	return release()
 }
 
-// contend lets many take a lock one after the other, and tells how long it was nobody's each time, in microseconds.
+// contend has many clients acquire a lock in turn, and reports the gap between successive holders in microseconds.
 func (p *peer) contend(ctx context.Context, name string, contenders int) (string, error) {
 	mutexes := make([]*concurrency.Mutex, contenders)
 	for index := range mutexes {
@@ -156,7 +156,7 @@ func (p *peer) contend(ctx context.Context, name string, contenders int) (string
 	if err := mutexes[0].Lock(ctx); err != nil {
 		return "", err
 	}
-	// Only the holder touches these.
+	// Only the lock holder accesses these variables.
 	var released time.Time
 	var times []string
 	failed := make(chan error, contenders)
@@ -184,7 +184,7 @@ func (p *peer) contend(ctx context.Context, name string, contenders int) (string
 	return strings.Join(times, " "), err
 }
 
-// add counts one up in a transaction of its own, as Go's programs do that share a counter.
+// add increments a shared counter in its own transaction, as a typical Go client does.
 func (p *peer) add(name string) (string, error) {
 	var sum string
 	_, err := concurrency.NewSTM(p.client, func(memory concurrency.STM) error {

@@ -1,4 +1,4 @@
-/* Prints how many addresses the C library finds for a name. */
+/* Prints the number of addresses that the C library resolves for a name. */
 #include <netdb.h>
 #include <stdio.h>
 #include <sys/socket.h>

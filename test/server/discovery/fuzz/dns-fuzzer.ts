@@ -80,10 +80,10 @@ function evaluate(
   isTcp: boolean,
 ): "answered" | "ignored" {
   if (answer === undefined) {
-    assert(packet.length < 12 || (packet[2]! & 0x80) !== 0, "only what is no question gets no answer");
+    assert(packet.length < 12 || (packet[2]! & 0x80) !== 0, "only packets that are not queries may be ignored");
     return "ignored";
   }
-  assert(Buffer.isBuffer(answer), "nobody else is asked");
+  assert(Buffer.isBuffer(answer), "the query is not forwarded");
   assert(isTcp || answer.length <= udpBytesMax, `${answer.length} bytes are too many`);
   assert.deepEqual(answer.subarray(0, 2), packet.subarray(0, 2));
   const { type } = decode(answer);

@@ -87,8 +87,8 @@ export class InProcessServices {
       createTransport: () => ({
         send: () => undefined,
         setPeers: () => undefined,
-        call: () => assert.fail("it has nobody to ask"),
-        sendSnapshot: () => assert.fail("it has nobody to send to"),
+        call: () => assert.fail("unexpected peer call"),
+        sendSnapshot: () => assert.fail("unexpected snapshot transfer"),
         connectedMs: () => undefined,
         close: async () => undefined,
       }),

@@ -43,7 +43,7 @@ function open(url: string, path: string, body: string | undefined, fields = ""):
   return { socket, has, ended };
 }
 
-test("a member's gateway", async (t) => {
+test("gateway streams", async (t) => {
   const member = await startLocalMember(join(tempDir(t), "a"));
   const url = member.clientUrls[0]!;
   const ask = async (

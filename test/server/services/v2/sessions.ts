@@ -39,7 +39,7 @@ export const sessions: readonly V2Session[] = [
     name: "values that are kept alive",
     aside: {
       fields: ["modifiedIndex", "index"],
-      reason: "to refresh a node for the time that it had changes nothing in the store, and wakes nobody",
+      reason: "refreshing a node with its current TTL does not change the store and notifies no watcher",
     },
     lines: [
       "PUT /foo value=bar&ttl=40",

@@ -118,17 +118,17 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
     "POST /health HTTP/1.1\r\nhost: x\r\ncontent-length: 1000\r\n\r\n",
     "x".repeat(1_000),
   ),
-  "headers without end, HTTP/1.1": dawdling(`GET /health HTTP/1.1\r\n${"x-much: yes\r\n".repeat(20_000)}`),
+  "endless headers, HTTP/1.1": dawdling(`GET /health HTTP/1.1\r\n${"x-much: yes\r\n".repeat(20_000)}`),
   "frames above the limit": dawdling(Buffer.concat([preface, oversizeFrame, Buffer.alloc(100_000)])),
-  "TLS on the port without": dawdling(clientHelloStart),
+  "TLS on the plaintext port": dawdling(clientHelloStart),
   "plain HTTP/2 on the TLS port": onTlsPort(dawdling(preface)),
   "plain HTTP/1.1 on the TLS port": onTlsPort(dawdling("GET /health HTTP/1.1\r\nhost: x\r\n\r\n")),
   "half a TLS handshake": onTlsPort(dawdling(clientHelloStart)),
-  "a TLS handshake and no word": (_, port) => {
+  "silence after a TLS handshake": (_, port) => {
     const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false, ALPNProtocols: ["h2"] });
     return feed(socket, () => undefined, 1_000);
   },
-  "large answers that are not read": (port) => {
+  "unread large responses": (port) => {
     // Never read, so that the kernel's buffers fill up and then the member's.
     let id = -1;
     return feed(
@@ -146,7 +146,7 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
       5,
     );
   },
-  "whole ranges that nobody takes": flooding((round) => {
+  "full ranges with unread responses": flooding((round) => {
     const start = round === 0 ? settings([settingId.initialWindowSize, 0]) : Buffer.alloc(0);
     const id = 1 + 2 * round;
     return Buffer.concat([
@@ -155,7 +155,7 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
       dataFrame(id, wholeRange.message, true),
     ]);
   }),
-  "more streams than there may be": flooding((round) =>
+  "streams above the concurrency limit": flooding((round) =>
     frame(frameType.headers, frameFlag.endHeaders, 1 + 2 * round, hpackBlock(grpcHeaders("/etcdserverpb.Watch/Watch"))),
   ),
   "header lists that are too large": flooding((round) =>

@@ -151,9 +151,9 @@ const boundedFor = ({ quick, large, endless, collecting }: Victim): Attacks["bou
       dataFrame(idOf(round), quick.message, true),
     ]);
   },
-  "messages that announce much and bring little": (round) =>
+  "truncated messages with a large length prefix": (round) =>
     call(idOf(round), { path: quick.path, message: Buffer.from([0, 0, 0x1f, 0xff, 0xff, 1, 2, 3]) }, false),
-  "empty messages that nobody reads": (round) => {
+  "unread empty messages": (round) => {
     const many = Buffer.concat(Array.from({ length: 3_000 }, () => grpcMessage(Buffer.alloc(0))));
     const message = Buffer.concat([collecting.message, many]);
     return call(idOf(round), { path: collecting.path, message }, false);
@@ -166,11 +166,11 @@ const boundedFor = ({ quick, large, endless, collecting }: Victim): Attacks["bou
       ...pieces.map((piece, i) => dataFrame(idOf(round), piece, i === pieces.length - 1)),
     ]);
   },
-  "requests whose answers nobody takes": (round) => {
+  "unary calls with unread responses": (round) => {
     const start = round === 0 ? settings([settingId.initialWindowSize, 0]) : Buffer.alloc(0);
     return Buffer.concat([start, call(idOf(round), large)]);
   },
-  "streams of answers that nobody takes": (round) => {
+  "streaming calls with unread responses": (round) => {
     const start = round === 0 ? settings([settingId.initialWindowSize, 0]) : Buffer.alloc(0);
     return Buffer.concat([start, call(idOf(round), endless)]);
   },

@@ -1,5 +1,5 @@
-//! Drives a cluster with Rust's `etcd-client`: `interop ENDPOINTS`, with commas between. Prints one JSON object per case;
-//! what the cases are is said in ../README.md.
+//! Tests a cluster with the `etcd-client` crate. Usage: `interop ENDPOINTS` (comma-separated). Prints one JSON object per
+//! case. The cases are described in ../README.md.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -75,7 +75,7 @@ async fn leases(mut client: Client) -> Outcome {
     equal(client.get("rust/leased", None).await?.count(), 0)
 }
 
-/// Who waits has the lock when the holder's lease is gone.
+/// A waiter acquires the lock when the holder loses its lease.
 async fn lock(mut client: Client) -> Outcome {
     let lease = client.lease_grant(TTL_SECONDS, None).await?.id();
     client.lock("rust/lock", Some(LockOptions::new().with_lease(lease))).await?;

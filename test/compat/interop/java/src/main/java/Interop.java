@@ -29,9 +29,9 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Drives members with grpc-java: {@code Interop TARGET STUCK_TARGET [CA_FILE]}, over TLS given an authority. The second
- * target is a member without a quorum, whose reads wait. Prints one JSON object per case; what the cases are is said in
- * ../README.md.
+ * Tests members with grpc-java. Usage: {@code Interop TARGET STUCK_TARGET [CA_FILE]}. Uses TLS if CA_FILE is given.
+ * STUCK_TARGET is a member without a quorum, on which reads block. Prints one JSON object per case. The cases are
+ * described in ../README.md.
  */
 public final class Interop {
   private static final int STREAMS = 1_000;
@@ -85,7 +85,7 @@ public final class Interop {
       String fault = "null";
       try {
         entry.getValue().run();
-      } catch (Throwable error) { // Whatever it is, the other cases have something to say.
+      } catch (Throwable error) { // Report any failure and continue with the remaining cases.
         fault = quoted(error.toString());
       }
       long milliseconds = (System.nanoTime() - startNanos) / 1_000_000;
@@ -139,7 +139,7 @@ public final class Interop {
     ByteString key = key("watched");
     Watch watch = new Watch(watches, key);
     for (String value : List.of("1", "2", "3", "4")) {
-      // A watch goes on when its client has nothing more to ask.
+      // A watch continues after the client half-closes the stream.
       if (value.equals("4")) watch.stream.requests.onCompleted();
       kv.put(put(key, bytes(value)));
       check(watch.nextValue().equals(bytes(value)), "the event of " + value);
@@ -235,7 +235,7 @@ public final class Interop {
     kv.put(put(key("afterwards"), bytes("v")));
   }
 
-  /** A call whose responses are taken one by one. */
+  /** A call whose responses are consumed one at a time. */
   private static final class Stream<Q, A> implements ClientResponseObserver<Q, A> {
     private static final Object END = new Object();
     private final BlockingQueue<Object> received = new LinkedBlockingQueue<>();
@@ -261,7 +261,7 @@ public final class Interop {
       received.add(END);
     }
 
-    /** Null at the end; throws what the call failed with. */
+    /** Returns null at the end of the stream, or throws the call's error. */
     @SuppressWarnings("unchecked")
     A next() {
       try {
@@ -276,12 +276,12 @@ public final class Interop {
 
     void untilEnd() {
       while (next() != null) {
-        // What comes before the end is of no interest.
+        // Discard the remaining responses.
       }
     }
   }
 
-  /** A watch of one key. */
+  /** A watch on a single key. */
   private static final class Watch {
     final Stream<Rpc.WatchRequest, Rpc.WatchResponse> stream = new Stream<>();
 

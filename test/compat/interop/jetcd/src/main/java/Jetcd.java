@@ -28,8 +28,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 
 /**
- * Drives a cluster with jetcd: {@code java Jetcd ENDPOINTS}, with commas between. Prints one JSON object per case; what the
- * cases are is said in ../README.md.
+ * Tests a cluster with jetcd. Usage: {@code java Jetcd ENDPOINTS} (comma-separated). Prints one JSON object per case.
+ * The cases are described in ../README.md.
  */
 public final class Jetcd {
   private static final long PATIENCE_SECONDS = 60;
@@ -108,7 +108,7 @@ public final class Jetcd {
     equal(done(client.getKVClient().get(key)).getCount(), 0L);
   }
 
-  /** Who waits has the lock when the holder gives it up, and when the holder's lease is gone. */
+  /** A waiter acquires the lock when the holder unlocks it or loses its lease. */
   private void lock() throws Exception {
     ByteSequence name = bytes("jetcd/lock");
     long[] leases = {grant(), grant(), grant()};
@@ -126,7 +126,7 @@ public final class Jetcd {
     done(client.getLockClient().unlock(done(third)));
   }
 
-  /** An observer sees each leader and what it proclaims. */
+  /** An observer sees every leader and every proclaimed value. */
   private void election() throws Exception {
     ByteSequence name = bytes("jetcd/election");
     Election elections = client.getElectionClient();

@@ -10,8 +10,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
 
 /**
- * One side of a pair: uses jetcd's Lock and Election as it is told, line by line: {@code ID COMMAND NAME ARGUMENTS...} on
- * standard input. Answers {@code ID ok TEXT} or {@code ID error TEXT} when the command has ended; commands run side by side.
+ * Runs jetcd Lock and Election commands for the mixed-client tests. Reads {@code ID COMMAND NAME ARGUMENTS...} lines from
+ * stdin and prints {@code ID ok TEXT} or {@code ID error TEXT} when a command finishes. Commands run concurrently.
  */
 public final class Neighbour {
   private interface Release {
