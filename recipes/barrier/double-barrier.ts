@@ -31,7 +31,7 @@ export interface DoubleBarrierOptions extends MutexOptions {
 }
 
 /** Each participant is one compare in a transaction, and `--max-txn-ops` defaults to 128. */
-const countMax = 100;
+const maxCount = 100;
 
 const waitersPrefix = (name: string): string => `${name}/waiters/`;
 const readyKey = (name: string): string => `${name}/ready`;
@@ -66,8 +66,8 @@ export class DoubleBarrier {
   constructor(client: Client, name: string, options: DoubleBarrierOptions) {
     checkOptions(options, ["count", "session", "label"], "DoubleBarrier");
     this.name = checkedName(name);
-    if (!Number.isInteger(options.count) || options.count < 1 || options.count > countMax) {
-      throw new RangeError(`invalid count: expected an integer from 1 to ${countMax}, got ${options.count}`);
+    if (!Number.isInteger(options.count) || options.count < 1 || options.count > maxCount) {
+      throw new RangeError(`invalid count: expected an integer from 1 to ${maxCount}, got ${options.count}`);
     }
     this.count = options.count;
     this.#client = client;

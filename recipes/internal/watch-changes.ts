@@ -16,7 +16,7 @@ export interface ChangedKey {
   readonly revision: bigint;
 }
 
-const pauseMaxMs = 5000;
+const maxPauseMs = 5000;
 
 /** Watches a range until `signal` aborts, retrying after every error. Does not keep the process alive. */
 export async function follow(client: Client, range: KeyOrRange, options: FollowOptions): Promise<void> {
@@ -33,7 +33,7 @@ export async function follow(client: Client, range: KeyOrRange, options: FollowO
       return;
     } catch (error) {
       if (signal.aborted || error instanceof ClosedError) return;
-      await sleep(retryDelayMs(attempt, pauseMaxMs), signal, { ref: false });
+      await sleep(retryDelayMs(attempt, maxPauseMs), signal, { ref: false });
     } finally {
       await watch.close();
     }

@@ -69,7 +69,7 @@ export interface ScheduleEvents {
 /** Longest single sleep. Bounds the time to notice a clock change or a system suspend. */
 const sleepMs = 10_000;
 /** How far in the future the last recorded slot may be before clock skew is reported. */
-const clockDifferenceMaxMs = 60_000;
+const maxClockDifferenceMs = 60_000;
 
 /** A scheduled job, returned by {@link schedule}. */
 export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
@@ -137,7 +137,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
       const last = parseRun((await retryRead(deadline, read))?.value);
       if (last?.outcome === "running" && this.#isRepeated) await this.#run(last.slot, context);
       const aheadMs = (last?.slot.getTime() ?? 0) - Date.now();
-      if (last !== undefined && aheadMs > clockDifferenceMaxMs) {
+      if (last !== undefined && aheadMs > maxClockDifferenceMs) {
         const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
         this.#reportFailure(new RecipeError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
       }

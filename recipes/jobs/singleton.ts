@@ -54,7 +54,7 @@ export interface SingletonEvents {
   failure: [error: unknown];
 }
 
-const restartDelayMaxMs = 60_000;
+const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
 /** A task that runs on one instance at a time, returned by {@link singleton}. */
@@ -127,7 +127,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
       if (signal.aborted) break;
       this.#report("backoff");
       await this.#pause(
-        backoffMs({ initialMs: this.#restartDelayMs, maxMs: restartDelayMaxMs }, failures + 1, () => 1),
+        backoffMs({ initialMs: this.#restartDelayMs, maxMs: maxRestartDelayMs }, failures + 1, () => 1),
       );
     }
     this.#report("closed");

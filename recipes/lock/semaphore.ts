@@ -42,7 +42,7 @@ export interface SemaphoreInspection {
   readonly waiters: readonly LockContender[];
 }
 
-const permitsMax = 2 ** 31 - 1;
+const maxPermits = 2 ** 31 - 1;
 
 /** The permit count's encoding, shared with other client libraries. */
 const int32: Codec<number> = {
@@ -90,8 +90,8 @@ export class Semaphore extends Lockable {
     super(name);
     checkOptions(options, ["permits", "session", "label"], "Semaphore");
     const { permits } = options;
-    if (!Number.isInteger(permits) || permits < 1 || permits > permitsMax) {
-      throw new RangeError(`invalid permits: expected an integer from 1 to ${permitsMax}, got ${permits}`);
+    if (!Number.isInteger(permits) || permits < 1 || permits > maxPermits) {
+      throw new RangeError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
     }
     this.permits = permits;
     this.#client = client;

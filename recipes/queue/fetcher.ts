@@ -47,17 +47,17 @@ interface Taker {
 }
 
 /** Maximum number of items fetched per read. */
-const lookMax = 16;
+const maxLook = 16;
 /** Page size for skipping unrelated keys in the range of ready items. */
-const keysMax = 500;
+const maxKeys = 500;
 /** Maximum number of delayed items examined to find the due ones with the highest priority. */
-const dueMax = 500;
+const maxDue = 500;
 /** How long the watches stay open after the last taker has left. */
 const idleMs = 5000;
 /** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
 const maxSleepMs = 10_000;
 /** Maximum random delay before requeuing. All consumers see an expired claim at once, and one of them is enough. */
-const sweepDelayMaxMs = 100;
+const maxSweepDelayMs = 100;
 
 export class Fetcher {
   readonly #home: ItemHome;
@@ -225,12 +225,12 @@ export class Fetcher {
   async #look(
     deadline: WaitDeadline,
   ): Promise<{ readonly candidates: readonly Candidate[]; readonly sleepMs: number }> {
-    const wanted = Math.min(lookMax, this.#takers.size);
+    const wanted = Math.min(maxLook, this.#takers.size);
     const look = this.#client
       .txn()
       .then(
         op.list(this.#layout.ready, { limit: wanted, codec: bytes }),
-        op.keys({ prefix: this.#layout.delayed }, { limit: dueMax }),
+        op.keys({ prefix: this.#layout.delayed }, { limit: maxDue }),
       );
     const { responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
     const [first, delayed = []] = responses;
@@ -262,7 +262,7 @@ export class Fetcher {
     for (let last: string | undefined = key; last !== undefined && found.length < wanted; ) {
       const range: KeyRange = { ...this.#layout.ready, from: this.#layout.afterReady(last) };
       const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
-        this.#client.kv.keys(range, { limit: keysMax, signal }),
+        this.#client.kv.keys(range, { limit: maxKeys, signal }),
       );
       const entries = keys
         .filter((info) => this.#layout.hasReadyForm(info.key) && !this.#isRejected(info))
@@ -272,7 +272,7 @@ export class Fetcher {
         const candidates = await this.#withValues(entries.splice(0, wanted - found.length), deadline);
         found.push(...candidates.filter(({ kv }) => this.#isWanted(kv)));
       }
-      last = keys.length < keysMax ? undefined : keys.at(-1)?.key;
+      last = keys.length < maxKeys ? undefined : keys.at(-1)?.key;
     }
     return found;
   }
@@ -388,7 +388,7 @@ export class Fetcher {
   async #sweepSoon(serving: AbortSignal): Promise<void> {
     if (this.#isSweepDue) return;
     this.#isSweepDue = true;
-    await sleep(Math.random() * sweepDelayMaxMs, serving, { ref: false });
+    await sleep(Math.random() * maxSweepDelayMs, serving, { ref: false });
     this.#isSweepDue = false;
     await this.#quietly((signal) => this.#sweep(signal), serving);
   }

@@ -29,9 +29,9 @@ export interface Claimed {
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
 /** Maximum stored length of a failure reason, in characters. */
-const reasonMax = 1000;
+const maxReason = 1000;
 /** Ten years. */
-const delayMaxMs = 315_360_000_000;
+const maxDelayMs = 315_360_000_000;
 
 /**
  * An item taken from a queue. Settle it with {@link done}, {@link fail} or {@link release}. Settling is rejected after
@@ -97,8 +97,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   async fail(reason: unknown, options: { readonly delayMs?: number } = {}): Promise<void> {
     const { maxAttempts, retryMs } = this.#home;
     const delayMs = options.delayMs ?? retryMs(this.attempt);
-    if (!(delayMs >= 0 && delayMs <= delayMaxMs)) {
-      throw new RangeError(`invalid delayMs: expected a number from 0 to ${delayMaxMs}, got ${delayMs}`);
+    if (!(delayMs >= 0 && delayMs <= maxDelayMs)) {
+      throw new RangeError(`invalid delayMs: expected a number from 0 to ${maxDelayMs}, got ${delayMs}`);
     }
     await this.#putBack(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs));
   }
@@ -116,7 +116,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
     await this.#settle(client.txn(), [
       op.put(key, this.#claimed.value, { codec: bytes }),
-      op.put(layout.reasonKey(this.id), text.slice(0, reasonMax)),
+      op.put(layout.reasonKey(this.id), text.slice(0, maxReason)),
     ]);
   }
 

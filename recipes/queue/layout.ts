@@ -25,7 +25,7 @@ export interface ItemRecord {
 /** Due time of requeued items, which is in the past on every consumer's clock. */
 export const dueAtOnce = 0;
 
-export const priorityMax = 99_999;
+export const maxPriority = 99_999;
 export const priorityDefault = 100;
 
 const readyForm = /^\d{5}\/\d{16}$/;

@@ -22,7 +22,7 @@ interface Waiting {
 }
 
 /** Batch limits, within the server's defaults of 128 operations and 1.5 MiB per transaction. */
-const batchMax = { items: 100, bytes: 2 ** 19 } as const;
+const maxBatch = { items: 100, bytes: 2 ** 19 } as const;
 
 export class Producer {
   readonly #client: Client;
@@ -75,7 +75,7 @@ export class Producer {
     let size = 0;
     const end = this.#waiting.findIndex(({ item }, index) => {
       size += item.value.length;
-      const fits = index < batchMax.items && (index === 0 || size <= batchMax.bytes);
+      const fits = index < maxBatch.items && (index === 0 || size <= maxBatch.bytes);
       return !fits || item.priority !== priority || (item.dueMs === undefined) !== (dueMs === undefined);
     });
     return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);

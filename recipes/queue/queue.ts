@@ -28,7 +28,7 @@ import { Consumer, type ConsumerOptions } from "./consumer.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Fetcher } from "./fetcher.ts";
 import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
-import { priorityDefault, priorityMax, QueueLayout } from "./layout.ts";
+import { maxPriority, priorityDefault, QueueLayout } from "./layout.ts";
 import { Producer } from "./producer.ts";
 
 /** Options of {@link Queue}. */
@@ -69,9 +69,9 @@ export interface QueueInspection {
   readonly deadLetters: number;
 }
 
-const retryDelayMaxMs = 3_600_000;
+const maxRetryDelayMs = 3_600_000;
 /** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
-const valueBytesMax = 2 ** 20;
+const maxValueBytes = 2 ** 20;
 
 /**
  * A distributed work queue. Each item is delivered to one consumer at a time until it is acknowledged. If a consumer
@@ -121,7 +121,7 @@ export class Queue<T = string> implements AsyncDisposable {
     this.#layout = layout;
     const firstMs = toMs(retryDelay, "retryDelay");
     const retryMs = (failures: number): number =>
-      backoffMs({ initialMs: firstMs, maxMs: retryDelayMaxMs }, failures, () => 1);
+      backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, () => 1);
     this.#home = { name, client, layout, maxAttempts, retryMs };
     const sessions = sessionsOf(client, options.session);
     this.#producer = new Producer(client, name, layout, sessions);
@@ -148,8 +148,8 @@ export class Queue<T = string> implements AsyncDisposable {
   async addAll(values: Iterable<T>, options: AddOptions = {}): Promise<void> {
     checkOptions(options, ["priority", "delay"], "add");
     const { priority = priorityDefault, delay } = options;
-    if (!Number.isInteger(priority) || priority < 0 || priority > priorityMax) {
-      throw new RangeError(`invalid priority: expected an integer from 0 to ${priorityMax}, got ${priority}`);
+    if (!Number.isInteger(priority) || priority < 0 || priority > maxPriority) {
+      throw new RangeError(`invalid priority: expected an integer from 0 to ${maxPriority}, got ${priority}`);
     }
     const dueMs = delay === undefined ? undefined : Math.round(Date.now() + toMs(delay, "delay"));
     const items = [...values].map((value) => ({ value: this.#encode(value), priority, dueMs }));
@@ -227,8 +227,8 @@ export class Queue<T = string> implements AsyncDisposable {
   #encode(value: T): Uint8Array {
     // Copy the bytes: the write may be delayed, and the caller may reuse its buffer.
     const encoded = bytes.encode(encodeValue(this.#codec, value, this.name));
-    if (encoded.byteLength <= valueBytesMax) return encoded;
-    const text = `invalid item for queue ${this.name}: expected at most ${valueBytesMax} bytes, got ${encoded.byteLength}`;
+    if (encoded.byteLength <= maxValueBytes) return encoded;
+    const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
     throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
   }
 }

@@ -7,7 +7,7 @@ import { isRetryable } from "../internal/waiting.ts";
  * Maximum rollback history: the accepted content and the newest changes. Changes accumulate while the key is
  * unpublished.
  */
-const beforeMax = 8;
+const maxBefore = 8;
 
 export class DesiredValue<C> {
   #content: C;
@@ -32,7 +32,7 @@ export class DesiredValue<C> {
   change(content: C): void {
     // There is nothing to roll back to until some content has been accepted.
     if (this.#isAccepted || this.#before.length > 0) this.#before.push(this.#content);
-    if (this.#before.length > beforeMax) this.#before.splice(1, 1);
+    if (this.#before.length > maxBefore) this.#before.splice(1, 1);
     this.#isAccepted = false;
     this.#content = content;
     this.renew();

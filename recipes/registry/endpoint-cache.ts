@@ -20,7 +20,7 @@ const writePauseMs = 1000;
 /** Interval at which the mtime of an unchanged, up-to-date list is refreshed. */
 const touchEveryMs = 30_000;
 /** Most file systems allow 255 bytes per name, and the temporary file adds a suffix. */
-const nameMax = 200;
+const maxName = 200;
 
 const encoder = new TextEncoder();
 
@@ -44,7 +44,7 @@ export class EndpointCache<M> {
     isFresh: () => boolean,
   ) {
     const encoded = encodeURIComponent(service);
-    const name = encoded.length <= nameMax ? encoded : createHash("sha256").update(service).digest("hex");
+    const name = encoded.length <= maxName ? encoded : createHash("sha256").update(service).digest("hex");
     // A percent-encoded name never contains "@".
     this.path = join(folder, `${name}${isNested ? "@nested" : ""}.json`);
     this.#service = service;

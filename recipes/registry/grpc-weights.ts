@@ -2,11 +2,11 @@
 // one connection.
 
 /** Maximum list length after repetition. If there are more instances than this, each appears once. */
-const entriesMax = 1250;
+const maxEntries = 1250;
 /**
  * Maximum repetitions of the lightest instance. Enough to round every count within `maxError`, and shares within 10%.
  */
-const stepsMax = 12;
+const maxSteps = 12;
 const maxError = 0.045;
 
 /**
@@ -30,16 +30,16 @@ export function repeatByWeight<E>(weighted: readonly { readonly entry: E; readon
 function countsFor(weights: readonly number[]): readonly number[] {
   const lightest = Math.min(...weights);
   let best: { readonly counts: readonly number[]; readonly error: number } | undefined;
-  for (let steps = 1; steps <= stepsMax && (best?.error ?? 1) > maxError; steps++) {
+  for (let steps = 1; steps <= maxSteps && (best?.error ?? 1) > maxError; steps++) {
     const exact = weights.map((weight) => (weight / lightest) * steps);
     const counts = exact.map(Math.round);
-    if (counts.reduce((sum, count) => sum + count, 0) > Math.max(entriesMax, weights.length)) break;
+    if (counts.reduce((sum, count) => sum + count, 0) > Math.max(maxEntries, weights.length)) break;
     const error = Math.max(...exact.map((count, index) => Math.abs(counts[index]! / count - 1)));
     if (best === undefined || error < best.error) best = { counts, error };
   }
   if (best !== undefined) return best.counts;
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   // Reserve one entry per instance for those whose share rounds down to zero.
-  const shared = entriesMax - weights.length;
+  const shared = maxEntries - weights.length;
   return weights.map((weight) => Math.max(1, Math.floor((weight / total) * shared)));
 }

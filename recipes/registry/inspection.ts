@@ -63,7 +63,7 @@ export async function inspectInstances(
 }
 
 /** Maximum number of concurrent lease lookups. */
-const callsMax = 32;
+const maxCalls = 32;
 
 type Item<T> = ListResult<T>["items"][number];
 
@@ -82,6 +82,6 @@ async function leasesOf(
       if (lease !== undefined) found.set(id, lease);
     }
   };
-  await Promise.all(Array.from({ length: callsMax }, ask));
+  await Promise.all(Array.from({ length: maxCalls }, ask));
   return found;
 }

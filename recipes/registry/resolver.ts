@@ -163,7 +163,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   readonly #instances: InstanceList<M>;
   readonly #keepLastMs: number;
   readonly #isEmptyAnError: boolean;
-  readonly #staleMaxMs: number;
+  readonly #maxStaleMs: number;
   readonly #strategy: PickStrategy;
   readonly #near: Locality | undefined;
   readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
@@ -190,7 +190,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     const whenEmpty = options.whenEmpty ?? keepLastDefault;
     this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
     this.#isEmptyAnError = whenEmpty === "error";
-    this.#staleMaxMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
+    this.#maxStaleMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
     this.#strategy = options.strategy ?? roundRobin();
     this.#near = options.near;
     this.#filter = options.filter?.bind(options);
@@ -309,7 +309,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    */
   pick(options: { readonly affinity?: string } = {}): PickResult<M> {
     const staleMs = this.staleForMs();
-    if (staleMs > this.#staleMaxMs) {
+    if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.#client);
       const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
       throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });

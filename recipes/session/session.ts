@@ -46,7 +46,7 @@ export interface SessionOptions {
 }
 
 export const ttlDefault: DurationString = "15s";
-const revokePauseMaxMs = 5000;
+const maxRevokePauseMs = 5000;
 
 /**
  * A lease that is kept alive, created by {@link openSession} or implicitly by a recipe.
@@ -203,7 +203,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
       } catch (error) {
         // The lease is already gone, or we may not revoke it and it will expire.
         if (!isRetryable(error)) return;
-        await sleep(retryDelayMs(attempt, revokePauseMaxMs), undefined, { ref: false });
+        await sleep(retryDelayMs(attempt, maxRevokePauseMs), undefined, { ref: false });
       }
     }
   }

@@ -34,7 +34,7 @@ export interface TopicMessage<T = string> {
 export const messagesPrefix = (name: string): string => `${name}/messages/`;
 
 /** Page size for listing messages. */
-const pageMax = 500;
+const maxPage = 500;
 
 /**
  * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
@@ -205,7 +205,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
         codec: bytes,
         createRevision: { min: this.#received + 1n },
         sort: { by: "createRevision" },
-        limit: pageMax,
+        limit: maxPage,
         signal,
       }),
     );

@@ -227,7 +227,7 @@ eachTarget((world) => {
     assert.deepEqual(refused, Array(4).fill(`n: even (in cluster ${prefix}*)`));
   });
 
-  test("one document works as well as many keys", async () => {
+  test("a single JSON key works like a prefix", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}app`;
     await using config = await loadConfig({

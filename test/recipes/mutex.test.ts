@@ -18,7 +18,7 @@ import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
 
-/** As many contenders as there are clients, each queued behind the one before. */
+/** Queues one waiter per client, in order. */
 async function queueUp(clients: readonly Client[], name: string): Promise<Promise<HeldLock>[]> {
   const waiting: Promise<HeldLock>[] = [];
   for (const client of clients) {
@@ -70,7 +70,7 @@ eachTarget((world) => {
     const waiting = await queueUp(clients, name);
     const keys = await keysBelow(clients[0]!, `${name}/`);
     for (const [index, client] of clients.entries()) {
-      // The holder watches its own key, so that it hears when somebody removes it.
+      // The holder watches its own key to detect deletion.
       await waitFor("it watches", () => client.inspect().watches.length === 1);
       assert.equal(client.inspect().watches[0]?.keys, keys[Math.max(0, index - 1)]);
     }

@@ -48,7 +48,7 @@ eachTarget(
     });
 
     test("a paused member does not cause two holders of a lock", async () => {
-      // Both notice that it is silent, and try to reach it anew.
+      // Both clients detect the unresponsive member and reconnect.
       const options = { liveness: { probeAfter: "1250ms", deadAfter: "2500ms" }, connectTimeout: "20s" } as const;
       const [one, other] = [await world.connect(options), await world.connect(options)];
       const name = `${world.prefix()}lock`;

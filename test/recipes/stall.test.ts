@@ -13,7 +13,7 @@ eachTarget(
       const client = await world.connect();
       const session = await openSession(client, { ttl: "6s" });
       let seen: { isAborted: boolean; state: SessionState } | undefined;
-      // Due during the stall, and before the timer of the deadline: it runs first.
+      // This timer becomes due before the session's deadline timer, so it runs first after the stall.
       setTimeout(() => {
         seen = { isAborted: session.signal.aborted, state: session.state };
       }, 1);
@@ -23,7 +23,7 @@ eachTarget(
       assert.throws(() => session.signal.throwIfAborted(), SessionLostError);
     });
 
-    test("a lock is lost at wake-up: its signal has aborted and guarded calls refuse", async () => {
+    test("after a stall, the lock's signal is aborted and guarded calls throw", async () => {
       const client = await world.connect();
       const prefix = world.prefix();
       const lock = await new Mutex(client, `${prefix}lock`, { session: { ttl: "6s" } }).acquire();

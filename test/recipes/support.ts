@@ -55,7 +55,7 @@ export const connectTwoWays = async (world: World): Promise<ProxiedClient> => {
   return proxied;
 };
 
-/** Whether a new connection through the proxy gets answers. */
+/** Returns whether a request through the proxy succeeds. */
 export async function passes(proxy: TcpProxy): Promise<boolean> {
   try {
     await (await connect({ endpoints: proxy.endpoint, connectTimeout: 500 })).close();

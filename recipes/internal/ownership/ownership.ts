@@ -44,7 +44,7 @@ const watchDelayMs = 50;
 /**
  * Backoff for re-watching the own key. Retries never stop, because read permission can be revoked and granted again.
  */
-const watchPauseMaxMs = 5000;
+const maxWatchPauseMs = 5000;
 
 /** Base class of {@link HeldLock}, {@link Leadership} and {@link BarrierHandle}. */
 export abstract class Ownership implements AsyncDisposable {
@@ -238,7 +238,7 @@ export abstract class Ownership implements AsyncDisposable {
         attempt = 1;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
-        await sleep(retryDelayMs(attempt, watchPauseMaxMs), signal, { ref: false });
+        await sleep(retryDelayMs(attempt, maxWatchPauseMs), signal, { ref: false });
       }
     }
   }

@@ -300,14 +300,14 @@ const smallPageBytes = 64 * 1024;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
 
 const warned = new Set<string>();
-const warnedMax = 100;
+const maxWarned = 100;
 
 /**
  * Warns about data under a lock's prefix. It does not block this client, but silently blocks etcdctl and Go clients.
  */
 function warnOfData({ name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
   const data = keys.find(({ leaseId }) => leaseId === 0n);
-  if (data === undefined || warned.has(name) || warned.size >= warnedMax) return;
+  if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
   warned.add(name);
   if (isWaiter(data)) {
     const cause = `${data.key} is named like a contender for ${name} but has no lease, so it never expires`;

@@ -23,18 +23,18 @@ import { ShelfJudge } from "./shelf-judge.ts";
 export interface CampaignOptions {
   readonly mode: Mode;
   readonly seed: number;
-  /** Ends when so many sections were done, and of a shelf campaign each recipe was used ... */
+  /** Stop after this many critical sections and, in the all-recipes mode, after each recipe was used. */
   readonly sections: number;
-  /** ... and, where that is given, something was lost, or something of every recipe that can lose. */
+  /** If set, also continue until any update was lost, or until every breakable recipe lost one. */
   readonly untilLost?: "something" | "everywhere" | undefined;
-  /** Ends after this time in any case. */
+  /** Hard time limit. */
   readonly limitMs: number;
   readonly workers?: number;
   readonly loops?: number;
   readonly names?: number;
   /** Mean time between faults. Default: 450 ms. */
   readonly faultPauseMs?: number;
-  /** What may happen. Default: {@link allFaults}. */
+  /** The faults to inject. Default: {@link allFaults}. */
   readonly faults?: readonly Fault[];
 }
 
@@ -44,16 +44,16 @@ export interface CampaignReport {
   readonly seed: number;
   readonly elapsedMs: number;
   readonly outcomes: { readonly [O in SectionOutcome]: number };
-  /** Updates that were lost, or entries of the log out of place. */
+  /** Lost updates and out-of-order log entries. */
   readonly violations: number;
-  /** Accesses that a fenced store refused. */
+  /** Accesses that the fenced store rejected. */
   readonly refused: number;
-  /** Sections that began in the store outside while another had not ended. */
+  /** Overlapping critical sections in the external store. */
   readonly overlaps: number;
-  /** Longest time from the end of a holder that was killed or stopped to the next one's first access. */
+  /** Longest failover: from killing or pausing a holder to the next holder's first access. */
   readonly takeoverMsMax: number;
   readonly faults: { readonly [fault: string]: number };
-  /** Of a shelf campaign: how often each recipe was used, and broke its promise. */
+  /** In the all-recipes mode: uses and violations per recipe. */
   readonly shelf?: Pick<ShelfJudge, "uses" | "violations">;
 }
 
@@ -128,7 +128,7 @@ class Referee {
   violations = 0;
   takeoverMsMax = 0;
   isAtEnd = false;
-  /** Who is inside, by name: the worker that entered last and has not ended its section. */
+  /** By lock name, the worker that most recently entered its critical section and has not left it. */
   readonly holders = new Map<string, Worker>();
   readonly #gone = new Map<string, number>();
   readonly #last = new Map<string, { readonly epoch: bigint; readonly number: number }>();
@@ -140,7 +140,7 @@ class Referee {
     this.store = new OutsideStore(mode === "outside");
   }
 
-  /** Everything that went wrong so far, whatever kind of campaign it is. */
+  /** Total number of violations in any mode. */
   get losses(): number {
     const ofShelf = Object.values(this.shelf.violations).reduce((sum, count) => sum + count, 0);
     return this.violations + this.store.lostUpdates + ofShelf;
@@ -151,7 +151,7 @@ class Referee {
     return !isShelf(this.#mode) || this.shelf.hasSeenAll;
   }
 
-  /** Something was lost wherever something can be. */
+  /** Whether the expected updates were lost. */
   hasSeenLosses(where: "something" | "everywhere"): boolean {
     if (where === "something" || !isShelf(this.#mode)) return this.losses > 0;
     return breakable.every((recipe) => this.shelf.violations[recipe] > 0);
@@ -191,7 +191,7 @@ class Referee {
     this.faults[fault] = (this.faults[fault] ?? 0) + 1;
   }
 
-  /** Follows what is written inside, in the order of the store. */
+  /** Checks the writes to the cluster in revision order. */
   async follow(client: Client, names: readonly string[], signal: AbortSignal): Promise<void> {
     const range = { prefix: isShelf(this.#mode) ? "" : targetKey("") };
     const watch = client.watch(range, { startRevision: 1n, resync: "error", signal });
@@ -217,7 +217,7 @@ class Referee {
     values.set(key, value);
   }
 
-  /** Epochs never go back, and each writes its entries in order. */
+  /** Epochs must not decrease, and each epoch's entries must be in order. */
   #judgeEntry(key: string, text: string): void {
     const [epochText = "0", numberText] = text.split(":");
     const epoch = BigInt(epochText);
@@ -271,7 +271,7 @@ class Weather {
     await this.#inflict(fault, worker);
   }
 
-  /** One that runs; for `isHolder` one that is inside a section at this moment, where that is known. */
+  /** Picks a running worker; with `isHolder`, one in a critical section if there is one. */
   #pickWorker(isHolder: boolean): Worker | undefined {
     const holders = [...this.#referee.holders.values()];
     const choice = (isHolder && holders.length > 0 ? holders : this.#workers).filter(({ isStopped }) => !isStopped);
@@ -332,7 +332,7 @@ class Weather {
   }
 }
 
-/** Runs a campaign on a fresh server of `target`. */
+/** Runs a stress test on a fresh server of `target`. */
 export async function runCampaign(target: Target, options: CampaignOptions): Promise<CampaignReport> {
   const { mode, seed, workers: workersMax = 4, loops = 4, names: namesMax = 6 } = options;
   const startMs = performance.now();

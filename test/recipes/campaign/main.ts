@@ -1,11 +1,8 @@
-// Runs campaigns of any length from the command line:
-//
+// Runs the stress tests from the command line:
 //   node dist/test/recipes/campaign/main.js [--mode MODE] [--target quorate|etcd] [--sections N] [--minutes M]
 //     [--fault-pause MS] [--seeds N] [--parallel N]
-//
-// Without --mode all of them, one after the other; QUORATE_SEED chooses the weather, and --seeds runs as many short campaigns,
-// each in other weather, --parallel of them at a time: most of the time they wait for something to heal. The exit status is 0 if nothing was lost where nothing may be, and something was where that is
-// expected.
+// Without --mode, all modes run in turn. QUORATE_SEED selects the faults. --seeds runs that many short tests with
+// different seeds, --parallel at a time. Exits with 0 if guarded modes lost nothing and unguarded modes lost something.
 import { parseArgs } from "node:util";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { targets } from "../../support/server-under-test.ts";
@@ -46,11 +43,11 @@ function describe({ outcomes, faults, shelf, ...report }: CampaignReport): strin
 }
 
 const seeds = Number(values.seeds);
-// Each worker ends with this process.
+// Each worker adds an exit listener.
 process.setMaxListeners(0);
 let isGood = true;
 
-/** Runs campaigns of one mode until all seeds had their turn. */
+/** Runs one mode for each remaining seed. */
 async function runSeeds(mode: Mode, remaining: number[]): Promise<void> {
   const isUnsafe = isExpectedToFail(mode);
   for (let index = remaining.shift(); index !== undefined; index = remaining.shift()) {

@@ -1,11 +1,11 @@
-// The resource outside: a value per name with a version. Whoever writes says which version the new value was made from;
-// if that is not the newest, an update is lost. A fenced store refuses every access with a smaller token than it has
-// seen, reads included: a read that is let through becomes the base of a write.
+// An external resource with a versioned value per name. A write based on an outdated version is a lost update. A fenced
+// store rejects any access with a lower token than it has seen, including reads, because a read becomes the base of a
+// write.
 
 interface Entry {
   version: number;
   token: bigint;
-  /** Tokens that have read and not written yet: more than one means that two are inside at the same time. */
+  /** Tokens that have read but not yet written. More than one means that critical sections overlap. */
   readonly inside: Set<bigint>;
 }
 
@@ -21,7 +21,7 @@ export class OutsideStore {
     this.#isFenced = isFenced;
   }
 
-  /** Names and tokens of those who have read and not written yet, the newest last. */
+  /** Returns the tokens that have read `name` but not yet written it, newest last. */
   inside(name: string): readonly bigint[] {
     return [...(this.#entries.get(name)?.inside ?? [])];
   }

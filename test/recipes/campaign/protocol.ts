@@ -1,13 +1,14 @@
 // Modes of the stress test, and the messages between its checker and workers.
 
 /**
- * - `outside`: sections that change a store outside, which refuses smaller fencing tokens than it has seen;
- * - `outside-unfenced`: the same with a store that believes everybody: expected to lose updates;
- * - `inside`: sections that change keys of the cluster, guarded by the lock;
- * - `inside-unguarded`: the same with plain puts: expected to lose updates;
- * - `election`: leaders that write a log, guarded by their leadership;
- * - `shelf`: all other recipes at once, each judged by what it promises;
- * - `shelf-unguarded`: the same by programs that believe what they were told some time ago.
+ * Stress test modes.
+ * - `outside`: critical sections write to an external store that checks fencing tokens.
+ * - `outside-unfenced`: the same without fencing; expected to lose updates.
+ * - `inside`: critical sections write to the cluster, guarded by the lock.
+ * - `inside-unguarded`: the same with plain puts; expected to lose updates.
+ * - `election`: leaders append to a log, guarded by their leadership.
+ * - `shelf`: all other recipes at once, each checked against its guarantees.
+ * - `shelf-unguarded`: the same without ownership checks.
  */
 export const modes = [
   ...(["outside", "outside-unfenced", "inside", "inside-unguarded", "election"] as const),
@@ -20,14 +21,14 @@ export const isShelf = (mode: Mode): boolean => mode === "shelf" || mode === "sh
 /** Modes that must lose updates, which validates the checker. */
 export const isExpectedToFail = (mode: Mode): boolean => mode === "outside-unfenced" || mode.endsWith("-unguarded");
 
-/** Recipes of a shelf campaign. */
+/** The recipes of the `shelf` modes. */
 export const shelfRecipes = [
   ...(["semaphore", "rwlock", "locks", "counter", "queue"] as const),
   ...(["once", "barrier", "topic", "singleton", "schedule"] as const),
 ] as const;
 export type ShelfRecipe = (typeof shelfRecipes)[number];
 
-/** Those that an unguarded program can break; the others are used in one way only. */
+/** The recipes whose guarantees unguarded use can break. */
 export const breakable: readonly ShelfRecipe[] = [
   ...(["semaphore", "rwlock", "locks", "counter", "queue", "once", "singleton"] as const),
 ];
@@ -38,16 +39,16 @@ export const permits = 2;
 /** Name that a recipe is used under. */
 export const shelfName = (recipe: ShelfRecipe, index: number): string => `shelf/${recipe}/${index}`;
 
-/** Key of a mark that its users leave. */
+/** Returns the key of a marker that workers write. */
 export const shelfKey = (recipe: ShelfRecipe, name: string): string => `shelf-data/${recipe}/${name}`;
 
-/** Something that a recipe has confirmed to its user. */
+/** An operation that a recipe reported as successful. */
 export interface Confirmed {
   readonly recipe: "queue" | "counter" | "topic";
   readonly value: string;
 }
 
-/** What is known of an addition. One that was begun by a worker that was killed stays as it is. */
+/** Progress of a counter addition. It stays `begun` if the worker is killed. */
 export type AdditionStep = "begun" | "settled";
 
 export interface WorkerOrder {
@@ -69,7 +70,7 @@ export type ToWorker =
   | { readonly kind: "jump"; readonly ms: number }
   | { readonly kind: "end" };
 
-/** How a section ended, as far as the worker knows. */
+/** The outcome of a critical section, as seen by the worker. */
 export type SectionOutcome = "done" | "refused" | "unknown" | "lost";
 
 export type FromWorker =

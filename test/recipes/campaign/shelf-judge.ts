@@ -22,9 +22,9 @@ export class ShelfJudge {
   readonly violations = noCounts();
   /** Uses by recipe. An unused recipe was not checked. */
   readonly uses = noCounts();
-  /** Keys that stand for somebody who holds or waits, as they are in the store. */
+  /** Holder and waiter keys that currently exist. */
   readonly #queued = new Set<string>();
-  /** Those of them whose users say that they are inside, by the name that they are in. */
+  /** By name, the holders that have written a marker. */
   readonly #inside = new Map<string, Map<string, string>>();
   readonly #counts = new Map<string, number>();
   readonly #epochs = new Map<string, { readonly epoch: bigint; readonly number: number }>();
@@ -39,12 +39,12 @@ export class ShelfJudge {
   #lastSlot = 0;
   readonly #arrived = new Set<string>();
 
-  /** Every recipe was seen at work. */
+  /** Whether every recipe was exercised. */
   get hasSeenAll(): boolean {
     return shelfRecipes.every((recipe) => this.uses[recipe] > 0);
   }
 
-  /** What a worker was told by a recipe. */
+  /** Records an operation that a worker saw succeed. */
   hear({ recipe, value }: Confirmed): void {
     this.#confirmed[recipe].push(value);
     if (recipe === "counter") this.uses.counter += 1;
@@ -54,7 +54,7 @@ export class ShelfJudge {
     this.#openAdditions += step === "begun" ? 1 : -1;
   }
 
-  /** Everything that one revision changed. */
+  /** Checks the events of one revision. */
   judge(events: readonly WatchEvent<string>[]): void {
     for (const event of events) {
       if (event.key.startsWith("shelf/")) this.#follow(event);
@@ -83,7 +83,7 @@ export class ShelfJudge {
     if (recipe !== "barrier") return;
     if (key.includes("/waiters/")) this.#arrived.add(key);
     else if (key.endsWith("/ready")) {
-      // All who were waited for are there at the moment at which they are told to begin.
+      // All participants must be present when the round starts.
       const there = [...this.#arrived].filter((waiter) => waiter.startsWith(`shelf/barrier/${name}/`));
       if (there.length < 2) this.#blame("barrier");
       for (const waiter of there) this.#arrived.delete(waiter);
@@ -91,7 +91,7 @@ export class ShelfJudge {
     }
   }
 
-  /** What the users of the recipes wrote while they believed to hold something. */
+  /** Checks a marker that a worker wrote as a holder. */
   #judgeMark(key: string, value: string, event: Extract<WatchEvent<string>, { type: "put" }>): void {
     const [, recipeText = "", name = ""] = key.split("/");
     const recipe = recipeText as ShelfRecipe;
@@ -122,7 +122,7 @@ export class ShelfJudge {
     }
   }
 
-  /** `value`: the side that it is on, and the key that stands for the holder. */
+  /** `value` holds the lock mode and the holder's key. */
   #judgeInside(recipe: "semaphore" | "rwlock", name: string, value: string): void {
     const [side = "", ...rest] = value.split(" ");
     const holder = rest.join(" ");

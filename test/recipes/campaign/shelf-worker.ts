@@ -29,7 +29,7 @@ export interface ShelfUser {
   readonly signal: AbortSignal;
   readonly say: (confirmed: Confirmed) => void;
   readonly tellAddition: (step: AdditionStep) => void;
-  /** Something is held from now on, and nothing was written yet: the moment at which a stop does most harm. */
+  /** Called after acquiring and before the first write, when a pause is most harmful. */
   readonly onInside: () => void;
 }
 
@@ -38,13 +38,13 @@ type Use = (user: ShelfUser, random: Random) => Promise<void>;
 const names = 2;
 const patience = ({ signal }: ShelfUser) => ({ signal, timeout: "5s" }) as const;
 
-/** Time between looking and writing, so that stops meet it there. */
+/** Waits between the read and the write, so that pauses can hit in between. */
 const dwell = ({ isGuarded, onInside }: ShelfUser, random: Random): Promise<void> => {
   onInside();
   return sleep(isGuarded ? random.below(4) : 60);
 };
 
-/** Says that we are inside; what is guarded is refused if we are not. */
+/** Writes a holder marker. A guarded write fails if the lock is lost. */
 async function mark(user: ShelfUser, lock: HeldLock, key: string, side: string): Promise<void> {
   const put = op.put(key, `${side} ${lock.key}`);
   if (user.isGuarded) await lock.commit(user.client.txn().then(put));
@@ -140,7 +140,7 @@ const uses: readonly Use[] = [
 /** Uses a random recipe. */
 export const useShelf: Use = (user, random) => uses[random.below(uses.length)]!(user, random);
 
-/** What runs all the time, on one of the workers: returns how to end it. */
+/** Starts the background jobs and returns a function that stops them. */
 export function startJobs(user: ShelfUser): () => Promise<void> {
   const { client, sessions: session, isGuarded } = user;
   const log = singleton(
@@ -149,7 +149,7 @@ export function startJobs(user: ShelfUser): () => Promise<void> {
     async ({ signal, leadership }) => {
       for (let number = 1; !signal.aborted || !isGuarded; number++) {
         const txn = client.txn().then(op.put(shelfKey("singleton", "0"), `${leadership.epoch}:${number}`));
-        // An answer that is lost leaves it open how far the log has come: then somebody else goes on.
+        // After a lost response the log position is unknown, so another instance takes over.
         if (isGuarded) await leadership.commit(txn);
         else await txn.commit();
         await sleep(isGuarded ? 10 : 20);

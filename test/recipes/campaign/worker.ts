@@ -37,7 +37,7 @@ type Access =
   | { kind: "read"; name: string; token: string }
   | { kind: "write"; name: string; token: string; basedOn: number };
 
-/** Asks the store outside. */
+/** Sends a request to the external store. */
 function ask(request: Access): Promise<{ accepted: boolean; version: number }> {
   const id = ++requests;
   return new Promise((resolve) => {
@@ -46,7 +46,7 @@ function ask(request: Access): Promise<{ accepted: boolean; version: number }> {
   });
 }
 
-/** Where updates are to be lost, a section dwells between reading and writing, so that stops meet it there. */
+/** In modes that should lose updates, waits between the read and the write so that pauses can hit in between. */
 async function dwell(random: Random): Promise<void> {
   if (isExpectedToFail(order.mode)) await sleep(20);
   else if (random.below(4) === 0) await sleep(random.below(4));
@@ -96,7 +96,7 @@ async function section(client: Client, sessions: SessionSource, name: string, ra
   return finish(lock, await outcomeOf(work));
 }
 
-/** What became of a section's work; its failures are what the campaign is about. */
+/** Maps a critical section's result or error to its outcome. */
 async function outcomeOf(work: Promise<SectionOutcome>): Promise<SectionOutcome> {
   try {
     return await work;
@@ -107,7 +107,7 @@ async function outcomeOf(work: Promise<SectionOutcome>): Promise<SectionOutcome>
 }
 
 async function finish(owned: HeldLock | Leadership, outcome: SectionOutcome): Promise<SectionOutcome> {
-  // A release that cannot be confirmed goes on in the background; the next acquisition waits for it.
+  // An unconfirmed release continues in the background, and the next acquisition waits for it.
   await owned.release().catch(() => undefined);
   return outcome;
 }
