@@ -132,7 +132,7 @@ eachTarget((world) => {
     const careless = { ...json(), encode: () => undefined as unknown as Uint8Array };
     await assert.rejects(
       kv.put(key, 1, { codec: careless }),
-      /expected the codec to return a Uint8Array, got .* undefined/,
+      /expected the codec to return a Uint8Array, got undefined/,
     );
   });
 
