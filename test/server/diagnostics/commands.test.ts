@@ -24,7 +24,7 @@ test("doctor prints JSON in a pipe or text on request, and sets the exit status"
   assert.equal(gone.status, 1);
   assert.match(
     gone.stdout.toString(),
-    /^✖ http:\/\/127\.0\.0\.1:1 does not answer: connection refused\.\n {4}quorate /,
+    /^✖ http:\/\/127\.0\.0\.1:1 is unreachable: connection refused\.\n {4}quorate /,
   );
 });
 
