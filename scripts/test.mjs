@@ -1,55 +1,74 @@
-// Runs the compiled tests: all of them, or those whose path contains one of the given words (`npm test -- raft log`).
-// With --stress, servers and recipes are put under faults for half a minute each. With --long, random tests draw many times as
-// much; that takes hours. With --browser, a browser looks at the console; what it sees of a million keys takes minutes, and waits to
-// be named (`npm run test:browser -- million`). With --stalls, every process is paused at intervals (stalls.cjs).
+// Runs the compiled tests. Usage: node scripts/test.mjs [SUITE] [--stalls] [WORD...]
+//
+//   (none)      *.test.ts files, except those in test/slow-tests.txt
+//   --slow      the files in test/slow-tests.txt
+//   --stress    *.stress-test.ts: clusters and recipes under faults
+//   --long      *.test.ts and *.stress-test.ts with many more random iterations; takes hours
+//   --browser   *.browser-test.ts: the console in Chromium
+//   --external  *.external-test.ts: comparisons with the reference data in $QUORATE_EXTERNAL_DATA
+//
+// Words select the files whose path contains one of them, whether or not they are slow.
+// --stalls pauses every process at random, to expose tests that depend on timing.
 import { spawnSync } from "node:child_process";
-import { readdirSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { readdirSync, readFileSync } from "node:fs";
+import { dirname, join, sep } from "node:path";
 import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const isLong = process.argv.includes("--long");
-const isBrowser = process.argv.includes("--browser");
-const isStress = process.argv.includes("--stress");
-// --external runs the comparisons with the reference data in $QUORATE_EXTERNAL_DATA.
-const isExternal = process.argv.includes("--external");
-const kind = isBrowser ? "browser-" : isStress ? "stress-" : isExternal ? "external-" : "";
-const endings = [`.${kind}test.js`];
-if (isLong) endings.push(".stress-test.js");
-const words = process.argv.slice(2).filter((word) => !word.startsWith("--"));
-if (isBrowser) {
+const flagNames = ["slow", "stress", "long", "browser", "external", "stalls"];
+const { values: flags, positionals: words } = parseArgs({
+  options: Object.fromEntries(flagNames.map((name) => [name, { type: "boolean" }])),
+  allowPositionals: true,
+});
+
+function fail(message) {
+  process.stderr.write(`${message}\n`);
+  process.exit(1);
+}
+
+/** Returns the source paths of the selected tests, relative to test/. */
+function selectTests() {
+  const kind = ["browser", "stress", "external"].find((name) => flags[name]);
+  const suffixes = [kind === undefined ? ".test.ts" : `.${kind}-test.ts`, ...(flags.long ? [".stress-test.ts"] : [])];
+  const all = readdirSync(join(root, "test"), { recursive: true }).map((file) => file.split(sep).join("/"));
+  const files = all.filter((file) => suffixes.some((suffix) => file.endsWith(suffix))).sort();
+  if (words.length > 0) return files.filter((file) => words.some((word) => `test/${file}`.includes(word)));
+  // The million-key browser test takes minutes, so it runs only when it is named.
+  if (kind !== undefined || flags.long) return files.filter((file) => !file.includes("million"));
+
+  const lines = readFileSync(join(root, "test", "slow-tests.txt"), "utf8").split(/\r?\n/);
+  const slow = lines.filter((line) => line !== "" && !line.startsWith("#"));
+  const missing = slow.filter((file) => !files.includes(file));
+  if (missing.length > 0) fail(`failed to find ${missing.join(", ")}; update test/slow-tests.txt`);
+  return files.filter((file) => slow.includes(file) === Boolean(flags.slow));
+}
+
+if (flags.browser) {
   const { findChromium } = await import("../dist/test/server/console/pages/chromium.js");
   if (findChromium() === undefined) {
-    process.stderr.write(
-      "left out: no Chromium to look at the console with. Install it, or name it in QUORATE_CHROMIUM\n",
-    );
+    process.stderr.write("skipping the browser tests: Chromium was not found. Install it, or set QUORATE_CHROMIUM\n");
     process.exit(0);
   }
 }
-const files = readdirSync(join(root, "dist", "test"), { withFileTypes: true, recursive: true })
-  .filter((entry) => entry.isFile() && endings.some((ending) => entry.name.endsWith(ending)))
-  .map((entry) => relative(root, join(entry.parentPath ?? entry.path, entry.name)))
-  .filter((file) => (words.length === 0 ? !file.includes("million") : words.some((word) => file.includes(word))))
-  .sort();
-if (files.length === 0) {
-  process.stderr.write(`no test file matches: ${words.join(" ")}\n`);
-  process.exit(1);
-}
+const files = selectTests().map((file) => join("dist", "test", file.replace(/ts$/, "js")));
+if (files.length === 0) fail(`no test file matches: ${words.join(" ")}`);
+
 const env = { ...process.env };
-// Tests bring their own authorities. Reading the machine's can triple what it costs to start Node, and they do that all the time.
+// Tests use their own CAs. Loading extra ones can triple the startup time of each Node.js process.
 delete env.NODE_EXTRA_CA_CERTS;
-if (isLong) env.QUORATE_LONG = "yes";
-if (process.argv.includes("--stalls")) {
-  env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts/stalls.cjs"))}`;
+if (flags.long) env.QUORATE_LONG = "yes";
+if (flags.stalls) {
+  env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, "scripts", "stalls.cjs"))}`;
 }
-// Three files at a time: many tests wait for time to pass, and one that only passes on an idle machine is a bad test.
 const result = spawnSync(
   process.execPath,
   [
     "--enable-source-maps",
     "--test",
+    // More files than the two cores of a small CI machine, because many tests wait for timers.
     "--test-concurrency=3",
-    `--test-timeout=${isLong ? 14_400_000 : 600_000}`,
+    `--test-timeout=${flags.long ? 14_400_000 : 600_000}`,
     "--test-reporter=spec",
     ...files,
   ],
