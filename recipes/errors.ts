@@ -19,17 +19,29 @@ import type { LeaseLostReason, Outcome } from "../sdk/index.ts";
  * - `WAIT_TIMEOUT`: the `timeout` elapsed.
  */
 export type RecipeErrorCode =
+  /** The configuration is malformed or does not satisfy its schema. */
   | "CONFIG_INVALID"
+  /** A configuration source could not be read, and there is no valid fallback. */
   | "CONFIG_UNAVAILABLE"
+  /** The stored state conflicts with the call, such as a semaphore with a different number of permits. */
   | "CONFLICT"
+  /** The leadership has ended. */
   | "LEADERSHIP_LOST"
+  /** The lock, permit, barrier handle or queue item is no longer held. */
   | "LOCK_LOST"
+  /** The service has no usable instance. */
   | "NO_ENDPOINTS"
+  /** The caller's key was deleted by another client. */
   | "REMOVED"
+  /** Another process registered or joined with the same ID. */
   | "REPLACED"
+  /** The session has expired, or must be assumed to have. */
   | "SESSION_LOST"
+  /** The resolver's list is older than `maxStale`. */
   | "STALE"
+  /** The cluster did not confirm a change, so it may have been applied. */
   | "UNCONFIRMED"
+  /** The call's `timeout` elapsed. */
   | "WAIT_TIMEOUT";
 
 /** Returns the message of any thrown value, including values that are not errors. */

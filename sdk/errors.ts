@@ -12,32 +12,59 @@ export type Outcome = "applied" | "notApplied" | "unknown";
 
 /** Error codes. Unlike messages, they are stable across releases. */
 export type ClientErrorCode =
+  /** The caller's abort signal fired. */
   | "ABORTED"
+  /** The user, role, member or peer URL already exists. */
   | "ALREADY_EXISTS"
+  /** The username or password is wrong. */
   | "AUTH_FAILED"
+  /** The client, watch, lease or collection was closed. */
   | "CLIENT_CLOSED"
+  /** An endpoint belongs to a different cluster than the one that the client first connected to. */
   | "CLUSTER_MISMATCH"
+  /** A value could not be encoded or decoded. */
   | "CODEC"
+  /** The requested revision has been compacted. */
   | "COMPACTED"
+  /** A compare-and-swap lost to other writers on every attempt. */
   | "CONTENTION"
+  /** The server detected corrupt data. */
   | "DATA_LOSS"
+  /** The call timed out. For a write, check `outcome`. */
   | "DEADLINE_EXCEEDED"
+  /** The cluster's state does not allow the request. */
   | "FAILED_PRECONDITION"
+  /** The requested revision is higher than the store's current revision. */
   | "FUTURE_REVISION"
+  /** A write was sent but got no definite response, so it may have been applied. */
   | "INDETERMINATE"
+  /** An unexpected server or protocol error. */
   | "INTERNAL"
+  /** The request or an option is invalid. */
   | "INVALID_ARGUMENT"
+  /** A lease with the requested ID already exists. */
   | "LEASE_EXISTS"
+  /** A lease that the client kept alive has expired, or must be assumed to have. */
   | "LEASE_LOST"
+  /** The lease does not exist. */
   | "LEASE_NOT_FOUND"
+  /** The key, user, role or member does not exist. */
   | "NOT_FOUND"
+  /** The store's quota is exceeded or its disk is full. */
   | "NO_SPACE"
+  /** The user lacks the required permission. */
   | "PERMISSION_DENIED"
+  /** A limit on request rate, message size or memory was exceeded. */
   | "RESOURCE_EXHAUSTED"
+  /** The store's revision is lower than one that the client has seen, as after a snapshot restore. */
   | "REVISION_REGRESSED"
+  /** Auth is enabled, and the credentials are missing or the token is invalid. */
   | "UNAUTHENTICATED"
+  /** No member is reachable or able to serve the request. */
   | "UNAVAILABLE"
+  /** The server does not support the method. */
   | "UNIMPLEMENTED"
+  /** The buffer of a watch with `overflow: "error"` is full. */
   | "WATCH_OVERFLOW";
 
 /** The optional properties of a {@link ClientError}. */
