@@ -51,7 +51,7 @@ async function build(force) {
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
-    ...filesBelow(join(root, "scripts")),
+    ...["prepare", "build-commonjs", "build-console"].map((name) => join(root, "scripts", `${name}.mjs`)),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),
   ]) {

@@ -299,6 +299,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     return this.#closing;
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

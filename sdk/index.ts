@@ -4,7 +4,9 @@
 /// <reference types="node" preserve="true" />
 
 /** Types of etcd's protobuf messages, for {@link Raw}. */
+/** @hidden Generated from the .proto files, which are their reference. */
 export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
+/** @hidden */
 export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export type { Auth, AuthResponse, PermissionType, RolePermission, Roles, Users } from "./admin/auth.ts";
 export type { Cluster, Member, MemberList } from "./admin/cluster.ts";

@@ -9,6 +9,7 @@ export interface Logger {
   readonly info: LogMethod;
   readonly warn: LogMethod;
   readonly error: LogMethod;
+  /** Returns a logger for a component. */
   child?(bindings: object): Logger;
 }
 

@@ -86,6 +86,7 @@ export interface Member {
   readonly metricsUrls: readonly string[];
   /** Shuts down gracefully: transfers leadership, drains in-flight calls and flushes the store. Idempotent. */
   close(): Promise<void>;
+  /** Releases the object at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 

@@ -155,6 +155,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     for (const follower of [...this.#followers]) follower.end();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
@@ -164,6 +165,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return maskSecrets(this.#current, this.#secrets);
   }
 
+  /** Formats the configuration for `util.inspect`, with secrets redacted. */
   [inspect.custom](): unknown {
     return this.toJSON();
   }

@@ -48,6 +48,7 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
     return { done: false, value: this.#changes.shift() as LeaderChange };
   }
 
+  /** Stops observing. Called when a `for await` loop exits. */
   async return(): Promise<IteratorResult<LeaderChange, undefined>> {
     await this.close();
     return { done: true, value: undefined };
@@ -58,10 +59,12 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
     await this.#watch.close();
   }
 
+  /** Iterates over leader changes with `for await`. */
   [Symbol.asyncIterator](): this {
     return this;
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

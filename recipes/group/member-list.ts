@@ -102,6 +102,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     await this.#range.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

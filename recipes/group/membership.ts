@@ -122,6 +122,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     return this.#presence.close(options.signal);
   }
 
+  /** Calls `leave()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.leave();
   }

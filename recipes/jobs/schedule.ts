@@ -124,6 +124,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     await this.#singleton.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -105,6 +105,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     await this.#running;
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -104,6 +104,7 @@ export class HeldLocks implements AsyncDisposable {
     return lost[0] === undefined ? { released: true } : { released: false, lost: lost[0] };
   }
 
+  /** Calls `release()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }

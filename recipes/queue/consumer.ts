@@ -68,6 +68,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     await this.#workers;
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -206,6 +206,7 @@ export class Queue<T = string> implements AsyncDisposable {
     this.#fetcher.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

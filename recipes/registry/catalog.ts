@@ -114,6 +114,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     if (isFirst) safeEmit(() => this.emit("close"));
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

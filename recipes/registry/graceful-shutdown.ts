@@ -14,6 +14,7 @@ const idleMs = 100;
 
 /** A server from `node:http`, `node:https` or `node:net`. */
 export interface StoppableServer {
+  /** Stops accepting connections, and calls back when the open ones have ended. */
   close(onClosed: (error?: Error) => void): unknown;
 }
 

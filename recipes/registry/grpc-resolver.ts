@@ -54,6 +54,7 @@ interface GrpcTarget {
 export interface GrpcModule {
   readonly experimental: {
     // Typed `never` because the parameter's type differs between grpc-js versions.
+    /** Registers a resolver class for a URI scheme. */
     registerResolver(scheme: string, resolver: never): void;
   };
   readonly Metadata: new () => unknown;

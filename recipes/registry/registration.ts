@@ -263,6 +263,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     return this.#presence.close(options.signal);
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

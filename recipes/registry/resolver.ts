@@ -363,6 +363,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     await this.#instances.range.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

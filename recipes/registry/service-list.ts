@@ -89,6 +89,7 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
     await this.#catalog.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

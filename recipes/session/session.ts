@@ -129,6 +129,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     await this.#lease.revoke(options);
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -25,9 +25,18 @@ interface Registry {
 /** The subset of the `prom-client` module that {@link collectMetrics} uses. */
 export interface PrometheusModule {
   readonly register: Registry;
-  readonly Counter: new (configuration: MetricConfiguration) => { inc(labels: Labels, value: number): void };
-  readonly Gauge: new (configuration: MetricConfiguration) => { set(labels: Labels, value: number): void };
-  readonly Histogram: new (configuration: MetricConfiguration) => { observe(labels: Labels, value: number): void };
+  /** @hidden */
+  readonly Counter: new (
+    configuration: MetricConfiguration,
+  ) => { inc(labels: Labels, value: number): void };
+  /** @hidden */
+  readonly Gauge: new (
+    configuration: MetricConfiguration,
+  ) => { set(labels: Labels, value: number): void };
+  /** @hidden */
+  readonly Histogram: new (
+    configuration: MetricConfiguration,
+  ) => { observe(labels: Labels, value: number): void };
 }
 
 /** Options of {@link collectMetrics}. */

@@ -25,10 +25,12 @@ interface Span {
 
 /** The subset of the `@opentelemetry/api` module that {@link traceSpans} uses. */
 export interface OpenTelemetryModule {
+  /** @hidden */
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: SpanOptions, context: never): Span };
     getSpan(context: never): unknown;
   };
+  /** @hidden */
   readonly context: { active(): unknown };
   readonly SpanKind: { readonly CLIENT: number; readonly INTERNAL: number };
   readonly SpanStatusCode: { readonly ERROR: number };

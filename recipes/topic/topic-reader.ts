@@ -116,10 +116,12 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     await this.return();
   }
 
+  /** Iterates over the messages with `for await`. */
   [Symbol.asyncIterator](): this {
     return this;
   }
 
+  /** Calls `return()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.return();
   }

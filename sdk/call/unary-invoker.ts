@@ -134,7 +134,7 @@ export class UnaryInvoker {
     if (token !== undefined) this.#tokens?.reportTimeout(token);
   }
 
-  /** Makes the call. Always rejects with a {@link ClientError}. */
+  /** Makes the call. Every failure is reported as a {@link ClientError}. */
   async unary<Request, Response extends ResponseWithHeader>(
     method: Method<Request, Response>,
     request: Request,

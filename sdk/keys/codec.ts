@@ -8,7 +8,9 @@ import { isWellFormed } from "../text.ts";
  */
 export interface Codec<Out, In = Out> {
   readonly name: string;
+  /** Converts a value to the bytes to store. */
   encode(value: In): Uint8Array;
+  /** Converts stored bytes to a value. Throws if they are invalid. */
   decode(bytes: Uint8Array): Out | PromiseLike<Out>;
 }
 
@@ -49,6 +51,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
     readonly vendor: string;
+    /** Returns the parsed value, or the validation issues. */
     readonly validate: (value: unknown) => StandardResult<Output> | Promise<StandardResult<Output>>;
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
   };

@@ -33,6 +33,7 @@ export class Compare {
 export interface CompareBuilder {
   /** Compares the value bytewise. False for a missing key, even with `!=`. */
   value(operator: CompareOperator, value: string): Compare;
+  /** Compares the key's value with a value encoded by `codec`. */
   value<In>(operator: CompareOperator, value: NoInfer<In>, options: { readonly codec: Codec<unknown, In> }): Compare;
   /** Compares the number of puts since creation; 0 for a key that does not exist. */
   version(operator: CompareOperator, version: bigint): Compare;

@@ -8,6 +8,7 @@ const readAborted = Object.getOwnPropertyDescriptor(prototype, "aborted")?.get a
 /** A signal from {@link createDeadlineSignal}, and the function that aborts it. */
 export interface DeadlineSignal {
   readonly signal: AbortSignal;
+  /** Aborts the signal before its deadline. */
   abort(reason: Error): void;
 }
 

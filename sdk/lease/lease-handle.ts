@@ -133,6 +133,7 @@ export class LeaseHandle implements AsyncDisposable {
     this.markLost("released", "it was detached by its holder");
   }
 
+  /** Calls `revoke()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.revoke();
   }

@@ -114,6 +114,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
     return this.#items.entries();
   }
 
+  /** Iterates over the current entries. */
   [Symbol.iterator](): IterableIterator<[string, KeyValue<T>]> {
     return this.#items.entries();
   }
@@ -128,6 +129,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
     await this.#watch.close();
   }
 
+  /** Calls `close()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

@@ -169,10 +169,12 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#end(undefined);
   }
 
+  /** Iterates over the batches of events with `for await`. */
   [Symbol.asyncIterator](): this {
     return this;
   }
 
+  /** Releases the object at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#end(undefined);
   }

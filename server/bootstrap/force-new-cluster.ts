@@ -79,7 +79,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   logger.log("warn", "forced a new single-member cluster; do not restart the former members with their old data", {
     removed: others.map((id) => id.toString(16)),
     advice:
-      "Remove --force-new-cluster before adding members: a restart with the flag removes them unless one is running.",
+      "Remove --force-new-cluster before adding members: restarting with the flag while they are down removes them again.",
   });
   return true;
 }

@@ -114,7 +114,7 @@ export class SelfPreservation {
     return [...this.#services].filter(([, { kept }]) => kept.length > 0).map(([service]) => service);
   }
 
-  /** Returns when preservation started for a service, or `undefined` if it is not active. */
+  /** Returns the time at which self-preservation started for a service, or `undefined` if it is not active. */
   keptSinceMs(service: string): number | undefined {
     const untilMs = earliest(this.#services.get(service)?.kept.map((loss) => loss.untilMs!) ?? []);
     return untilMs === undefined ? undefined : untilMs - this.#rules.keepMs;

@@ -37,6 +37,7 @@ export interface Logger {
   child(caller: string): Logger;
 }
 
+/** A logger that discards every message. */
 export const silentLogger: Logger = {
   log: () => undefined,
   child: () => silentLogger,

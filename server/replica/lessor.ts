@@ -86,7 +86,7 @@ export class Lessor {
   #leaderTerm: number | undefined;
   #stalledMs = 0;
   #timer: Timer | undefined;
-  /** When the timer is due, in process time. */
+  /** Time at which the timer fires, on the injected monotonic clock. */
   #dueMs = Number.POSITIVE_INFINITY;
   #nextCheckpointMs = 0;
   #isClosed = false;
@@ -142,8 +142,8 @@ export class Lessor {
     }
     known.promisedMs = promisedMs;
     known.endMs = endMs;
-    // A later deadline updates the heap lazily, when the old one is reached. By then most leases have been renewed
-    // again.
+    // When a deadline is extended, the heap entry is updated only once its old deadline is reached. This skips the
+    // updates for all renewals in between.
     if (endMs < known.rankMs) this.#rank(known);
   }
 

@@ -54,7 +54,7 @@ export function checkedName(name: string): string {
 export interface HolderInfo {
   readonly host: string;
   readonly pid: number;
-  /** When it started waiting, in ISO 8601 by its own clock. Informational only. */
+  /** Time at which the process requested the lock, in ISO 8601 by its own clock. Informational only. */
   readonly since: string;
   readonly label?: string;
 }

@@ -160,6 +160,7 @@ export abstract class Ownership implements AsyncDisposable {
     return raceAbort(releasing, options.signal);
   }
 
+  /** Calls `release()` at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }

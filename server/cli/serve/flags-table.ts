@@ -506,11 +506,11 @@ export const olderFlags: readonly Flag[] = [
   unsupported("proxy", "string", "off", "Run as a v2 proxy instead of a member.", noProxy, {
     choices: ["off", "readonly", "on"],
   }),
-  noEffect("proxy-failure-wait", "integer", "5000", "Timing of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-refresh-interval", "integer", "30000", "Timing of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-dial-timeout", "integer", "1000", "Timing of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-write-timeout", "integer", "5000", "Timing of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-read-timeout", "integer", "0", "Timing of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-failure-wait", "integer", "5000", "Failure wait of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-refresh-interval", "integer", "30000", "Refresh interval of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-dial-timeout", "integer", "1000", "Dial timeout of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-write-timeout", "integer", "5000", "Write timeout of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-read-timeout", "integer", "0", "Read timeout of the v2 proxy, in milliseconds.", noProxy),
 ];
 
 /** Obsolete flags that etcd accepts and ignores. */

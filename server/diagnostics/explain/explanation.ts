@@ -16,14 +16,14 @@ export interface Explanation {
   readonly findings: readonly Finding[];
   /** Current, waiting and past participants. */
   readonly parties: readonly Participant[];
-  /** Item counts. Set only for a queue. */
+  /** Item counts. Set only if `kind` is `queue`. */
   readonly items?: {
     readonly ready: number;
     readonly claimed: number;
     readonly delayed: number;
     readonly deadLetters: number;
   };
-  /** Set only for a key. */
+  /** Past versions. Set only if `kind` is `key`. */
   readonly history?: KeyHistory;
 }
 

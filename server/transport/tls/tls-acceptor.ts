@@ -57,7 +57,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
 
 /**
  * `tls.Server` ignores `allowPartialTrustChain` and accepts no prepared context (findings/node-tls-server-partial-chain.sh),
- * so the flag is set on its internal one. If Node.js removes that, a CA file without its root rejects every client.
+ * so the flag is set on the server's internal secure context. If Node.js removes that property, a server that trusts
+ * only an intermediate CA will reject every client.
  */
 function applyPartialTrustChain(server: Server, { allowPartialTrustChain }: SecureContextOptions): void {
   if (allowPartialTrustChain !== true) return;
