@@ -53,6 +53,7 @@ experimental.registerResolver(scheme, FixedResolver);
 /** Passes each socket that grpc-js connects to `prepare`, and has grpc-js use the socket that it returns. */
 class SocketCredentials extends ChannelCredentials {
   readonly #isTls: boolean;
+  #hasAttempted = false;
   readonly #prepare: (socket: Socket) => Promise<Socket>;
 
   constructor(isTls: boolean, prepare: (socket: Socket) => Promise<Socket>) {
@@ -72,7 +73,11 @@ class SocketCredentials extends ChannelCredentials {
   _createSecureConnector(): experimental.SecureConnector {
     return {
       connect: async (socket) => ({ socket: await this.#prepare(socket), secure: this.#isTls }),
-      waitForReady: async () => undefined,
+      // Runs before each connection attempt. After a failure grpc-js tries again, even if the channel was closed.
+      waitForReady: async () => {
+        if (this.#hasAttempted) throw new Error("the channel must not reconnect");
+        this.#hasAttempted = true;
+      },
       getCallCredentials: () => CallCredentials.createEmpty(),
       destroy: () => undefined,
     };
@@ -116,7 +121,6 @@ export function dial(
     return adopted;
   };
   const prepare = async (connected: Socket): Promise<Socket> => {
-    if (socket !== undefined) throw new Error("the channel must not reconnect");
     adopt(connected);
     try {
       if (proxy !== undefined) await openTunnel(connected, address, proxy);
