@@ -81,7 +81,10 @@ export class TcpProxy implements AsyncDisposable {
     for (const direction of each(directions)) this.#rules[direction].isHeld = true;
   }
 
-  /** Discards the next chunk in a direction and resets its connection. Applies once. */
+  /**
+   * Discards the next chunk in a direction and resets its connection. Applies once. HTTP/2 control frames pass, so that
+   * a ping acknowledgement cannot take the place of the response that a test wants to lose.
+   */
   cutNext(direction: Direction): void {
     this.#rules[direction].isCutNext = true;
   }
@@ -140,6 +143,13 @@ export class TcpProxy implements AsyncDisposable {
     const link: Link = new Link(client, server, this.#rules, () => this.#links.delete(link));
     this.#links.add(link);
   }
+}
+
+/** Whether a chunk consists only of complete SETTINGS, PING and WINDOW_UPDATE frames (RFC 9113, section 4.1). */
+function isHttp2Control(chunk: Buffer): boolean {
+  let at = 0;
+  while (at + 9 <= chunk.length && [4, 6, 8].includes(chunk.readUInt8(at + 3))) at += 9 + chunk.readUIntBE(at, 3);
+  return at === chunk.length;
 }
 
 function reset(socket: Socket): void {
@@ -215,7 +225,7 @@ class Pipe {
 
   #take(bytes: Buffer | "end" | "reset"): void {
     const rule = this.#rule;
-    if (rule.isCutNext && typeof bytes !== "string") {
+    if (rule.isCutNext && typeof bytes !== "string" && !isHttp2Control(bytes)) {
       rule.isCutNext = false;
       this.#onCut();
       return;
