@@ -267,6 +267,8 @@ const modulesWithSubdirs = ["server/transport", "sdk", "recipes"];
 /** A longer file usually has two responsibilities. One that does not is listed here with the reason, not split to fit. */
 const maxFileLines = 500;
 const longFiles: { readonly [file: string]: string } = {
+  "sdk/client.ts": "the public Client class with its docstrings",
+  "recipes/registry/leased-key-reconciler.ts": "one state machine",
   "server/server.ts": "the composition root: all wiring, in start order",
   "server/replica/replica.ts": "wires up the replica's components and holds no logic",
   "test/tidy.test.ts": "the rules of the tree and their checks",

@@ -51,7 +51,8 @@ eachTarget((world) => {
   });
 
   test("hold returns true after a lost response", async () => {
-    await using cut = await connectThroughProxy(world);
+    // A reconnect after a missed ping would lose the response to the connection check instead.
+    await using cut = await connectThroughProxy(world, { liveness: { probeAfter: "30s", deadAfter: "60s" } });
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     cut.proxy.cutNext("toClient");
     assert.equal(await barrier.hold({ timeout: "30s" }), true);
@@ -101,6 +102,12 @@ eachTarget((world) => {
     // The ready key of an older round does not admit a new participant.
     await client.kv.put(`${name}/ready`, "");
     assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
+    // The timeout alone proves little on a loaded machine, so also check that a full round writes a new ready key.
+    const { revision } = await client.kv.put(`${name}3/ready`, "");
+    const pair = new DoubleBarrier(client, `${name}3`, { count: 2 });
+    const handles = await Promise.all([pair.enter(), pair.enter()]);
+    assert((await client.kv.get(`${name}3/ready`))!.modRevision > revision);
+    await Promise.all(handles.map((handle) => handle.leave()));
     const one = new DoubleBarrier(client, `${name}2`, { count: 1 });
     await client.kv.put(`${name}2/ready`, "");
     const place = await one.enter();

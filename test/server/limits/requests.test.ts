@@ -7,6 +7,7 @@ import { assertWithinBudget, budgetBytes, clientOf, credentials, enableAuth, sta
 import { anonymousRssBytes, eventLoopCpuMs, linuxOnly } from "./process-usage.ts";
 import { field, frame, RawGrpc, repeat } from "./raw-grpc.ts";
 
+const loginBody = JSON.stringify({ name: credentials.username, password: credentials.password });
 const txnPath = "/etcdserverpb.KV/Txn";
 const loginPath = "/etcdserverpb.Auth/Authenticate";
 
@@ -48,7 +49,7 @@ test("a large HTTP body is parsed only for an authenticated client", async (t) =
   await using _root = await enableAuth(member.endpoint);
   const post = async (path: string, body: string, headers: { [name: string]: string } = {}): Promise<string> =>
     await (await fetch(member.endpoint + path, { method: "POST", body, headers })).text();
-  const { token } = JSON.parse(await post("/v3/auth/authenticate", JSON.stringify(credentials))) as { token: string };
+  const { token } = JSON.parse(await post("/v3/auth/authenticate", loginBody)) as { token: string };
   const malformedJson = `{"x":[${"{},".repeat(50_000)}!`;
   assert.match(await post("/v3/kv/txn", malformedJson), /user name is empty/);
   assert.match(await post("/v3/kv/txn", malformedJson, { authorization: "invalid.1" }), /invalid auth token/);
@@ -64,7 +65,7 @@ test("streaming calls through the JSON gateway release their request's memory, h
   await using _root = await enableAuth(member.endpoint);
   const post = (path: string, body: string, init: RequestInit = {}): Promise<Response> =>
     fetch(`${member.endpoint}/v3/${path}`, { method: "POST", body, ...init });
-  const { token } = (await (await post("auth/authenticate", JSON.stringify(credentials))).json()) as { token: string };
+  const { token } = (await (await post("auth/authenticate", loginBody)).json()) as { token: string };
   const headers = { authorization: token };
   const released = (what: string): Promise<void> =>
     waitFor(what, async () =>

@@ -137,5 +137,8 @@ test("a server keeps running under fake timers", async () => {
 
 test("an invalid duration is rejected", async () => {
   await using server = await startTestServer();
-  assert.match((await rejection(server.advance("soon" as "1s"))).message, /duration: expected milliseconds or a text/);
+  assert.match(
+    (await rejection(server.advance("soon" as "1s"))).message,
+    /duration: expected milliseconds or a duration/,
+  );
 });

@@ -146,7 +146,7 @@ test("no progress notification covers events that were dropped, and the watch ID
 
 test("a snapshot download ends when its user loses the root role", async () => {
   const { alice, revoke } = createAccounts();
-  const snapshot = { sizeBytes: 2, pieces: () => [key, key], close: async () => undefined };
+  const snapshot = { sizeBytes: 2, chunks: () => [key, key], close: async () => undefined };
   const download = createSnapshotCall({ snapshots: { take: async () => snapshot } as never, apiVersion: "" });
   const chunks = download({}, {} as CallContext, alice)[Symbol.asyncIterator]();
   assert.equal((await chunks.next()).done, false);
