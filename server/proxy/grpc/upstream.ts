@@ -1,6 +1,6 @@
 // Forwards calls to the members with the caller's credentials. Tracks the highest revision in any response, so that the
 // proxy can keep revisions monotonic across its clients.
-import { type CallContext, ServerError } from "nice-grpc-common";
+import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, type Client, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/index.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
@@ -71,9 +71,16 @@ export class Upstream {
   }
 }
 
-/** Converts an upstream failure to a server error with the same status and message. */
-export const toServerError = (error: unknown): unknown =>
-  error instanceof CallFailure ? new ServerError(error.status, error.message) : error;
+/**
+ * Converts an upstream failure to a server error. A member's own status is forwarded unchanged. If the call was sent
+ * and no status came back, the proxy's local status could read as a rejection (RESOURCE_EXHAUSTED for an oversized
+ * response), so it becomes UNAVAILABLE, which leaves the outcome of a write unknown.
+ */
+export function toServerError(error: unknown): unknown {
+  if (!(error instanceof CallFailure)) return error;
+  const keepsStatus = error.progress !== "sent" || [Status.CANCELLED, Status.DEADLINE_EXCEEDED].includes(error.status);
+  return new ServerError(keepsStatus ? error.status : Status.UNAVAILABLE, error.message);
+}
 
 const headerTag = 10;
 const revisionTag = 24;
