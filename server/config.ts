@@ -6,7 +6,7 @@ import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";
 
-/** A fully resolved configuration. The documented defaults are those of the `quorate start` flags. */
+/** A fully resolved configuration. The documented defaults are those of the `quorate serve` flags. */
 export interface MemberConfig {
   /** Human-readable name of this member. `--name`, default "default". */
   readonly name: string;

@@ -1,4 +1,4 @@
-// The configuration of a test server: a single-member cluster with the defaults of `quorate start` wherever clients
+// The configuration of a test server: a single-member cluster with the defaults of `quorate serve` wherever clients
 // could observe a difference.
 import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../config.ts";
 import { maintenanceIntervals } from "../replica/maintenance/maintenance-intervals.ts";

@@ -14,7 +14,7 @@ import { MemoryEnv } from "./memory-env.ts";
 export interface TestServerOptions {
   /** Receives the server's log entries. Default: they are discarded. */
   readonly logger?: Logger;
-  /** Overrides for server limits and intervals. Default: the values of `quorate start`. */
+  /** Overrides for server limits and intervals. Default: the values of `quorate serve`. */
   readonly settings?: TestSettings;
 }
 
