@@ -91,8 +91,11 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
     return {
       release: async () => {
         if (!held.delete(name)) return;
-        heartbeats.end();
-        await system.release();
+        try {
+          heartbeats.end();
+        } finally {
+          await system.release();
+        }
       },
     };
   } catch (error) {

@@ -1,7 +1,7 @@
 // The data directory lock is exclusive across processes, containers and machines, and is released when its holder dies.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { lstatSync, readdirSync, writeFileSync } from "node:fs";
+import { lstatSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { DataDirLockedError, lockDir, type Surroundings } from "../../../server/datadir/dir-lock.ts";
@@ -108,6 +108,16 @@ const machineCalled = (machine: string): Surroundings => ({
   machine,
   isShared: () => true,
   take: async () => ({ release: async () => undefined }),
+});
+
+test("the OS lock is released even if the heartbeat file cannot be cleared", async (t) => {
+  const dir = tempDir(t);
+  const release = t.mock.fn(async () => undefined);
+  const surroundings = { ...machineCalled("a"), take: async () => ({ release }) };
+  const lock = await lockDir(dir, { clock: new VirtualClock(), surroundings, onLost: assert.fail });
+  rmSync(dir, { recursive: true });
+  await assert.rejects(lock.release(), { code: "ENOENT" });
+  assert.equal(release.mock.callCount(), 1);
 });
 
 test("another machine takes the lock only after the holder's heartbeats stop", async (t) => {
