@@ -51,7 +51,7 @@ test("enabling auth fails a held lock with one message and no stack trace", asyn
   await run("auth", "enable");
   const { status, stderr } = await held;
   assert.notEqual(status, 0);
-  assert.match(stderr, /^Error: lock deploy \(token \d+\) is lost: .*\n$/);
+  assert.match(stderr, /^Error: lock deploy \(token \d+\) was lost: .*\n$/);
 });
 
 test("the console reports an address in use with a hint", async () => {
