@@ -12,24 +12,32 @@ const checkIntervalMs = 25;
  * @returns A function that stops the checks.
  */
 export function limitGarbage(maxBytes: number): () => void {
-  let collect: (() => void) | undefined;
+  let collect: Collector | undefined;
   let lowestBytes = 0;
   const check = (): void => {
     timer = systemClock.setTimer(checkIntervalMs, check);
-    const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
-    const usedBytes = heapBytes + bufferBytes;
+    const usedBytes = measure();
     lowestBytes = Math.min(lowestBytes, usedBytes);
     if (usedBytes <= Math.max(maxBytes, lowestBytes * 1.125)) return;
     collect ??= exposeCollector();
     collect();
-    // Buffers are freed in the background, so later checks lower this to the live size.
-    lowestBytes = usedBytes;
+    // V8 frees buffers in the background, and a minor collection waits for that. A later measurement could include new
+    // garbage, which would raise the threshold with every collection.
+    collect({ type: "minor" });
+    lowestBytes = measure();
   };
   let timer = systemClock.setTimer(checkIntervalMs, check);
   return () => timer.cancel();
 }
 
-function exposeCollector(): () => void {
+function measure(): number {
+  const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
+  return heapBytes + bufferBytes;
+}
+
+type Collector = (options?: { readonly type: "minor" }) => void;
+
+function exposeCollector(): Collector {
   setFlagsFromString("--expose-gc");
-  return runInNewContext("gc") as () => void;
+  return runInNewContext("gc") as Collector;
 }
