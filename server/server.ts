@@ -327,7 +327,7 @@ async function buildMember(
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
     pages,
-    rooms: { debug },
+    mounts: { debug },
     isStarting: () => isStarting,
   });
   const hasHttpUrls = config.listenClientHttpUrls.length > 0;

@@ -140,7 +140,7 @@ export class Snapshots {
     const { clock, logger, sendTimeoutMs = 60_000 } = this.#options;
     let timer: Timer | undefined;
     const onTimeout = (): void => {
-      logger.log("warn", "failed to send snapshot: the client stopped reading", { patienceMs: sendTimeoutMs });
+      logger.log("warn", "failed to send snapshot: the client stopped reading", { sendTimeoutMs });
       void close();
     };
     try {

@@ -22,7 +22,7 @@ export interface DirLock {
 }
 
 /** Platform dependencies of the lock, replaceable in tests. */
-export interface Surroundings {
+export interface LockPlatform {
   /** Identifies the processes that share OS file locks. Containers on one machine have the same value. */
   readonly machine: string;
   /** Whether other machines may have access to the directory. */
@@ -34,7 +34,7 @@ export interface DirLockOptions {
   readonly clock: Clock;
   /** Called if another process took over the lock because this one was paused beyond the heartbeat timeout. */
   readonly onLost: (error: DataDirLockedError) => void;
-  readonly surroundings?: Surroundings;
+  readonly platform?: LockPlatform;
 }
 
 interface Heartbeat {
@@ -65,25 +65,25 @@ const held = new Set<string>();
  * @throws DataDirLockedError if it is already locked.
  */
 export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
-  const { clock, onLost, surroundings = ownSurroundings } = options;
-  const name = `${surroundings.machine} ${realpathSync(dir)}`;
+  const { clock, onLost, platform = systemPlatform } = options;
+  const name = `${platform.machine} ${realpathSync(dir)}`;
   if (held.has(name)) throw new DataDirLockedError(`${dir} is already in use by this process`);
   held.add(name);
   // While waiting for a dead holder to time out, only timers are pending, and they do not keep the process alive.
   const endWait = keepProcessAlive();
   try {
     const releaseGuard = await takeGuard(join(dir, "door"), clock);
-    let lock: Awaited<ReturnType<Surroundings["take"]>>;
+    let lock: Awaited<ReturnType<LockPlatform["take"]>>;
     try {
-      lock = await surroundings.take(join(dir, "holder"));
+      lock = await platform.take(join(dir, "holder"));
     } finally {
       releaseGuard();
     }
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
     const system = lock;
-    const heartbeats = new HeartbeatFile(join(dir, "holder.txt"), surroundings.machine, clock);
+    const heartbeats = new HeartbeatFile(join(dir, "holder.txt"), platform.machine, clock);
     try {
-      if (surroundings.isShared(dir)) await heartbeats.begin(dir, onLost);
+      if (platform.isShared(dir)) await heartbeats.begin(dir, onLost);
     } catch (error) {
       await system.release();
       throw error;
@@ -219,7 +219,7 @@ const ownFileSystems: ReadonlySet<number> = new Set([
   0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0xf2f52010, 0xca451a4e, 0x794c7630, 0x01021994,
 ]);
 
-const ownSurroundings: Surroundings = {
+const systemPlatform: LockPlatform = {
   machine: machineName(),
   isShared: (dir) => process.platform !== "linux" || !ownFileSystems.has(statfsSync(dir).type),
   take: (path) => LmdbLock.take(path),

@@ -3,7 +3,7 @@ import { type Client, readTls } from "../../sdk/index.ts";
 import { type ClusterReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkAddresses } from "./doctor/addresses.ts";
 import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
-import type { CheckContext, Surroundings } from "./doctor/check-context.ts";
+import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
 import { checkQuorum, checkReachability } from "./doctor/reachability.ts";
@@ -43,14 +43,14 @@ export const judge = (context: CheckContext): readonly Finding[] =>
  */
 export async function examine(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
   const report = await reportCluster(client, options);
-  return judge({ report, ...(await readSurroundings(report, options)) });
+  return judge({ report, ...(await probeEndpoints(report, options)) });
 }
 
 /**
  * Probes the members' peer ports and certificates. Each probe needs a connection and the results rarely change, so
  * pollers should call this less often than {@link reportCluster}.
  */
-export async function readSurroundings(report: ClusterReport, options: ReportOptions = {}): Promise<Surroundings> {
+export async function probeEndpoints(report: ClusterReport, options: ReportOptions = {}): Promise<EndpointProbes> {
   const { signal, timeoutMs = 3000 } = options;
   const tls = await readTls(options.tls);
   // Skip the URLs that were just unreachable; they would only time out again.

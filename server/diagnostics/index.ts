@@ -11,8 +11,8 @@ export {
   type StatusReport,
 } from "./cluster-report.ts";
 export { type Departure, type Departures, type DeparturesOptions, readDepartures } from "./deleted-keys.ts";
-export type { Surroundings } from "./doctor/check-context.ts";
-export { examine, judge, readSurroundings } from "./doctor.ts";
+export type { EndpointProbes } from "./doctor/check-context.ts";
+export { examine, judge, probeEndpoints } from "./doctor.ts";
 export { type ExplainOptions, type Explanation, explain, type Kind, kinds, type Participant } from "./explain.ts";
 export { type Finding, type LanguageName, type Level, translate } from "./finding.ts";
 export { type HistoryOptions, type KeyHistory, type KeyVersion, readHistory, type StoredValue } from "./history.ts";

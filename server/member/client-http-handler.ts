@@ -36,7 +36,7 @@ export interface ClientHttpHandlerOptions {
   /** Serves the version, health and metrics endpoints. */
   readonly pages: HttpHandler;
   /** Additional handlers, each mounted at `/<name>/`. */
-  readonly rooms: Mounts;
+  readonly mounts: Mounts;
   /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
   readonly isStarting: () => boolean;
 }
@@ -53,7 +53,7 @@ export function createClientHttpHandler({
   services,
   observer,
   pages,
-  rooms: others,
+  mounts: others,
   isStarting,
   ...options
 }: ClientHttpHandlerOptions): HttpHandler {
@@ -67,15 +67,15 @@ export function createClientHttpHandler({
   );
   const bodyPool = memory.transportPools.receive;
   const accounts = new BasicAuth(calls, clock);
-  const rooms: { [name: string]: Mounts[string] } = {};
+  const mounts: { [name: string]: Mounts[string] } = {};
   if (config.enableGrpcGateway) {
     const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
-    for (const root of gatewayRoots) rooms[root] = gateway;
-    rooms["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
+    for (const root of gatewayRoots) mounts[root] = gateway;
+    mounts["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
   }
-  if (config.enableV2) rooms["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
-  for (const [name, handler] of Object.entries(rooms)) {
-    rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
+  if (config.enableV2) mounts["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
+  for (const [name, handler] of Object.entries(mounts)) {
+    mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
-  return guardHttp(config.httpAccess, createRouter({ ...others, ...rooms }, pages));
+  return guardHttp(config.httpAccess, createRouter({ ...others, ...mounts }, pages));
 }

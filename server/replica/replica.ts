@@ -130,7 +130,7 @@ export class Replica {
       clock,
       logger: logger.child("replica/flusher"),
       onSeal: () => this.#onSeal().index,
-      untilWhole: () => this.#applyLoop.betweenCommands(),
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       onFlushed: (index) => this.#onFlushed(index),
       onFailed: (error) => this.fail(error),
     });
@@ -162,7 +162,7 @@ export class Replica {
       storeBytes: () => this.#storeInUseBytes,
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
       handOver: () => this.leaderTransfer.transferToBest(),
-      untilWhole: () => this.#applyLoop.betweenCommands(),
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
       onWrites: () => this.#flusher.noteWrites(),
       flush: () => this.#flusher.flush(),
@@ -173,7 +173,7 @@ export class Replica {
       logger: logger.child("replica/snapshotter"),
       onFailed: (error) => this.fail(error),
       onSeal: () => this.#onSeal(),
-      untilWhole: () => this.#applyLoop.betweenCommands(),
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       report: (id, status) => {
         this.#node.reportSnapshot(id, status);
         this.#readyLoop.schedule();

@@ -12,7 +12,7 @@ import {
 } from "../../recipes/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("Barrier blocks all waiters until it is released", async () => {
@@ -134,7 +134,7 @@ eachTarget((world) => {
   });
 
   test("hold() reports an unknown outcome if it is canceled without a response", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     await barrier.isHeld();
     cut.proxy.blackhole("toClient");

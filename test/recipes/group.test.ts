@@ -6,7 +6,7 @@ import { Group, type GroupMemberList, openSession, WaitTimeoutError } from "../.
 import { InvalidArgumentError, SchemaError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, patient } from "./support.ts";
+import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
 const ids = (list: readonly { readonly id: string }[]): string => list.map(({ id }) => id).join(" ");
 
@@ -83,7 +83,7 @@ eachTarget((world) => {
     await two.kv.delete(first.key);
     await waitFor("it is back", () => first.epoch === 2 && first.state === "joined");
     const second = await new Group(two, name).join({ id: "a", data: "second" });
-    await waitFor("the first hears of it", () => first.state === "replaced");
+    await waitFor("the first member is replaced", () => first.state === "replaced");
     await first.leave();
     await using list = await new Group(one, name).members();
     assert.deepEqual([ids(list.members), list.get("a")?.data], ["a", "second"]);
@@ -114,7 +114,7 @@ eachTarget((world) => {
   });
 
   test("leave() returns during an outage and completes later", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}g`;
     const session = await openSession(cut.client, { ttl: "60s" });

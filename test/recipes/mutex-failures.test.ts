@@ -5,7 +5,15 @@ import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError }
 import { AbortError, formatLeaseId, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes, patient } from "./support.ts";
+import {
+  connectThroughProxy,
+  connectTwoWays,
+  eachTarget,
+  isSettled,
+  keysBelow,
+  lenientLiveness,
+  passes,
+} from "./support.ts";
 
 eachTarget((world) => {
   test("after a lost response, acquire() adopts its key instead of creating another", async () => {
@@ -87,7 +95,7 @@ eachTarget((world) => {
 
   test("an orphan key is deleted as soon as it appears", async () => {
     // Without liveness probes, whose response could be cut instead of the one to the transaction.
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "60s" });
@@ -139,7 +147,7 @@ eachTarget((world) => {
   });
 
   test("a partitioned holder's signal aborts before the next acquisition, and its late writes fail", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const other = await world.connect();
     const prefix = world.prefix();
     const lock = await new Mutex(cut.client, `${prefix}lock`, { session: { ttl: "8s" } }).acquire();

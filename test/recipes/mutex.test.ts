@@ -16,7 +16,7 @@ import {
 import { AbortError, type Client, compare, formatLeaseId, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
+import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
 /** Queues one waiter per client, in order. */
 async function queueUp(clients: readonly Client[], name: string): Promise<Promise<HeldLock>[]> {
@@ -444,7 +444,7 @@ eachTarget((world) => {
   });
 
   test("a free lock is taken in one round trip and released in another", async () => {
-    await using proxied = await connectThroughProxy(world, patient);
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
     const mutex = new Mutex(proxied.client, `${world.prefix()}lock`);
     await (await mutex.acquire()).release();
     assert.equal(await countCalls(proxied.proxy.endpoint, async () => (await mutex.acquire()).release()), 2);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Counter, Group, Mutex, Queue, ReadWriteLock } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
-import { connectThroughProxy, countCalls, eachTarget, patient } from "./support.ts";
+import { connectThroughProxy, countCalls, eachTarget, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("a queue takes only its own items among unrelated keys", async () => {
@@ -41,7 +41,7 @@ eachTarget((world) => {
 
   test("a queue skips unrelated keys in a few calls", async () => {
     // Use a dedicated endpoint, so that other tests' calls are not counted.
-    await using proxied = await connectThroughProxy(world, patient);
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
     const { client, proxy } = proxied;
     const name = `${world.prefix()}orders`;
     const foreign = Array.from({ length: 100 }, (_, index) => op.put(`${name}/${1000 + index}`, "an order"));

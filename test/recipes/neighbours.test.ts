@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
 import { formatLeaseId } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, patient } from "./support.ts";
+import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("data under a lock's prefix does not block it and causes a warning", async () => {
@@ -46,7 +46,7 @@ eachTarget((world) => {
   });
 
   test("a locally lost session is revoked on the server", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "4s" });

@@ -170,14 +170,14 @@ eachTarget((world) => {
       return new Registry(client, { session }).register({ service, address: "a:1" });
     };
     const one = await silently();
-    await using patient = await new Registry(client).resolve(service, { whenEmpty: { keepLast: "4s" } });
+    await using keeping = await new Registry(client).resolve(service, { whenEmpty: { keepLast: "4s" } });
     await using trusting = await new Registry(client).resolve(service, { whenEmpty: "empty" });
     await using strict = await new Registry(client).resolve(service, { whenEmpty: "error" });
     // Simulate the lease expiry after a crash.
     await client.lease.revoke(one.session!.id);
-    await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && patient.staleForMs() > 0);
-    assert.equal(addresses(patient.endpoints), "a:1");
-    assert.equal(patient.pick().endpoint.address, "a:1");
+    await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && keeping.staleForMs() > 0);
+    assert.equal(addresses(keeping.endpoints), "a:1");
+    assert.equal(keeping.pick().endpoint.address, "a:1");
     const isNobody = (error: unknown): boolean => error instanceof RecipeError && error.code === "NO_ENDPOINTS";
     assert.throws(() => trusting.pick(), isNobody);
     await waitFor("the strict one knows", () => {
@@ -188,14 +188,14 @@ eachTarget((world) => {
       }
     });
     // It returns within keepLast, so the list is never empty.
-    const seen = record(patient);
+    const seen = record(keeping);
     const again = await silently();
-    await waitFor("it is true again", () => patient.staleForMs() === 0);
+    await waitFor("it is true again", () => keeping.staleForMs() === 0);
     await client.lease.revoke(again.session!.id);
-    await waitFor("it is believed", () => patient.endpoints.length === 0);
-    assert.throws(() => patient.pick(), isNobody);
+    await waitFor("it is believed", () => keeping.endpoints.length === 0);
+    assert.throws(() => keeping.pick(), isNobody);
     assert.deepEqual(seen.slice(-1), [""]);
-    assert.equal(patient.staleForMs(), 0);
+    assert.equal(keeping.staleForMs(), 0);
   });
 
   test("a graceful deregistration takes effect immediately, also after a reconnect", async () => {

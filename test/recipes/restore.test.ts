@@ -8,7 +8,7 @@ import { describe, type TestContext, test } from "node:test";
 import { cluster, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
 import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
-import { fastArgs, fastClient, patient } from "../sdk/harness.ts";
+import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
 import { goValue, startDiscovery } from "../server/discovery/http-support.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
 import { waitFor } from "../support/wait.ts";
@@ -36,7 +36,7 @@ async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
       endpoints: server.endpoint,
       onStoreReplaced: target.name === "quorate" ? "follow" : "reject",
       ...fastClient,
-      ...patient,
+      ...lenientLiveness,
       ...(hasAuth ? { credentials } : {}),
       ...options,
     });

@@ -7,7 +7,7 @@ import { openSession, SessionLostError, SessionSource, type SessionState, shared
 import { InvalidArgumentError, type LeaseDiagnostics, LeaseLostError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, patient } from "./support.ts";
+import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("the recipes of a client share one session; a lost one is replaced by the next use, never revived", async () => {
@@ -75,7 +75,7 @@ eachTarget((world) => {
   });
 
   test("the deadline counts from when a keepalive was sent, not from its response", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const delayMs = 400;
     cut.proxy.delay(delayMs, "toClient");
     let session = await openSession(cut.client, { ttl: "4s" });
@@ -99,7 +99,7 @@ eachTarget((world) => {
   });
 
   test("the deadline of a slow grant counts from when it was sent", async () => {
-    await using cut = await connectThroughProxy(world, patient);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const key = `${world.prefix()}here`;
     // The delay exceeds the margin, so counting from the response would overestimate the validity.

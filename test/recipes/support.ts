@@ -19,7 +19,7 @@ export interface ProxiedClient extends AsyncDisposable {
   readonly proxy: TcpProxy;
 }
 
-export { patient } from "../sdk/harness.ts";
+export { lenientLiveness } from "../sdk/harness.ts";
 
 /** Connects through a proxy, with short liveness timeouts so that partitions are detected quickly. */
 export async function connectThroughProxy(world: World, options: Partial<ClientOptions> = {}): Promise<ProxiedClient> {

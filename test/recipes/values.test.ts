@@ -111,11 +111,11 @@ eachTarget((world) => {
     await value.set("a");
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
-    const patient = value.set("b");
-    const impatient = [value.get({ timeout: 200 }), value.set("c", { timeout: 200 })].map(rejection);
-    for (const error of await Promise.all(impatient)) assert.equal(error.name, "WaitTimeoutError");
+    const untimed = value.set("b");
+    const timed = [value.get({ timeout: 200 }), value.set("c", { timeout: 200 })].map(rejection);
+    for (const error of await Promise.all(timed)) assert.equal(error.name, "WaitTimeoutError");
     await cut.proxy.accept();
-    await patient;
+    await untimed;
     const changes = value.changes();
     assert.equal((await changes.next()).value?.value, "b");
     await cut.client.close();

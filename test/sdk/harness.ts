@@ -13,7 +13,7 @@ import {
 export const fastArgs = ["--heartbeat-interval", "10", "--election-timeout", "100"] as const;
 export const fastClient = { electionTimeout: 100 } as const;
 /** Long timeouts, for busy machines. Liveness tests set their own. */
-export const patient = { connectTimeout: "20s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
+export const lenientLiveness = { connectTimeout: "20s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
 
 export interface World {
   readonly target: Target;
@@ -54,7 +54,7 @@ export function eachTarget(
           const client = await connect({
             endpoints: this.server.endpoint,
             ...fastClient,
-            ...patient,
+            ...lenientLiveness,
             ...clientOptions,
           });
           clients.push(client);

@@ -12,7 +12,7 @@ import { type ClientOptions, connect } from "../../sdk/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { mustRun } from "../support/process.ts";
 import { waitFor } from "../support/wait.ts";
-import { eachTarget, patient } from "./harness.ts";
+import { eachTarget, lenientLiveness } from "./harness.ts";
 import { type Script, ScriptedServer } from "./scripted-server.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
@@ -24,7 +24,7 @@ async function scripted(t: TestContext, options: Partial<ClientOptions> = {}) {
   t.after(() => server[Symbol.asyncDispose]());
   const response = PutResponse.encode(PutResponse.fromPartial({ header: server.header })).finish();
   server.on(putPath, (call) => call.answer(response));
-  const client = await connect({ endpoints: server.endpoint, ...patient, ...options });
+  const client = await connect({ endpoints: server.endpoint, ...lenientLiveness, ...options });
   t.after(() => client.close());
   return { server, client, response, puts: () => server.calls.filter((path) => path === putPath).length };
 }
@@ -86,7 +86,7 @@ eachTarget((world) => {
       const exporter = new otel.InMemorySpanExporter();
       const provider = new otel.BasicTracerProvider({ spanProcessors: [new otel.SimpleSpanProcessor(exporter)] });
       new GrpcInstrumentation({ ignoreGrpcMethods: ["Check"] }).setTracerProvider(provider);
-      const client = await connect({ endpoints: process.argv[1], ...${JSON.stringify(patient)} });
+      const client = await connect({ endpoints: process.argv[1], ...${JSON.stringify(lenientLiveness)} });
       await client.kv.put("traced", "1");
       await client.close();
       await provider.forceFlush();

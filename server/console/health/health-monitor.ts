@@ -3,12 +3,12 @@
 import type { Client, TlsSource } from "../../../sdk/index.ts";
 import {
   type ClusterReport,
+  type EndpointProbes,
   type Finding,
   judge,
+  probeEndpoints,
   type ReportOptions,
-  readSurroundings,
   reportCluster,
-  type Surroundings,
 } from "../../diagnostics/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -37,7 +37,7 @@ export interface HealthIntervals {
   readonly timeoutMs: number;
 }
 
-const surroundingsMs = 60_000;
+const probeIntervalMs = 60_000;
 const defaultIntervals: HealthIntervals = {
   intervalMs: 5_000,
   secondPollDelayMs: 1_000,
@@ -66,7 +66,7 @@ export class HealthMonitor {
   #members: MemberClients | undefined;
   /** True if members are reachable but all of them reject the status request. */
   #isRejected = false;
-  #surroundings: (Surroundings & { readonly of: string; readonly atMs: number }) | undefined;
+  #probes: (EndpointProbes & { readonly of: string; readonly atMs: number }) | undefined;
   #findings: readonly Finding[] = [];
   #requestedAtMs = 0;
   #run: Run | undefined;
@@ -137,7 +137,7 @@ export class HealthMonitor {
       knownMembers: record.report?.members,
     };
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
-    const surroundings = await this.#checkEnvironment(report, options);
+    const probes = await this.#checkEnvironment(report, options);
     // The client was closed during the poll. Discard the report: its failures are not member outages.
     if (members.origin.status === "closed" && record.report !== undefined) return;
     const reachable = report.members.filter(({ endpoint }) => endpoint !== undefined);
@@ -147,7 +147,7 @@ export class HealthMonitor {
     const hasNoLeader = report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
     this.#isRejected = responding.length === 0 && reachable.length > 0 && !hasNoLeader;
     const nowMs = this.#clock.nowMs();
-    const findings = judge({ report, ...surroundings });
+    const findings = judge({ report, ...probes });
     this.#findings = withoutResolved(findings, record.reportBefore(nowMs), report);
     record.add(report, nowMs);
   }
@@ -155,12 +155,12 @@ export class HealthMonitor {
   /**
    * Checks addresses and certificates. The result is cached until it expires or the set of reachable members changes.
    */
-  async #checkEnvironment(report: ClusterReport, options: ReportOptions): Promise<Surroundings> {
+  async #checkEnvironment(report: ClusterReport, options: ReportOptions): Promise<EndpointProbes> {
     const of = report.members.map(({ id, endpoint }) => `${id} ${endpoint}`).join();
-    const known = this.#surroundings;
-    if (known?.of === of && this.#clock.nowMs() - known.atMs < surroundingsMs) return known;
-    const surroundings = await readSurroundings(report, options);
-    this.#surroundings = { ...surroundings, of, atMs: this.#clock.nowMs() };
-    return surroundings;
+    const known = this.#probes;
+    if (known?.of === of && this.#clock.nowMs() - known.atMs < probeIntervalMs) return known;
+    const probes = await probeEndpoints(report, options);
+    this.#probes = { ...probes, of, atMs: this.#clock.nowMs() };
+    return probes;
   }
 }

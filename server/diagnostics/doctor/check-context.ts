@@ -3,11 +3,11 @@
 import type { ClusterReport, Failure, MemberReport } from "../cluster-report.ts";
 import { targetOf } from "../port.ts";
 
-export interface CheckContext extends Surroundings {
+export interface CheckContext extends EndpointProbes {
   readonly report: ClusterReport;
 }
 
-export interface Surroundings {
+export interface EndpointProbes {
   /** The members' peer URLs, with the result of connecting to each from this host. */
   readonly peerPorts: readonly PeerPort[];
   readonly certificates: readonly CertificateReport[];

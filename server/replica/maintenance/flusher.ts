@@ -15,7 +15,7 @@ export interface FlusherOptions {
    * durable.
    */
   readonly onSeal: () => number;
-  readonly untilWhole: WaitForCommandBoundary;
+  readonly waitForCommandBoundary: WaitForCommandBoundary;
   /** Called with the index from `onSeal` once the flush is durable. */
   readonly onFlushed: (appliedIndex: number) => void;
   /** Called once on a permanent storage failure. The process must exit. */
@@ -91,7 +91,7 @@ export class Flusher {
     try {
       await this.#options.backend.flush(() => {
         index = this.#options.onSeal();
-      }, this.#options.untilWhole);
+      }, this.#options.waitForCommandBoundary);
     } catch (error) {
       this.#onError(error);
       throw error;

@@ -25,7 +25,7 @@ export interface KeyHashesOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   /** Resolves when no incremental delete is running. */
-  readonly untilWhole: () => Promise<void> | undefined;
+  readonly waitForCommandBoundary: () => Promise<void> | undefined;
   /** Called when a corrupt row is found. */
   readonly onDamaged: (error: CorruptRecordError) => void;
 }
@@ -256,9 +256,9 @@ export class KeyHashes {
   #step(): void {
     const job = this.#jobs.find(({ waiters }) => waiters > 0) ?? this.#jobs[0];
     if (job === undefined || this.#isClosed) return;
-    const { mvcc, untilWhole } = this.#options;
+    const { mvcc, waitForCommandBoundary } = this.#options;
     // The revision is incomplete until its incremental delete has finished.
-    const whole = job.point.revision > mvcc.completeRevision ? untilWhole() : undefined;
+    const whole = job.point.revision > mvcc.completeRevision ? waitForCommandBoundary() : undefined;
     if (whole !== undefined) {
       this.#isTurnDue = true;
       const resume = (): void => {

@@ -29,7 +29,7 @@ export interface MaintenanceOptions {
   /** Returns the bytes in use in the store's file. */
   readonly storeBytes: () => number;
   /** Resolves at the next command boundary; undefined if the state is at one now. */
-  readonly untilWhole: () => Promise<void> | undefined;
+  readonly waitForCommandBoundary: () => Promise<void> | undefined;
   /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
   /** Called after rows were removed. */

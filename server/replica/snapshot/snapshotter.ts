@@ -20,7 +20,7 @@ export interface SnapshotterOptions {
   readonly metrics: Metrics;
   /** Called when a flush seals the buffer. Records the applied position and returns it. */
   readonly onSeal: () => SnapshotMeta;
-  readonly untilWhole: WaitForCommandBoundary;
+  readonly waitForCommandBoundary: WaitForCommandBoundary;
   /** A snapshot that was received but not installed before the restart. */
   readonly unfinished: ReceivedSnapshot | undefined;
   /** Called on a storage failure. The process must exit. */
@@ -79,9 +79,9 @@ export class Snapshotter {
 
   /** A dump starts with a flush, whose failure is as fatal as that of any other flush. */
   async #dump(onSeal: () => void, tables?: readonly TableName[]): Promise<TableDump> {
-    const { backend, untilWhole, onFailed } = this.#options;
+    const { backend, waitForCommandBoundary, onFailed } = this.#options;
     try {
-      return await backend.dump(onSeal, untilWhole, tables);
+      return await backend.dump(onSeal, waitForCommandBoundary, tables);
     } catch (error) {
       if (!(error instanceof StorageError && error.code === "no-space")) onFailed(error);
       throw error;

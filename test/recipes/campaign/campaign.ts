@@ -230,7 +230,7 @@ class Referee {
 }
 
 /** Injects faults into the workers, the network and the server. */
-class Weather {
+class FaultInjector {
   readonly #random: Random;
   readonly #workers: readonly Worker[];
   readonly #server: ServerUnderTest;
@@ -356,8 +356,8 @@ export async function runCampaign(target: Target, options: CampaignOptions): Pro
       workers.push(worker);
       worker.start(random.below(2 ** 31));
     }
-    const weather = new Weather(random.fork("weather"), workers, server, referee, options);
-    const striking = weather.run(ending.signal);
+    const injector = new FaultInjector(random.fork("weather"), workers, server, referee, options);
+    const striking = injector.run(ending.signal);
     const isDone = (): boolean =>
       performance.now() - startMs > options.limitMs ||
       (referee.outcomes.done >= options.sections &&

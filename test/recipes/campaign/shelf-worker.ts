@@ -36,7 +36,7 @@ export interface ShelfUser {
 type Use = (user: ShelfUser, random: Random) => Promise<void>;
 
 const names = 2;
-const patience = ({ signal }: ShelfUser) => ({ signal, timeout: "5s" }) as const;
+const waitOptions = ({ signal }: ShelfUser) => ({ signal, timeout: "5s" }) as const;
 
 /** Waits between the read and the write, so that pauses can hit in between. */
 const dwell = ({ isGuarded, onInside }: ShelfUser, random: Random): Promise<void> => {
@@ -58,7 +58,7 @@ const uses: readonly Use[] = [
     await lock.runExclusive(async (permit) => {
       await dwell(user, random);
       await mark(user, permit, shelfKey("semaphore", `${name}`), "in");
-    }, patience(user));
+    }, waitOptions(user));
   },
   async function readWriteLock(user, random) {
     const name = random.below(names);
@@ -67,12 +67,12 @@ const uses: readonly Use[] = [
     await lock[side].runExclusive(async (held) => {
       await dwell(user, random);
       await mark(user, held, shelfKey("rwlock", `${name}`), side);
-    }, patience(user));
+    }, waitOptions(user));
   },
   async function severalLocks(user, random) {
     const wanted = random.below(2) === 0 ? [0, 1] : [1, 0];
     const locks = wanted.map((name) => new Mutex(user.client, shelfName("locks", name), { session: user.sessions }));
-    await using held = await acquireAll(locks, patience(user));
+    await using held = await acquireAll(locks, waitOptions(user));
     const keys = wanted.map((name) => shelfKey("locks", `${name}`));
     const before = await Promise.all(keys.map(async (key) => Number((await user.client.kv.get(key))?.value ?? 0)));
     await dwell(user, random);
@@ -123,7 +123,7 @@ const uses: readonly Use[] = [
         await dwell(user, random);
       }
     };
-    await once(user.client, name, work, { ...patience(user), session: user.sessions });
+    await once(user.client, name, work, { ...waitOptions(user), session: user.sessions });
   },
   async function doubleBarrier(user) {
     const barrier = new DoubleBarrier(user.client, shelfName("barrier", 0), { count: 2, session: user.sessions });
@@ -132,7 +132,7 @@ const uses: readonly Use[] = [
   },
   async function topic(user) {
     const text = randomUUID();
-    await new Topic(user.client, shelfName("topic", 0)).publish(text, patience(user));
+    await new Topic(user.client, shelfName("topic", 0)).publish(text, waitOptions(user));
     user.say({ recipe: "topic", value: text });
   },
 ];

@@ -83,13 +83,13 @@ async function rule(client: Client, leadership: Leadership, random: Random): Pro
 
 async function section(client: Client, sessions: SessionSource, name: string, random: Random): Promise<SectionOutcome> {
   const session = { session: sessions };
-  const patience = { signal: ending.signal, timeout: "5s" } as const;
+  const waitOptions = { signal: ending.signal, timeout: "5s" } as const;
   if (order.mode === "election") {
-    const leadership = await new Election(client, name, session).campaign(order.name, patience);
+    const leadership = await new Election(client, name, session).campaign(order.name, waitOptions);
     say({ kind: "enter", name });
     return finish(leadership, await outcomeOf(rule(client, leadership, random)));
   }
-  const lock = await new Mutex(client, name, session).acquire(patience);
+  const lock = await new Mutex(client, name, session).acquire(waitOptions);
   say({ kind: "enter", name });
   const isOutside = order.mode === "outside" || order.mode === "outside-unfenced";
   const work = isOutside ? workOutside(lock, random) : workInside(client, lock, random);

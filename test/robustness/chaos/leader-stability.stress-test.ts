@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Cluster } from "./cluster/cluster.ts";
 import {
-  drawSteadiness,
   followerStalls,
+  formatStability,
   leaderDiskIsSlow,
   type Stability,
   snapshotOf,
@@ -25,7 +25,7 @@ async function staysSteady(cluster: Cluster, what: () => Promise<Stability>): Pr
     }
     const isSteady = found.elections === 0 && found.leasesLost === 0;
     if (isSteady || attempt === attempts) {
-      assert(isSteady, drawSteadiness([found]));
+      assert(isSteady, formatStability([found]));
       assert.equal(cluster.unexpectedEnds.length, 0);
       return found;
     }
@@ -39,5 +39,5 @@ test("a follower's stall, the leader's slow disk and a snapshot cost no election
     await staysSteady(cluster, () => leaderDiskIsSlow(cluster, 4000)),
     await staysSteady(cluster, () => snapshotOf(cluster, 16)),
   ];
-  for (const line of drawSteadiness(rows).split("\n")) t.diagnostic(line);
+  for (const line of formatStability(rows).split("\n")) t.diagnostic(line);
 });

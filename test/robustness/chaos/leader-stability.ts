@@ -158,7 +158,7 @@ async function fill(cluster: Cluster, mebibytes: number): Promise<void> {
   }
 }
 
-export function drawSteadiness(rows: readonly Stability[]): string {
+export function formatStability(rows: readonly Stability[]): string {
   const head = "elections  leases lost   writes   failed   median ms   p99 ms   max ms   seconds";
   const lines = rows.map((row) => {
     const cells = [
@@ -188,7 +188,7 @@ if (process.argv[1]?.endsWith("steadiness.js")) {
     rows.push(await leaderDiskIsSlow(cluster, 10_000));
     rows.push(await snapshotOf(cluster, mebibytes));
   }
-  console.log(drawSteadiness(rows));
+  console.log(formatStability(rows));
   const isSteady = ({ what, elections, leasesLost }: Stability): boolean =>
     leasesLost === 0 && elections <= (what.startsWith("leader's event loop") ? 1 : 0);
   process.exitCode = rows.every(isSteady) ? 0 : 1;

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DataDirLockedError, lockDir, type Surroundings } from "../../../server/datadir/dir-lock.ts";
+import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/datadir/dir-lock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -104,7 +104,7 @@ test("the lock uses only regular files", async (t) => {
 });
 
 /** Simulates a machine that cannot see the OS locks of other machines. */
-const machineCalled = (machine: string): Surroundings => ({
+const machineCalled = (machine: string): LockPlatform => ({
   machine,
   isShared: () => true,
   take: async () => ({ release: async () => undefined }),
@@ -113,8 +113,8 @@ const machineCalled = (machine: string): Surroundings => ({
 test("the OS lock is released even if the heartbeat file cannot be cleared", async (t) => {
   const dir = tempDir(t);
   const release = t.mock.fn(async () => undefined);
-  const surroundings = { ...machineCalled("a"), take: async () => ({ release }) };
-  const lock = await lockDir(dir, { clock: new VirtualClock(), surroundings, onLost: assert.fail });
+  const platform = { ...machineCalled("a"), take: async () => ({ release }) };
+  const lock = await lockDir(dir, { clock: new VirtualClock(), platform, onLost: assert.fail });
   rmSync(dir, { recursive: true });
   await assert.rejects(lock.release(), { code: "ENOENT" });
   assert.equal(release.mock.callCount(), 1);
@@ -127,7 +127,7 @@ test("another machine takes the lock only after the holder's heartbeats stop", a
   const lockOn = (machine: string) =>
     lockDir(folder, {
       clock,
-      surroundings: machineCalled(machine),
+      platform: machineCalled(machine),
       onLost: (error) => lost.push(`${machine}: ${error.message}`),
     });
   const outcomeOf = async (taking: Promise<unknown>): Promise<string> => {
@@ -151,11 +151,11 @@ test("another machine takes the lock only after the holder's heartbeats stop", a
   const frozenFolder = tempDir(t);
   await lockDir(frozenFolder, {
     clock: still,
-    surroundings: machineCalled("b"),
+    platform: machineCalled("b"),
     onLost: (error) => lost.push(error.message),
   });
   const startedMs = clock.nowMs();
-  const taking = lockDir(frozenFolder, { clock, surroundings: machineCalled("a"), onLost: assert.fail });
+  const taking = lockDir(frozenFolder, { clock, platform: machineCalled("a"), onLost: assert.fail });
   assert.equal(await outcomeOf(taking), "has it");
   assert(clock.nowMs() - startedMs >= 8000, "it was waited for");
   assert.deepEqual(lost, []);

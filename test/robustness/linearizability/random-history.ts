@@ -38,7 +38,7 @@ export function drawHistory(random: Random, mix: HistoryMix): RandomHistory {
   let time = 0;
   let values = 0;
   let started = 0;
-  const surroundings = {
+  const storeView = {
     get revision() {
       return store.revision;
     },
@@ -66,7 +66,7 @@ export function drawHistory(random: Random, mix: HistoryMix): RandomHistory {
       carryOut(late);
     }
     if (running.length < mix.clients && started < mix.operations && random.below(2) === 0) {
-      const request = drawer.draw(surroundings);
+      const request = drawer.draw(storeView);
       if (request.kind === "lease-grant" && !leases.includes(request.id)) leases.push(request.id);
       running.push({
         id: started++,

@@ -97,8 +97,8 @@ export async function runKvClient(
     const result = await door.execute(name, member, request, timeoutMs, user);
     if (result === undefined) contact.leave();
     else if (result.kind !== "refused") revision = Math.max(revision, result.revision ?? 0);
-    const patience = door.asked > profile.requestsMax ? 1000 : profile.thinkMs;
-    await scheduler.sleep(random.next() * patience);
+    const maxThinkMs = door.asked > profile.requestsMax ? 1000 : profile.thinkMs;
+    await scheduler.sleep(random.next() * maxThinkMs);
   }
 }
 

@@ -27,7 +27,7 @@ export const probes = {
   "stopped by its disk": "A member stopped since its disk failed.",
   "disk was full": "A member found its disk full.",
   "log released": "A member released WAL segments.",
-  "process stood still": "A member detected a process stall.",
+  "process stalled": "A member detected a process stall.",
   "lease expired": "A lease expired.",
   "lease expired across a leader change": "A lease was granted under one leader and expired under another.",
   "lease expired during a partition": "A lease expired during a partition.",

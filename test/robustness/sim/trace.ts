@@ -23,7 +23,7 @@ const logProbes: readonly (readonly [beginning: string, probe: Probe])[] = [
   ["failed to install snapshot: the disk is full", "disk was full"],
   ["failed to preallocate the next WAL segment", "disk was full"],
   ["WAL write blocked", "disk was full"],
-  ["process was paused", "process stood still"],
+  ["process was paused", "process stalled"],
   ["membership changed", "membership changed"],
 ];
 

@@ -6,7 +6,7 @@ import { type Client, connect } from "../../../sdk/index.ts";
 import { parseLockKey, parseQueueKey } from "../../../server/console/live/lock-keys.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../server/console/shared/coordination.ts";
 import type { LeasePage } from "../../../server/console/shared/leases.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -144,7 +144,7 @@ testEachStore("a non-root user sees only the locks under readable prefixes", asy
 });
 
 testEachStore("the holder and its lease are found among older data keys", async ({ endpoint }) => {
-  await using client = await connect({ endpoints: endpoint, ...patient });
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
   await using server = await startConsole({ endpoints: endpoint });
   const holder = async () =>
     (await callApi<LockDetail>(server, "/coordination/names/orders")).body.lines[0]?.holders[0]?.key;

@@ -8,12 +8,12 @@ import { HealthRecord } from "../../../server/console/health/record.ts";
 import { withoutResolved } from "../../../server/console/health/resolved-findings.ts";
 import type { Overview } from "../../../server/console/shared/overview.ts";
 import type { ErrorResponse } from "../../../server/console/shared/session.ts";
-import { type ClusterReport, judge, readSurroundings, reportCluster } from "../../../server/diagnostics/index.ts";
+import { type ClusterReport, judge, probeEndpoints, reportCluster } from "../../../server/diagnostics/index.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { enableAccounts } from "../diagnostics/enable-auth.ts";
@@ -93,7 +93,7 @@ test("with auth enabled and no quorum, a running member is not reported as down"
   const servers = await targets()[0]!.startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
-  await using client = await connect({ endpoints: survivor.endpoint, ...patient });
+  await using client = await connect({ endpoints: survivor.endpoint, ...lenientLiveness });
   await waitFor("both members have published their client URLs", async () =>
     (await client.cluster.list()).members.every(({ clientUrls }) => clientUrls.length > 0),
   );
@@ -107,7 +107,7 @@ test("with auth enabled and no quorum, a running member is not reported as down"
     return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   });
   const known = withKnownMembers(report, before);
-  const findings = judge({ report: known, ...(await readSurroundings(known, {})) });
+  const findings = judge({ report: known, ...(await probeEndpoints(known, {})) });
   assert.deepEqual(
     known.members.map(({ endpoint }) => endpoint),
     [survivor.endpoint, undefined],
@@ -182,8 +182,8 @@ test("the slow disk warning clears once recent fsyncs are fast", async () => {
     }),
   });
   const codesOf = (before: ClusterReport | undefined, now: ClusterReport): readonly string[] =>
-    withoutResolved(judge({ report: now, ...surroundings }), before, now).map(({ code }) => code);
-  const surroundings = await readSurroundings(report);
+    withoutResolved(judge({ report: now, ...probes }), before, now).map(({ code }) => code);
+  const probes = await probeEndpoints(report);
   const slow = withSyncs(1_000, 200, 0);
   assert(codesOf(undefined, slow).includes("disk.slow"));
   assert(codesOf(slow, withSyncs(1_000, 400, 60_000)).includes("disk.slow"), "the disk is still slow");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { judge, readSurroundings } from "../../../server/diagnostics/doctor.ts";
+import { judge, probeEndpoints } from "../../../server/diagnostics/doctor.ts";
 import {
   type ClusterReport,
   examine,
@@ -13,7 +13,7 @@ import {
 } from "../../../server/diagnostics/index.ts";
 import { readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { eachTarget, patient } from "../../sdk/harness.ts";
+import { eachTarget, lenientLiveness } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
@@ -68,7 +68,7 @@ eachTarget((world) => {
 test("reports a stopped member and a stopped cluster with the cause", async (context) => {
   const [target] = targets();
   const servers = await target!.startCluster(3);
-  const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...patient });
+  const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...lenientLiveness });
   try {
     await servers[1]!.kill();
     let report: ClusterReport | undefined;
@@ -87,7 +87,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
       ],
     );
     // Reuse this report: under load, another one could coincide with an election.
-    const findings = judge({ report: report!, ...(await readSurroundings(report!, unhurried)) });
+    const findings = judge({ report: report!, ...(await probeEndpoints(report!, unhurried)) });
     const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
       findings.filter(({ level }) => level !== "good").map(({ code, values }) => [code, values["member"]]),
@@ -123,7 +123,7 @@ for (const target of targets()) {
   test(`${target.name}: reports a gRPC-only member without its metrics`, async () => {
     const [httpPort] = await freePorts(1);
     await using server = await target.start({ args: ["--listen-client-http-urls", `http://127.0.0.1:${httpPort}`] });
-    await using client = await connect({ endpoints: server.endpoint, ...patient });
+    await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
     const [member] = (await reportCluster(client, unhurried)).members;
     assert.deepEqual([member?.endpoint, member?.failure, member?.metrics], [server.endpoint, undefined, undefined]);
     assert(member?.status !== undefined);
@@ -133,8 +133,8 @@ for (const target of targets()) {
 test("lists the members of a slow cluster", async () => {
   await using server = await startTestServer();
   await using proxy = await TcpProxy.start(server.endpoint);
-  await using client = await connect({ endpoints: proxy.endpoint, ...patient });
-  await using near = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: proxy.endpoint, ...lenientLiveness });
+  await using near = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   proxy.delay(1100, "toClient");
   const { failure, members } = await reportCluster(client, { ...unhurried, clientOf: async () => near });
   assert.equal(failure, undefined);
@@ -145,7 +145,7 @@ test("with auth enabled and no quorum, doctor reports the missing leader instead
   const servers = await targets()[0]!.startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
-  await using client = await connect({ endpoints: survivor.endpoint, ...patient });
+  await using client = await connect({ endpoints: survivor.endpoint, ...lenientLiveness });
   await enableAccounts(client);
   await other.kill();
   const credentials = { username: "root", password: "secret" };
@@ -161,8 +161,8 @@ test("with auth enabled and no quorum, doctor reports the missing leader instead
 test("a member whose URL reaches another member is not reported as unstarted", async () => {
   await using server = await startTestServer();
   await using other = await targets()[0]!.start();
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
-  await using astray = await connect({ endpoints: other.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
+  await using astray = await connect({ endpoints: other.endpoint, ...lenientLiveness });
   const { members } = await reportCluster(client, { ...unhurried, clientOf: async () => astray });
   assert.equal(members[0]?.failure?.code, "OTHER_MEMBER");
 });

@@ -54,7 +54,7 @@ interface PatientChange extends Partial<Omit<CheckContext, "report">> {
   readonly report?: Partial<ClusterReport>;
 }
 
-function patient({
+function checkContext({
   members = [member(1), member(2), member(3)],
   report = {},
   ...rest
@@ -77,7 +77,7 @@ const certificate = {
 };
 
 test("a healthy cluster has only good findings", () => {
-  const findings = judge(patient({ certificates: [certificate] }));
+  const findings = judge(checkContext({ certificates: [certificate] }));
   assert.deepEqual(
     findings.filter(({ level }) => level !== "good"),
     [],
@@ -249,7 +249,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
 
 for (const [what, change, codes, advice] of cases) {
   test(`reports exactly: ${what}`, () => {
-    const findings = judge(patient(change)).filter(({ level }) => level !== "good");
+    const findings = judge(checkContext(change)).filter(({ level }) => level !== "good");
     assert.deepEqual(findings.map(({ code }) => code).sort(), [...codes].sort());
     if (advice !== undefined)
       assert(
@@ -266,14 +266,14 @@ test("different loopback names count as one host", () => {
     return member(index + 1, { endpoint, clientUrls: [endpoint], peerUrls: [`http://${host}:${index + 1}2380`] });
   });
   assert.deepEqual(
-    judge(patient({ members })).filter(({ level }) => level !== "good"),
+    judge(checkContext({ members })).filter(({ level }) => level !== "good"),
     [],
   );
 });
 
 test("a hostname mismatch in an auto-TLS peer certificate is not a problem", () => {
   const levelOf = (isPeer: boolean, distrust: string) => {
-    const findings = judge(patient({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
+    const findings = judge(checkContext({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
     return findings.find(({ code }) => code === "certificate.name")?.level;
   };
   assert.equal(levelOf(true, "DEPTH_ZERO_SELF_SIGNED_CERT"), "note");

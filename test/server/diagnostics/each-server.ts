@@ -2,7 +2,7 @@
 import { after, before, describe } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { fastArgs, fastClient, patient } from "../../sdk/harness.ts";
+import { fastArgs, fastClient, lenientLiveness } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 
 /** Generous, so that a loaded machine does not cause findings. */
@@ -55,7 +55,7 @@ export function eachServer(define: (world: World) => void): void {
           return server.endpoint;
         },
         async connect() {
-          const client = await connect({ endpoints: server.endpoint, ...fastClient, ...patient });
+          const client = await connect({ endpoints: server.endpoint, ...fastClient, ...lenientLiveness });
           clients.push(client);
           return client;
         },

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { type Explanation, explain } from "../../../server/diagnostics/index.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -209,7 +209,7 @@ testEachStore("counts the instances beyond the listing limit", async (server) =>
 });
 
 testEachStore("a truncated listing is not reported as a free lock or a vacant election", async ({ endpoint }) => {
-  await using client = await connect({ endpoints: endpoint, ...patient });
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
   await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
   await fill(client, "orders/!", 100_000);
   for (const kind of ["lock", "election"] as const) {

@@ -4,13 +4,13 @@ import { connect as connectSocket, type Socket } from "node:net";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type Discovery, type DiscoverySettings, goValue, startDiscovery } from "./http-support.ts";
 
 async function start(settings: DiscoverySettings = {}) {
   const server = await startTestServer();
-  const client = await connect({ endpoints: server.endpoint, ...patient });
+  const client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await client.kv.put("web/a", goValue("10.0.0.1:80"));
   const discovery = await startDiscovery(client, settings);
   return {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -28,7 +28,7 @@ const targetsOf = ({ json }: Reply): string =>
   json.map(({ targets }: { targets: readonly string[] }) => targets.join()).join(" ");
 
 testEachStore("targets use the instance's metrics port", async (server) => {
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   const instances = {
     "a/own": { prometheus: { port: 9100, path: "/stats", scheme: "https" }, ports: { metrics: 9200 }, "team-name": 5 },
     "a/named": { ports: { metrics: 9200 }, tags: ["v1", "Prod"], zone: "eu-1" },
@@ -69,7 +69,7 @@ testEachStore("targets use the instance's metrics port", async (server) => {
 });
 
 testEachStore("returns 503 until the registry is loaded", async (server) => {
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await client.kv.put("web/a", goValue("10.0.0.1:80"));
   server.partition({ as: "silence" });
   await using discovery = await startDiscovery(client, { isWaitedFor: false });
@@ -91,11 +91,11 @@ testEachStore("returns 503 until the registry is loaded", async (server) => {
 testEachStore("reports a missing permission and recovers when it is granted", async (server) => {
   await using root = await connect({
     endpoints: server.endpoint,
-    ...patient,
+    ...lenientLiveness,
     credentials: { username: "root", password: "root" },
     lazy: true,
   });
-  await using admin = await connect({ endpoints: server.endpoint, ...patient });
+  await using admin = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await admin.auth.users.add("root", "root");
   await admin.auth.users.grantRole("root", "root");
   await admin.auth.users.add("reader", "reader");
@@ -103,7 +103,7 @@ testEachStore("reports a missing permission and recovers when it is granted", as
   await admin.auth.enable();
   await using client = await connect({
     endpoints: server.endpoint,
-    ...patient,
+    ...lenientLiveness,
     credentials: { username: "reader", password: "reader" },
   });
   const clock = new VirtualClock();
@@ -119,7 +119,7 @@ testEachStore("reports a missing permission and recovers when it is granted", as
 });
 
 testEachStore("the index page's examples work, and requests are counted", async (server) => {
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await client.kv.put("it's/shop/a", goValue("10.0.0.1:80"));
   await using discovery = await startDiscovery(client);
   const { get, url } = discovery;
@@ -146,7 +146,7 @@ testEachStore("the index page's examples work, and requests are counted", async 
 });
 
 testEachStore("preserves instances that expire together, and notes it in their checks", async (server) => {
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
     await client.kv.put(`web/${host}`, goValue(`${host}:80`), { leaseId });
@@ -166,7 +166,7 @@ testEachStore("preserves instances that expire together, and notes it in their c
 });
 
 testEachStore("never preserves deleted instances without a lease", async (server) => {
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`web/${host}`, goValue(`${host}:80`));
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;
@@ -180,7 +180,7 @@ test("serves TLS", async () => {
   const authority = pki.authority("authority");
   const { certPem, keyPem } = authority.issue({ commonName: "discovery", hosts: ["127.0.0.1"] });
   await using server = await startTestServer();
-  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await using discovery = await startDiscovery(client, { tls: { cert: certPem, key: keyPem } });
   const page = await http1(`${discovery.url}/`, {}, { ca: authority.certPem });
   assert.match(page.body, new RegExp(`curl 'https://127.0.0.1:${discovery.http.port}/v1/`));

@@ -1,7 +1,7 @@
 // Tests the Consul API's responses and blocking queries.
 import assert from "node:assert/strict";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { patient } from "../../sdk/harness.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../support/each-store.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -18,7 +18,7 @@ async function start(
   keys: { readonly [key: string]: string } = {},
   settings: DiscoverySettings = {},
 ): Promise<World> {
-  const client = await connect({ endpoints: server.endpoint, ...patient });
+  const client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   for (const [key, value] of Object.entries(keys)) await client.kv.put(key, value);
   const discovery = await startDiscovery(client, settings);
   return {

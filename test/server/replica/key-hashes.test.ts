@@ -91,7 +91,7 @@ test("compaction hashes are suspended after one takes too long", async () => {
   // Each clock read advances time by six seconds, so every step appears slow.
   const clock: Clock = { nowMs: () => (nowMs += 6000), wallMs: () => 0, setTimer, nextTurn: (turn) => due.push(turn) };
   const { mvcc } = member.replica.machine;
-  const options = { mvcc, clock, metrics: noMetrics, untilWhole: () => undefined, onDamaged: assert.fail };
+  const options = { mvcc, clock, metrics: noMetrics, waitForCommandBoundary: () => undefined, onDamaged: assert.fail };
   const keyHashes = new KeyHashes(options);
   const stepsAfterCompaction = async (revision: number): Promise<number> => {
     await world.value(compact(member, revision));

@@ -185,11 +185,11 @@ export class StoreChecker {
 
   async flush(): Promise<void> {
     let sealed = 0;
-    const untilWhole = (): undefined => this.#endDeletion();
+    const waitForCommandBoundary = (): undefined => this.#endDeletion();
     const flushing = this.#backend.flush(() => {
       this.machine.recordPosition();
       sealed = this.#unflushed.length;
-    }, untilWhole);
+    }, waitForCommandBoundary);
     // Apply commands while the flush is running.
     const count = this.random.below(20);
     for (let i = 0; i < count; i++) {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, CompactedError, connect, type KeyInfo } from "../../../sdk/index.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { patient, rejection } from "../../sdk/harness.ts";
+import { lenientLiveness, rejection } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 
 interface Pair extends AsyncDisposable {
@@ -15,7 +15,7 @@ interface Pair extends AsyncDisposable {
 /** Starts a server and connects a client to it. */
 async function start(options: Partial<ClientOptions> = {}): Promise<Pair> {
   const server = await startTestServer();
-  const client = await connect({ endpoints: server.endpoint, ...patient, ...options });
+  const client = await connect({ endpoints: server.endpoint, ...lenientLiveness, ...options });
   return {
     server,
     client,
@@ -141,7 +141,7 @@ test("a silent partition delays requests until it is healed, while leases expire
 test("a registration is restored after a partition that outlasted its session", async () => {
   await using pair = await start();
   const { server, client } = pair;
-  await using visitor = await connect({ endpoints: server.endpoint, ...patient });
+  await using visitor = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await using _registration = await new Registry(client).register({
     service: "billing",
     address: "10.0.0.7",

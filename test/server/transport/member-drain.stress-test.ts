@@ -12,7 +12,7 @@ import { startCluster, startMember } from "./support/member.ts";
 import { grpcMessage } from "./support/wire.ts";
 
 /** Long timeouts, so that the client does not fail over from a slow member. */
-const patience = { connectTimeout: "30s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
+const clientTimeouts = { connectTimeout: "30s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
 
 /** A client with one connection and no retries. */
 function bareClient(endpoint: string): { put(key: string): Promise<PutResponse>; close(): void } {
@@ -171,7 +171,7 @@ test("drain: during a rolling restart, watches resume on other members without m
   // Each watch uses a different member.
   const clients = await Promise.all(
     endpoints.map(async (own, index) => {
-      const client = await connect({ ...patience, endpoints: own, loadBalancingPolicy: "pickFirst" });
+      const client = await connect({ ...clientTimeouts, endpoints: own, loadBalancingPolicy: "pickFirst" });
       client.setEndpoints([...endpoints.slice(index), ...endpoints.slice(0, index)]);
       return client;
     }),

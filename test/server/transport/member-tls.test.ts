@@ -19,7 +19,7 @@ import { commandOf, findProgram, logLines, quorate, startMember } from "./suppor
 type Put = (endpoint: string, ca: string, identity: CertificateFiles | undefined, limitMs?: number) => Promise<void>;
 
 /** Timeout for clients that must be accepted. */
-const patienceMs = 30_000;
+const callTimeoutMs = 30_000;
 /** Timeout for clients that must be rejected. */
 const refusedMs = 2_000;
 
@@ -35,7 +35,7 @@ const tlsOptions = (ca: string, identity: CertificateFiles | undefined): TlsOpti
 
 /** Puts a key with a CLI client, using TLS if the endpoint requires it. */
 function putBy(command: ReturnType<typeof commandOf>): Put {
-  return async (endpoint, ca, identity, limitMs = patienceMs) => {
+  return async (endpoint, ca, identity, limitMs = callTimeoutMs) => {
     const tls = /^(https|unixs):/.test(endpoint) ? tlsFlags(ca, identity) : [];
     const limits = ["dial", "command"].map((what) => `--${what}-timeout=${limitMs / 1000}s`);
     const { status, stdout, stderr } = await command(`--endpoints=${endpoint}`, ...tls, ...limits, "put", "k", "v");
@@ -43,7 +43,7 @@ function putBy(command: ReturnType<typeof commandOf>): Put {
   };
 }
 
-const putBySdk: Put = async (endpoint, ca, identity, limitMs = patienceMs) => {
+const putBySdk: Put = async (endpoint, ca, identity, limitMs = callTimeoutMs) => {
   await using client = await connect({
     endpoints: endpoint,
     tls: tlsOptions(ca, identity),
@@ -53,7 +53,7 @@ const putBySdk: Put = async (endpoint, ca, identity, limitMs = patienceMs) => {
   await client.kv.put("k", "v");
 };
 
-const putByGrpcJs: Put = (endpoint, ca, identity, limitMs = patienceMs) => {
+const putByGrpcJs: Put = (endpoint, ca, identity, limitMs = callTimeoutMs) => {
   const own = identity === undefined ? [] : [Buffer.from(identity.keyPem), Buffer.from(identity.certPem)];
   const isTls = endpoint.startsWith("https:");
   const security = isTls ? credentials.createSsl(readFileSync(ca), ...own) : credentials.createInsecure();

@@ -10,7 +10,7 @@ import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 /** A generous timeout for busy machines. */
-const patienceMs = 60_000;
+const callTimeoutMs = 60_000;
 const denied = "etcdserver: permission denied";
 const nobody = "etcdserver: user name is empty";
 
@@ -59,7 +59,7 @@ class ClusterMember {
   /** Returns the response or the error message. */
   async ask(method: string, request: object, token?: string): Promise<object | string> {
     const metadata = token === undefined ? {} : { token };
-    const result = await this.client.call(method, request, { metadata, deadlineMs: patienceMs });
+    const result = await this.client.call(method, request, { metadata, deadlineMs: callTimeoutMs });
     return "response" in result ? result.response : result.status.message;
   }
 
@@ -115,11 +115,11 @@ test("auth state reaches every member, survives a restart and is included in sna
     assert.equal(await member.mayRead("app/a", undefined), nobody, member.name);
   }
 
-  const watch = c.client.open("Watch/Watch", { metadata: { token: app }, deadlineMs: patienceMs });
+  const watch = c.client.open("Watch/Watch", { metadata: { token: app }, deadlineMs: callTimeoutMs });
   watch.send({ requestUnion: { $case: "createRequest", value: { key, rangeEnd } } });
-  assertFields(await watch.take(1, patienceMs), { created: true, canceled: false });
+  assertFields(await watch.take(1, callTimeoutMs), { created: true, canceled: false });
   await a.must("Auth/RoleRevokePermission", { role: "app", key, rangeEnd }, root);
-  assertFields(await watch.take(1, patienceMs), {
+  assertFields(await watch.take(1, callTimeoutMs), {
     canceled: true,
     cancelReason: `rpc error: code = PermissionDenied desc = ${denied}`,
   });

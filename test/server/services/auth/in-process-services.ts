@@ -142,7 +142,7 @@ export class InProcessServices {
       clusterId: 1n,
       appliedIndex: () => replica.machine.appliedIndex,
       pages: () => ({ status: 404 }),
-      rooms: {},
+      mounts: {},
     });
     return new InProcessServices(new LocalCalls(services, { clock }), site, accounts.passwords);
   }

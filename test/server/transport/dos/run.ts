@@ -30,7 +30,7 @@ const readyLine = "ready\n";
 const largeKeys = 30;
 
 /** Generous timeouts, because the attackers compete with the member for CPU. */
-const patience = {
+const clientTimeouts = {
   requestTimeout: "60s",
   connectTimeout: "60s",
   liveness: { probeAfter: "30s", deadAfter: "60s" },
@@ -51,7 +51,7 @@ export async function runDos(durationMs: number): Promise<DosReport> {
     args: ["--cert-file", certFile, "--key-file", keyFile],
   });
   const clients = await Promise.all(
-    endpoints.map((endpoint) => connect({ ...patience, endpoints: endpoint, tls: { ca: authority.certPem } })),
+    endpoints.map((endpoint) => connect({ ...clientTimeouts, endpoints: endpoint, tls: { ca: authority.certPem } })),
   );
   try {
     await prepare(clients[0]!);

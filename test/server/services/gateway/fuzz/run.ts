@@ -9,7 +9,7 @@ import { createRequest, type FuzzRequest } from "./requests.ts";
 const clients = 16;
 /** Streaming and blocking endpoints. The client disconnects from these. */
 const endless = /events|watch|observe|snapshot|campaign|lock/;
-const patienceMs = { endless: 40, others: 60_000 };
+const callTimeoutMs = { endless: 40, others: 60_000 };
 
 export interface FuzzOutcome {
   readonly statuses: ReadonlyMap<number, number>;
@@ -79,7 +79,7 @@ function ask(url: string, agent: Agent, { method, path, body, headers }: FuzzReq
         else reject(new Error(`no answer to ${method} ${path} ${body.toString("latin1")}`));
         exchange.destroy();
       },
-      patienceMs[isEndless ? "endless" : "others"],
+      callTimeoutMs[isEndless ? "endless" : "others"],
     );
     exchange.on("response", (response) => {
       status = response.statusCode ?? 0;
