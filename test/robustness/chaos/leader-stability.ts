@@ -176,7 +176,7 @@ export function formatStability(rows: readonly Stability[]): string {
   return [`${"".padEnd(46)}${head}`, ...lines].join("\n");
 }
 
-if (process.argv[1]?.endsWith("steadiness.js")) {
+if (process.argv[1]?.endsWith("leader-stability.js")) {
   const at = process.argv.indexOf("--mebibytes");
   const mebibytes = at === -1 ? 200 : Number(process.argv[at + 1]);
   const rows: Stability[] = [];

@@ -111,7 +111,7 @@ async function compare(
   };
 }
 
-if (process.argv[1]?.endsWith("hand-over.js")) {
+if (process.argv[1]?.endsWith("leadership-transfer.js")) {
   const numberAfter = (flag: string, usual: number): number => {
     const at = process.argv.indexOf(flag);
     return at === -1 ? usual : Number(process.argv[at + 1]);
