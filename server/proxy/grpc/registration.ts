@@ -5,6 +5,7 @@ import { ClusterDefinition, type Member, MemberListResponse } from "../../../pro
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
 
 export const memberListPath = `/${ClusterDefinition.fullName}/MemberList`;
 
@@ -37,7 +38,7 @@ export async function register(options: RegistrationOptions, signal: AbortSignal
       if (signal.aborted) return;
       logger.log("warn", "failed to register the proxy", { addr: address, error: (error as Error).message });
     }
-    if (!signal.aborted) await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
+    await sleep(clock, retryMs, signal);
   }
 }
 
