@@ -178,7 +178,10 @@ export class CompactedError extends ClientError {
   }
 }
 
-/** Authentication or authorization failed: `UNAUTHENTICATED`, `AUTH_FAILED` or `PERMISSION_DENIED`. */
+/**
+ * Authentication or authorization failed: `UNAUTHENTICATED`, `AUTH_FAILED` or `PERMISSION_DENIED`. If a key-value request
+ * or a watch was denied, the message lists the key ranges and permissions that it needs.
+ */
 export class AuthError extends ClientError {
   override readonly name = "AuthError";
 }

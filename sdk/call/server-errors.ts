@@ -111,8 +111,16 @@ function codeOf(failure: CallFailure): { code: ClientErrorCode; isDefinite: bool
   return byText ?? statuses[failure.status] ?? { code: "INTERNAL", isDefinite: false };
 }
 
-/** Converts a failed call to the error that the user receives. */
-export function toClientError(failure: CallFailure, kind: CallKind, endpoint: string | undefined): ClientError {
+/**
+ * Converts a failed call to the error that the user receives. If permission was denied, `requiredPermissions` is called
+ * to describe what the request needs.
+ */
+export function toClientError(
+  failure: CallFailure,
+  kind: CallKind,
+  endpoint: string | undefined,
+  requiredPermissions?: () => string | undefined,
+): ClientError {
   const outcome = outcomeOf(failure, kind);
   const details: ClientErrorDetails = {
     outcome,
@@ -137,6 +145,10 @@ export function toClientError(failure: CallFailure, kind: CallKind, endpoint: st
   if (/user name is empty/.test(message)) {
     const advice = "pass `credentials: { username, password }` to `connect`";
     return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
+  }
+  const required = code === "PERMISSION_DENIED" ? requiredPermissions?.() : undefined;
+  if (required !== undefined) {
+    return errorFor(code, `${message}: the request needs ${required}`, { ...details, cause: failure });
   }
   return errorFor(code, message, { ...details, retryable });
 }

@@ -17,6 +17,7 @@ import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
 import type { Method, ResponseWithHeader } from "./methods.ts";
 import type { ProcessRef } from "./process-ref.ts";
+import { permissionsOfRequest } from "./required-permissions.ts";
 import {
   abortError,
   type CallKind,
@@ -340,7 +341,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
 
   #errorOf(failure: CallFailure): ClientError {
     const url = this.#endpoint?.address.url;
-    const error = toClientError(failure, this.#kind, url);
+    const error = toClientError(failure, this.#kind, url, () => permissionsOfRequest(this.#method.path, this.#message));
     const { signal } = this.#options;
     if (failure.progress === "answered" || failure.status !== grpcStatus.canceled) return error;
     return signal?.aborted ? abortError(signal, error.outcome, url) : closedError("the client", error.outcome);

@@ -8,6 +8,7 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Event } from "../../proto/gen/mvccpb/kv.ts";
 import { watchMethod } from "../call/methods.ts";
+import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
@@ -322,7 +323,8 @@ export class WatchMux {
       return;
     }
     this.#forget(id, watcher);
-    watcher.onFailed(toClientError(failure, "read", stream.ready.endpoint.address.url));
+    const { url } = stream.ready.endpoint.address;
+    watcher.onFailed(toClientError(failure, "read", url, () => permissionsOfWatch(watcher.createRequest())));
   }
 
   /** Whether the token was rejected and can be replaced. The rejection of a fixed token is final. */
