@@ -65,9 +65,9 @@ export {
   type ScheduleContext,
   type ScheduleEvents,
   type ScheduleOptions,
-  type ScheduleRun,
   schedule,
 } from "./jobs/schedule.ts";
+export type { ScheduleRun } from "./jobs/schedule-record.ts";
 export {
   Singleton,
   type SingletonContext,

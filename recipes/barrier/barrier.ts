@@ -14,6 +14,7 @@ import {
   type WaitDeadline,
   type WaitOptions,
   waitForCluster,
+  waitForOthers,
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
@@ -119,12 +120,7 @@ export class Barrier {
         if (await this.#untilOpened(now.revision, deadline)) return;
       }
     };
-    await waitForCluster(
-      `barrier ${this.name} to be released`,
-      options,
-      () => connectionError(this.#client),
-      untilOpen,
-    );
+    await waitForOthers(`barrier ${this.name} to be released`, options, () => connectionError(this.#client), untilOpen);
   }
 
   /** Returns `false` if the watch was inconclusive and the key must be read again. */

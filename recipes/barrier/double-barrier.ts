@@ -19,7 +19,7 @@ import {
   retryRead,
   type WaitDeadline,
   type WaitOptions,
-  waitForCluster,
+  waitForOthers,
 } from "../internal/waiting.ts";
 import type { MutexOptions } from "../lock/mutex.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
@@ -233,7 +233,7 @@ export class BarrierHandle extends Ownership {
    */
   async leave(options: WaitOptions = {}): Promise<void> {
     await this.release();
-    await waitForCluster(
+    await waitForOthers(
       `all participants to leave barrier ${this.name}`,
       options,
       () => connectionError(this.client),

@@ -1,14 +1,20 @@
 // Leader election. The key layout matches `etcdctl elect` and etcd's Go and Java clients, so they can take part.
 
-import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
+import { type Client, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
 import { type Contender, checkedName, listContenders, waiterSpecOf } from "../internal/ownership/contenders.ts";
 import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { isRetryable, retryDelayMs, type WaitOptions } from "../internal/waiting.ts";
+import {
+  noResponseError,
+  raceAbort,
+  retry,
+  type WaitDeadline,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 
@@ -70,51 +76,59 @@ export class Leadership extends Ownership {
    * the call determines the outcome before it returns.
    *
    * @throws {LeadershipLostError} The leadership is lost or may have been.
+   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed before the value was written.
+   * @throws {UnconfirmedError} `timeout` elapsed or `signal` aborted, and the value may have been written.
    */
-  proclaim(value: string, options: Pick<CallOptions, "signal"> = {}): Promise<void> {
-    const proclaiming = this.#proclaiming.then(() => this.#proclaim(value, options.signal));
-    this.#proclaiming = proclaiming.catch(() => undefined);
+  proclaim(value: string, options: WaitOptions = {}): Promise<void> {
+    const previous = this.#proclaiming;
+    const proclaiming = waitForCluster(
+      `a proclamation in ${this.name}`,
+      options,
+      noResponseError(this.client),
+      async (deadline) => {
+        await raceAbort(previous, deadline.signal);
+        await this.#proclaim(value, deadline);
+      },
+    );
+    // Also wait for the previous proclamation: if this one times out early, the next must not overtake it.
+    this.#proclaiming = Promise.allSettled([previous, proclaiming]).then(() => undefined);
     return proclaiming;
   }
 
   /** Resigns, so that the next candidate is elected immediately. Same as {@link release}. */
-  resign(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
+  resign(options: WaitOptions = {}): Promise<ReleaseResult> {
     return this.release(options);
   }
 
-  async #proclaim(value: string, signal: AbortSignal | undefined): Promise<void> {
-    for (let attempt = 1; ; attempt++) {
-      this.throwIfLost();
-      try {
+  async #proclaim(value: string, deadline: WaitDeadline): Promise<void> {
+    const attempt = async (signal: AbortSignal): Promise<void> => {
+      for (;;) {
+        this.throwIfLost();
         const result = await this.client
           .txn()
           .if(this.ifOwner(), compare(this.key).modRevision("==", this.#modRevision))
           .then(op.put(this.key, value, { leaseId: this.session.id }))
-          .else(op.get(this.key, { codec: anyValue }))
+          .else(op.keys(this.key))
           .commit({ signal });
         if (result.succeeded) {
           this.#modRevision = result.revision;
           this.#value = value;
           return;
         }
-        const now = result.responses[0];
-        if (now?.createRevision !== this.token) throw this.markLost("deleted");
+        const [stored] = result.responses[0];
+        if (stored?.createRevision !== this.token) throw this.markLost("deleted");
         // The key was modified by an earlier attempt whose response was lost, or by another client. Overwrite it.
-        this.#modRevision = now.modRevision;
-      } catch (error) {
-        throwIfNoLease(this.session, error);
-        if (signal?.aborted || !isRetryable(error)) throw error;
-        await sleep(retryDelayMs(attempt), this.signal);
+        this.#modRevision = stored.modRevision;
       }
+    };
+    try {
+      await retry(deadline, attempt, { onFailure: (error) => throwIfNoLease(this.session, error) });
+    } catch (error) {
+      this.throwIfLost();
+      throw error;
     }
   }
 }
-
-const anyValue = {
-  name: "any",
-  encode: (value: Uint8Array) => value,
-  decode: (stored: Uint8Array): Uint8Array => stored,
-};
 
 /** Result of {@link Election.inspect}. */
 export interface ElectionInspection {
@@ -195,12 +209,12 @@ export class Election {
   }
 
   /** Returns the current leader, or `undefined` if there is none. */
-  async leader(options: Pick<CallOptions, "signal"> = {}): Promise<Leader | undefined> {
+  async leader(options: WaitOptions = {}): Promise<Leader | undefined> {
     return (await this.inspect(options)).leader;
   }
 
   /** Returns the leader and the waiting candidates without campaigning. */
-  async inspect(options: Pick<CallOptions, "signal"> = {}): Promise<ElectionInspection> {
+  async inspect(options: WaitOptions = {}): Promise<ElectionInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [leader, ...candidates] = contenders.map(toLeader);
     return { revision, leader, candidates };

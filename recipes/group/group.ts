@@ -56,7 +56,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
   /**
    * Joins the group. Resolves once the membership is stored.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
    * @throws {SchemaError} `data` does not match the schema.
    */
   async join(options: JoinOptions<SchemaInput<S>> & WaitOptions = {}): Promise<Membership<SchemaInput<S>>> {
@@ -73,7 +73,7 @@ export class Group<S extends StandardSchema = StandardSchema> {
    * Returns a live list of the members once it has loaded, even if it is empty. The caller does not have to be a
    * member.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
   async members(options: WaitOptions = {}): Promise<GroupMemberList<SchemaOutput<S>>> {
     const codec = memberCodec(this.#schema) as Codec<MemberRecord<SchemaOutput<S>>, never>;

@@ -3,7 +3,7 @@
 import { AbortError, type Client, ClientError, type Duration, toMs } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf, UnconfirmedError, WaitTimeoutError } from "../errors.ts";
 
@@ -98,18 +98,18 @@ export async function retry<T>(
     limit = deadline.cleanupSignal,
   }: { readonly onFailure?: (error: unknown) => void; readonly limit?: AbortSignal } = {},
 ): Promise<T> {
-  let unanswered: unknown;
+  let unconfirmed: unknown;
   for (let attempt = 1; ; attempt++) {
-    if (deadline.signal.aborted) throw gaveUp(unanswered, deadline);
+    if (deadline.signal.aborted) throw expiryError(unconfirmed, deadline);
     try {
-      const answer = await call(limit);
+      const response = await call(limit);
       deadline.onError(undefined);
-      return answer;
+      return response;
     } catch (error) {
       onFailure?.(error);
-      if (error instanceof ClientError && error.outcome === "unknown") unanswered = error;
-      if (limit.aborted) throw gaveUp(unanswered, deadline);
-      if (!isRetryable(error)) throw unanswered === undefined ? error : mayHaveHappened(reasonOf(error), unanswered);
+      if (error instanceof ClientError && error.outcome === "unknown") unconfirmed = error;
+      if (limit.aborted) throw expiryError(unconfirmed, deadline);
+      if (!isRetryable(error)) throw unconfirmed === undefined ? error : unconfirmedError(reasonOf(error), unconfirmed);
       deadline.onError(error);
     }
     await sleep(retryDelayMs(attempt), deadline.signal);
@@ -138,11 +138,12 @@ export async function awaitWatch<T>(
 }
 
 /** Returns the error for an expired deadline. A write with an unknown outcome may still be applied. */
-function gaveUp(unanswered: unknown, deadline: WaitDeadline): unknown {
-  return unanswered === undefined ? deadline.error : mayHaveHappened(deadline.error.message, unanswered);
+function expiryError(unconfirmed: unknown, deadline: WaitDeadline): unknown {
+  return unconfirmed === undefined ? deadline.error : unconfirmedError(deadline.error.message, unconfirmed);
 }
 
-const mayHaveHappened = (reason: string, cause: unknown): UnconfirmedError =>
+/** Returns the error for a write whose outcome is unknown. `reason` says why the call ended. */
+export const unconfirmedError = (reason: string, cause: unknown): UnconfirmedError =>
   new UnconfirmedError(`${reason}; the write may have been applied or may still be applied`, { cause });
 
 /** Options of every recipe call that waits. */
@@ -151,8 +152,11 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
   /**
    * Maximum time to wait, such as `"5s"`; a number means milliseconds. The call then rejects with
-   * {@link WaitTimeoutError}. Default: no limit. While the cluster is unavailable, a process warning is emitted after 5
-   * s and then every minute.
+   * {@link WaitTimeoutError}. Pass `Infinity` for no limit.
+   *
+   * Default: `"30s"` for calls that wait only for the cluster, and no limit for calls that wait for another process,
+   * such as `acquire`, `campaign` and `take`. While the cluster is unavailable, a process warning is emitted after 5 s
+   * and then every minute.
    */
   readonly timeout?: Duration | undefined;
 }
@@ -161,7 +165,7 @@ export interface WaitOptions {
 export const cleanupTimeoutMs = 3000;
 
 /** Delay of the first warning about an unavailable cluster, and the interval of further ones. */
-const silenceMs = { first: 5000, next: 60_000 } as const;
+const warningDelayMs = { first: 5000, next: 60_000 } as const;
 
 /**
  * A two-phase deadline. When `signal` aborts, the caller stops waiting and cleans up its keys. When `cleanupSignal`
@@ -184,12 +188,12 @@ export class WaitDeadline {
 
   /** `subject` completes the phrase "waiting for ...". `getError` supplies a cause if no attempt has failed yet. */
   constructor(subject: string, options: WaitOptions, getError: () => unknown = () => undefined) {
-    checkOptions(options, ["signal", "timeout"]);
+    checkOptions(options, callOptionNames);
     this.#subject = subject;
     this.#getError = getError;
     this.#given = options.signal;
     this.#waitMs = options.timeout === undefined ? Number.POSITIVE_INFINITY : toMs(options.timeout, "timeout");
-    this.#warnAfter(silenceMs.first);
+    this.#warnAfter(warningDelayMs.first);
     if (options.signal?.aborted) this.#end();
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
     if (Number.isFinite(this.#waitMs)) {
@@ -250,7 +254,7 @@ export class WaitDeadline {
   #warnAfter(ms: number): void {
     this.#warner = setTimeout(() => {
       const { lastError } = this;
-      this.#warnAfter(lastError === undefined ? silenceMs.first : silenceMs.next);
+      this.#warnAfter(lastError === undefined ? warningDelayMs.first : warningDelayMs.next);
       if (lastError === undefined) return;
       const seconds = Math.round((monotonicMs() - this.#startMs) / 1000);
       process.emitWarning(
@@ -280,8 +284,23 @@ export function connectionError(client: Client): Error | undefined {
 export const noResponseError = (client: Client) => (): Error =>
   connectionError(client) ?? new Error("no response from the cluster");
 
-/** Runs `work` under a {@link WaitDeadline} and keeps the process alive meanwhile. */
-export async function waitForCluster<T>(
+/**
+ * Default `timeout` of calls that wait only for the cluster. It outlasts a leader election and a member restart, but
+ * does not let an outage accumulate pending calls without limit.
+ */
+export const defaultTimeoutMs = 30_000;
+
+/** Applies {@link defaultTimeoutMs}. */
+export function withDefaultTimeout(options: WaitOptions): WaitOptions & { readonly timeout: Duration } {
+  checkOptions(options, callOptionNames);
+  return { signal: options.signal, timeout: options.timeout ?? defaultTimeoutMs };
+}
+
+/**
+ * Runs `work` under a {@link WaitDeadline} and keeps the process alive meanwhile. For calls that wait for another
+ * process, and therefore have no default timeout.
+ */
+export async function waitForOthers<T>(
   subject: string,
   options: WaitOptions,
   getError: () => unknown,
@@ -293,4 +312,30 @@ export async function waitForCluster<T>(
   } finally {
     deadline.dispose();
   }
+}
+
+/** Like {@link waitForOthers}, for calls that wait only for the cluster. Applies {@link defaultTimeoutMs}. */
+export const waitForCluster: typeof waitForOthers = async (subject, options, getError, work) =>
+  waitForOthers(subject, withDefaultTimeout(options), getError, work);
+
+/** Performs a read, with retries, under the caller's `timeout` and `signal`. */
+export const readFromCluster = <T>(
+  client: Client,
+  subject: string,
+  options: WaitOptions,
+  read: (signal: AbortSignal) => Promise<T>,
+): Promise<T> => waitForCluster(subject, options, noResponseError(client), (deadline) => retryRead(deadline, read));
+
+/** Waits for work that continues in the background if the caller's `timeout` elapses or its `signal` aborts. */
+export async function waitForCompletion<T>(subject: string, options: WaitOptions, work: Promise<T>): Promise<T> {
+  // Avoid an unhandled rejection if the caller has stopped waiting.
+  work.catch(() => undefined);
+  checkOptions(options, callOptionNames);
+  if (options.timeout === undefined && options.signal === undefined) return work;
+  return waitForOthers(
+    subject,
+    options,
+    () => undefined,
+    ({ signal }) => raceAbort(work, signal),
+  );
 }

@@ -2,18 +2,12 @@
 //   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
 
 import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError } from "../errors.ts";
 import { describeHolder, lenientText } from "../internal/ownership/contenders.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
-import {
-  isRetryable,
-  noResponseError,
-  retryDelayMs,
-  retryRead,
-  type WaitOptions,
-  waitForCluster,
-} from "../internal/waiting.ts";
+import { isRetryable, readFromCluster, retryDelayMs, type WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 
@@ -42,7 +36,8 @@ export interface OnceContext {
  *
  * @returns Whether this call ran the task.
  * @throws {LockLostError} The lock was lost while the task was running, so another instance may have started it.
- * @throws {WaitTimeoutError} `timeout` elapsed before the lock was acquired.
+ * @throws {WaitTimeoutError} `timeout` elapsed before the lock was acquired. By default the call waits 30 s for the
+ *   cluster, and without limit for an instance that is running the task.
  *
  * @example
  * await once(client, "migrations/2026-12-orders", async ({ finish }) => {
@@ -56,6 +51,7 @@ export async function once(
   body: (context: OnceContext) => unknown,
   options: MutexOptions & WaitOptions = {},
 ): Promise<boolean> {
+  checkOptions(options, ["session", "label", "signal", "timeout"], "once");
   const { session, label, ...waitOptions } = options;
   if (await isDone(client, name, waitOptions)) return false;
   const lock = await new Mutex(client, name, { session, label }).acquire(waitOptions);
@@ -75,13 +71,8 @@ export async function once(
   });
 }
 
-const isDone = (client: Client, name: string, options: WaitOptions): Promise<boolean> =>
-  waitForCluster(
-    name,
-    options,
-    noResponseError(client),
-    async (deadline) => (await retryRead(deadline, (signal) => client.kv.keys(name, { signal }))).length > 0,
-  );
+const isDone = async (client: Client, name: string, options: WaitOptions): Promise<boolean> =>
+  (await readFromCluster(client, name, options, (signal) => client.kv.keys(name, { signal }))).length > 0;
 
 /**
  * Commits `txn` and the marker under the lock. After a lost response, the marker's value shows whether it was applied.

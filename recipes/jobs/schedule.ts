@@ -1,20 +1,27 @@
 // Distributed cron: each slot runs once per cluster. An elected instance runs the job and records each start and
 // finish, so that its successor knows where to continue.
-//   <name>           JSON: the last slot that was started, and its outcome
+//   <name>           the last run and the pattern in effect; see schedule-record.ts
 //   <name>/<lease>   election candidates
 
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type Client, op } from "../../sdk/index.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { type Client, type Duration, op, toMs } from "../../sdk/index.ts";
+import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { retry, retryRead, WaitDeadline } from "../internal/waiting.ts";
-import { Singleton, type SingletonContext, type SingletonOptions, type SingletonState } from "./singleton.ts";
+import { readFromCluster, retry, WaitDeadline, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { decodeRecord, encodeRecord, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
+import {
+  isCausedByAbort,
+  Singleton,
+  type SingletonContext,
+  type SingletonOptions,
+  type SingletonState,
+} from "./singleton.ts";
 
 /** Options of {@link schedule}. */
 export interface ScheduleOptions extends SingletonOptions {
@@ -25,32 +32,24 @@ export interface ScheduleOptions extends SingletonOptions {
    * - `latest` (default): run only the most recent missed slot.
    * - `all`: run every missed slot, in order.
    * - `none`: skip them and wait for the next slot.
+   *
+   * Slots from before the schedule was first deployed, or before its pattern or time zone changed, are never run.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
-   * Whether to rerun a slot whose instance crashed or was partitioned during the run. Default: `false`, because that
-   * run may have completed or may still be in progress.
+   * Whether to rerun a slot whose instance crashed, was partitioned or exceeded `gracePeriod` during the run. After three
+   * crashes the slot is recorded as failed. Default: `false`, because that run may have completed or may still be in
+   * progress.
    */
   readonly retryInterrupted?: boolean;
+  /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`. */
+  readonly gracePeriod?: Duration;
 }
 
 /** The argument of the job passed to {@link schedule}. */
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
   readonly slot: Date;
-}
-
-/** The stored record of a run. */
-export interface ScheduleRun {
-  /** The scheduled time of the run. */
-  readonly slot: Date;
-  /** Stays `running` if the instance crashed during the run. */
-  readonly outcome: "running" | "done" | "failed";
-  readonly startedAt: Date;
-  /** `undefined` while the outcome is `running`. */
-  readonly finishedAt: Date | undefined;
-  /** Host name and process ID of the instance, separated by a space. */
-  readonly by: string;
 }
 
 /** Events of a {@link Schedule}. */
@@ -70,6 +69,8 @@ export interface ScheduleEvents {
 const sleepMs = 10_000;
 /** How far in the future the last recorded slot may be before clock skew is reported. */
 const maxClockDifferenceMs = 60_000;
+/** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
+const maxCrashes = 3;
 
 /** A scheduled job, returned by {@link schedule}. */
 export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
@@ -77,10 +78,16 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   readonly name: string;
   readonly #client: Client;
   readonly #cron: Cron;
+  /** The pattern and its time zone, as stored. */
+  readonly #pattern: string;
   readonly #body: (context: ScheduleContext) => unknown;
   readonly #missed: "latest" | "all" | "none";
-  readonly #isRepeated: boolean;
+  readonly #retriesInterrupted: boolean;
+  readonly #gracePeriodMs: number;
   readonly #singleton: Singleton;
+  /** Settles when the run in progress has been recorded. */
+  #running: Promise<unknown> = Promise.resolve();
+  #closing: Promise<void> | undefined;
 
   /** @internal Use {@link schedule}. */
   constructor(
@@ -91,14 +98,27 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     options: ScheduleOptions = {},
   ) {
     super();
-    checkOptions(options, ["timeZone", "missed", "retryInterrupted", "session", "label", "restartDelay"], "schedule");
-    const { timeZone = "UTC", missed = "latest", retryInterrupted = false, ...singletonOptions } = options;
+    checkOptions(
+      options,
+      ["timeZone", "missed", "retryInterrupted", "gracePeriod", "session", "label", "restartDelay"],
+      "schedule",
+    );
+    const {
+      timeZone = "UTC",
+      missed = "latest",
+      retryInterrupted = false,
+      gracePeriod = "10s",
+      ...singletonOptions
+    } = options;
+    checkChoice(missed, ["latest", "all", "none"], "missed");
     this.name = name;
     this.#client = client;
     this.#cron = parsed(pattern, timeZone);
+    this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
     this.#missed = missed;
-    this.#isRepeated = retryInterrupted;
+    this.#retriesInterrupted = retryInterrupted;
+    this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
     this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions);
     this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
     this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
@@ -114,14 +134,23 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     return this.#cron.nextRun() ?? undefined;
   }
 
-  /** Returns the most recent run in the cluster, or `undefined` if there has been none. */
-  async last(options: { readonly signal?: AbortSignal } = {}): Promise<ScheduleRun | undefined> {
-    return parseRun((await this.#client.kv.get(this.name, { codec: lenientText, signal: options.signal }))?.value);
+  /**
+   * Returns the most recent run in the cluster, or `undefined` if there has been none.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed.
+   */
+  async last(options: WaitOptions = {}): Promise<ScheduleRun | undefined> {
+    return (await this.#read(options)).run;
   }
 
-  /** Stops this instance. Aborts the signal of a run in progress and waits for it. Another instance takes over. */
-  async close(): Promise<void> {
-    await this.#singleton.close();
+  /**
+   * Stops this instance, and another one takes over. No further slot is started. A run in progress may continue for
+   * `gracePeriod`; then its signal aborts, and the call waits for it to return. Idempotent.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
+   */
+  async close(options: WaitOptions = {}): Promise<void> {
+    await waitForCompletion(`job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -129,37 +158,65 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     await this.close();
   }
 
+  async #close(): Promise<void> {
+    const finished = new AbortController();
+    await Promise.race([this.#running, sleep(this.#gracePeriodMs, finished.signal)]);
+    finished.abort();
+    await this.#singleton.close();
+  }
+
+  #read(options: WaitOptions): Promise<ScheduleRecord> {
+    return readFromCluster(this.#client, `the last run of ${this.name}`, options, async (signal) =>
+      decodeRecord((await this.#client.kv.get(this.name, { codec: lenientText, signal }))?.value),
+    );
+  }
+
   /** Runs slots while this instance is the leader. */
   async #lead(context: SingletonContext): Promise<void> {
-    const { signal } = context;
-    const deadline = new WaitDeadline(this.name, { signal });
-    try {
-      const read = (timely: AbortSignal) => this.#client.kv.get(this.name, { codec: lenientText, signal: timely });
-      const last = parseRun((await retryRead(deadline, read))?.value);
-      if (last?.outcome === "running" && this.#isRepeated) await this.#run(last.slot, context);
-      const aheadMs = (last?.slot.getTime() ?? 0) - Date.now();
-      if (last !== undefined && aheadMs > maxClockDifferenceMs) {
+    const { signal, leadership } = context;
+    const stored = await this.#read({ signal, timeout: Number.POSITIVE_INFINITY });
+    const since = this.#effectiveSince(stored);
+    const record = { ...stored, pattern: this.#pattern, since };
+    if (stored.pattern !== this.#pattern) await this.#write(record, leadership);
+    const last = stored.run;
+    if (last !== undefined) {
+      await this.#retryIfInterrupted(last, record, context);
+      if (last.slot.getTime() - Date.now() > maxClockDifferenceMs) {
         const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
         this.#reportFailure(new RecipeError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
       }
-      // Without a previous run there are no missed slots.
-      for (let after = last?.slot ?? new Date(); !signal.aborted; ) {
-        const slot = this.#nextSlot(after);
-        if (slot === undefined) return await untilAbort(signal);
-        for (
-          let leftMs = slot.getTime() - Date.now();
-          leftMs > 0 && !signal.aborted;
-          leftMs = slot.getTime() - Date.now()
-        ) {
-          await sleep(Math.min(leftMs, sleepMs), signal, { ref: false });
-        }
-        if (signal.aborted) return;
-        await this.#run(slot, context);
-        after = slot;
-      }
-    } finally {
-      deadline.dispose();
     }
+    for (let after = last !== undefined && last.slot > since ? last.slot : since; !signal.aborted; ) {
+      const slot = this.#nextSlot(after);
+      if (slot === undefined || this.#closing !== undefined) return await untilAbort(signal);
+      while (slot.getTime() > Date.now() && !signal.aborted) {
+        await sleep(Math.min(slot.getTime() - Date.now(), sleepMs), signal, { ref: false });
+      }
+      await this.#start(slot, { ...record, crashes: 0 }, context);
+      after = slot;
+    }
+  }
+
+  /** Returns when this instance's pattern took effect. Its earlier slots were never scheduled, so they were not missed. */
+  #effectiveSince({ pattern, since, run }: ScheduleRecord): Date {
+    const now = new Date();
+    if (pattern === this.#pattern && since !== undefined) return since < now ? since : now;
+    if (pattern !== undefined || run === undefined) return now;
+    // Earlier versions stored no pattern. It is taken to be unchanged if it matches the last slot.
+    const isMatch = this.#cron.nextRun(new Date(run.slot.getTime() - 1000))?.getTime() === run.slot.getTime();
+    return isMatch ? run.slot : now;
+  }
+
+  async #retryIfInterrupted(last: ScheduleRun, record: ScheduleRecord, context: SingletonContext): Promise<void> {
+    if (!this.#retriesInterrupted || last.outcome === "done" || last.outcome === "failed") return;
+    const crashes = record.crashes + (last.outcome === "running" ? 1 : 0);
+    if (crashes < maxCrashes) return this.#start(last.slot, { ...record, crashes }, context);
+    await this.#write(
+      { ...record, crashes, run: { ...last, outcome: "failed", finishedAt: new Date() } },
+      context.leadership,
+    );
+    const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
+    this.#reportFailure(new RecipeError("CONFLICT", text), last.slot);
   }
 
   /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
@@ -172,27 +229,37 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     return this.#cron.nextRun(now) ?? undefined;
   }
 
-  async #run(slot: Date, context: SingletonContext): Promise<void> {
-    const startedAt = new Date();
+  /** Runs the slot, unless this instance is stopping. It then stays due for the next leader. */
+  async #start(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
+    if (context.signal.aborted || this.#closing !== undefined) return;
+    const running = this.#run(slot, record, context);
+    this.#running = Promise.allSettled([running]);
+    await running;
+  }
+
+  async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
     const by = `${hostname()} ${process.pid}`;
-    const run: ScheduleRun = { slot, outcome: "running", startedAt, finishedAt: undefined, by };
-    await this.#record(run, context.leadership);
+    const run: ScheduleRun = { slot, outcome: "running", startedAt: new Date(), finishedAt: undefined, by };
+    await this.#write({ ...record, run }, context.leadership);
     let failure: { readonly error: unknown } | undefined;
     try {
       await this.#body({ ...context, slot });
     } catch (error) {
       failure = { error };
     }
-    const end: ScheduleRun = { ...run, outcome: failure === undefined ? "done" : "failed", finishedAt: new Date() };
-    await this.#record(end, context.leadership);
+    // A job may react to its signal by returning, so a normal return does not show that it has finished.
+    const outcome = context.signal.aborted ? "interrupted" : failure === undefined ? "done" : "failed";
+    const end: ScheduleRun = { ...run, outcome, finishedAt: new Date() };
+    await this.#write({ ...record, run: end }, context.leadership);
     safeEmit(() => this.emit("run", end));
-    if (failure !== undefined) this.#reportFailure(failure.error, slot);
+    if (failure !== undefined && !isCausedByAbort(context.signal, failure.error))
+      this.#reportFailure(failure.error, slot);
   }
 
-  /** Stores the run record, guarded by the leadership. Idempotent. */
-  async #record(run: ScheduleRun, leadership: Leadership): Promise<void> {
+  /** Stores the record, guarded by the leadership. Idempotent. */
+  async #write(record: ScheduleRecord, leadership: Leadership): Promise<void> {
     const deadline = new WaitDeadline(this.name, { signal: leadership.signal });
-    const txn = this.#client.txn().then(op.put(this.name, JSON.stringify(run)));
+    const txn = this.#client.txn().then(op.put(this.name, encodeRecord(record)));
     try {
       await retry(deadline, (signal) => leadership.commit(txn, { signal }));
     } finally {
@@ -227,23 +294,6 @@ const untilAbort = (signal: AbortSignal): Promise<void> =>
     if (signal.aborted) resolve();
     else signal.addEventListener("abort", () => resolve(), { once: true });
   });
-
-function parseRun(text: string | undefined): ScheduleRun | undefined {
-  if (text === undefined) return undefined;
-  try {
-    const { slot, outcome, startedAt, finishedAt, by } = JSON.parse(text) as { readonly [field: string]: string };
-    const run = { slot: new Date(slot!), startedAt: new Date(startedAt!), by: String(by) };
-    if (Number.isNaN(run.slot.getTime())) return undefined;
-    return {
-      ...run,
-      outcome: outcome === "done" || outcome === "failed" ? outcome : "running",
-      finishedAt: finishedAt === undefined ? undefined : new Date(finishedAt),
-    };
-  } catch {
-    // The key holds unrelated data. The first run overwrites it.
-    return undefined;
-  }
-}
 
 /**
  * Runs `body` on a cron schedule, once per slot, on one of the instances that call this function. The pattern has five

@@ -11,7 +11,7 @@ import { Election, type ElectionOptions, type Leadership } from "../election/ele
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { keepProcessAlive } from "../internal/waiting.ts";
+import { keepProcessAlive, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
 
@@ -99,10 +99,12 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   /**
    * Stops this instance: aborts the task's signal, waits for the task, and resigns so that another instance takes over.
    * Idempotent.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
    */
-  async close(): Promise<void> {
+  async close(options: WaitOptions = {}): Promise<void> {
     this.#closing.abort();
-    await this.#running;
+    await waitForCompletion(`job ${this.name} to stop`, options, this.#running);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -151,12 +153,13 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
     leadership.signal.addEventListener("abort", onLost, { once: true });
     this.#closing.signal.addEventListener("abort", onClosing, { once: true });
+    if (this.#closing.signal.aborted) onClosing();
     this.#report("running");
     try {
       await this.#body({ signal: deadlineSignal.signal, leadership });
     } catch (error) {
       // An error caused by the abort is not a task failure.
-      if (!deadlineSignal.signal.aborted || !isEndOf(deadlineSignal.signal, error)) throw new BodyFailure(error);
+      if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
     } finally {
       leadership.signal.removeEventListener("abort", onLost);
       this.#closing.signal.removeEventListener("abort", onClosing);
@@ -187,7 +190,8 @@ class BodyFailure extends Error {
 const isFailureOfBody = (error: unknown): error is BodyFailure => error instanceof BodyFailure;
 
 /** Returns whether an error is only a consequence of `signal` aborting. */
-function isEndOf(signal: AbortSignal, error: unknown): boolean {
+export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
+  if (!signal.aborted) return false;
   for (let current = error; current instanceof Error; current = current.cause) {
     if (current === signal.reason || current.name === "AbortError" || current instanceof OwnershipLostError)
       return true;

@@ -43,7 +43,7 @@ export abstract class Lockable {
 
   /**
    * Acquires the lock if it is free, and returns `undefined` otherwise. Waits only for the cluster's response, for at
-   * most `timeout`.
+   * most `timeout` (default: `"30s"`).
    *
    * @throws Like {@link acquire}.
    */

@@ -54,7 +54,7 @@ export class Locks {
   }
 
   /** See {@link Mutex.tryAcquire}. */
-  tryAcquire(name: string, options: Pick<WaitOptions, "signal"> = {}): Promise<HeldLock | undefined> {
+  tryAcquire(name: string, options: WaitOptions = {}): Promise<HeldLock | undefined> {
     return this.mutex(name).tryAcquire(options);
   }
 
@@ -64,7 +64,7 @@ export class Locks {
   }
 
   /** See {@link Mutex.inspect}. */
-  inspect(name: string, options: { readonly signal?: AbortSignal } = {}): Promise<LockInspection> {
+  inspect(name: string, options: WaitOptions = {}): Promise<LockInspection> {
     return this.mutex(name).inspect(options);
   }
 }

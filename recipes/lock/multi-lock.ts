@@ -91,7 +91,7 @@ export class HeldLocks implements AsyncDisposable {
    *
    * @throws {UnconfirmedError} A release was not confirmed. Several failures are combined in an `AggregateError`.
    */
-  async release(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
+  async release(options: WaitOptions = {}): Promise<ReleaseResult> {
     const before = this.lost;
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
     const failures = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as unknown] : []));

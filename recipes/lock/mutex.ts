@@ -10,6 +10,7 @@ import {
   toLockContender,
   waiterSpecOf,
 } from "../internal/ownership/contenders.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 
@@ -65,7 +66,7 @@ export class Mutex extends Lockable {
   }
 
   /** Returns the holder and the waiters without joining the queue. */
-  async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<LockInspection> {
+  async inspect(options: WaitOptions = {}): Promise<LockInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [holder, ...waiters] = contenders.map(toLockContender);
     return { revision, holder, waiters };

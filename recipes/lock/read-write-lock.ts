@@ -15,6 +15,7 @@ import {
   uniquePart,
 } from "../internal/ownership/contenders.ts";
 import type { KeyWithLease, WaiterSpec } from "../internal/ownership/waiter-spec.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
@@ -65,7 +66,7 @@ export class ReadWriteLock {
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<ReadWriteLockInspection> {
+  async inspect(options: WaitOptions = {}): Promise<ReadWriteLockInspection> {
     const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
     const contenders = keys.flatMap(({ info, contender }) => {
       const side = sideOf(this.name, info);

@@ -15,7 +15,7 @@ import {
 } from "../internal/ownership/contenders.ts";
 import { agreedIn, type LocalLock } from "../internal/ownership/local-queue.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
-import type { WaitDeadline } from "../internal/waiting.ts";
+import type { WaitDeadline, WaitOptions } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
@@ -25,6 +25,12 @@ import type { MutexOptions } from "./mutex.ts";
 export interface SemaphoreOptions extends MutexOptions {
   /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
   readonly permits: number;
+  /**
+   * The stored permit count, if it differs from `permits`. Set it to change the limit in a rolling deploy: old and new
+   * instances then share the semaphore, and the larger of the two limits applies until the old ones have stopped.
+   * Default: none; a different stored count is rejected with `CONFLICT`.
+   */
+  readonly previousPermits?: number | undefined;
 }
 
 /** Result of {@link Semaphore.inspect}. */
@@ -77,6 +83,7 @@ const int32: Codec<number> = {
 export class Semaphore extends Lockable {
   /** Maximum number of concurrent holders. */
   readonly permits: number;
+  readonly #previousPermits: number | undefined;
   readonly #client: Client;
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
@@ -88,19 +95,20 @@ export class Semaphore extends Lockable {
    */
   constructor(client: Client, name: string, options: SemaphoreOptions) {
     super(name);
-    checkOptions(options, ["permits", "session", "label"], "Semaphore");
+    checkOptions(options, ["permits", "previousPermits", "session", "label"], "Semaphore");
     const { permits } = options;
     if (!Number.isInteger(permits) || permits < 1 || permits > maxPermits) {
       throw new RangeError(`invalid permits: expected an integer from 1 to ${maxPermits}, got ${permits}`);
     }
     this.permits = permits;
+    this.#previousPermits = options.previousPermits;
     this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
   }
 
   /** Returns the holders and the waiters without joining the queue. */
-  async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<SemaphoreInspection> {
+  async inspect(options: WaitOptions = {}): Promise<SemaphoreInspection> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
     const contenders = keys.filter(({ info }) => isSessionKey(info)).map(({ contender }) => contender);
     const { permits } = this;
@@ -134,8 +142,8 @@ export class Semaphore extends Lockable {
   }
 
   #compare(agreed: number | undefined): void {
-    if (agreed === undefined || agreed === this.permits) return;
-    const advice = `use the same value everywhere, or delete the key ${this.name}/permits while the semaphore is unused`;
+    if (agreed === undefined || agreed === this.permits || agreed === this.#previousPermits) return;
+    const advice = `to change the limit, pass previousPermits: ${agreed}, or delete the key ${this.name}/permits while the semaphore is unused`;
     throw new RecipeError("CONFLICT", `semaphore ${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
   }
 

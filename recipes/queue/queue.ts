@@ -22,6 +22,7 @@ import {
   type WaitDeadline,
   type WaitOptions,
   waitForCluster,
+  waitForOthers,
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
@@ -171,7 +172,7 @@ export class Queue<T = string> implements AsyncDisposable {
       }
     };
     const subject = `an item in queue ${this.name}`;
-    return waitForCluster(subject, options, () => connectionError(this.#client), next);
+    return waitForOthers(subject, options, () => connectionError(this.#client), next);
   }
 
   /**

@@ -6,7 +6,14 @@ import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
+import {
+  isRetryable,
+  noResponseError,
+  raceAbort,
+  retryDelayMs,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
 type OnError = (error: unknown) => void;
@@ -108,8 +115,10 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
  * const session = await sharedSession(client);
  * session.once("lost", (cause) => console.log("all locks of this process are lost:", cause.message));
  */
-export const sharedSession = (client: Client, options: { readonly signal?: AbortSignal } = {}): Promise<Session> =>
-  sharedSource(client).get(options.signal);
+export const sharedSession = (client: Client, options: WaitOptions = {}): Promise<Session> =>
+  waitForCluster("the shared session", options, noResponseError(client), ({ signal, onError }) =>
+    sharedSource(client).get(signal, onError),
+  );
 
 /** Resolves a recipe's `session` option. */
 export function sessionsOf(client: Client, choice: SessionInit | undefined): Sessions {

@@ -18,6 +18,7 @@ import type { Sessions } from "../session/session-source.ts";
 import { IdempotentWriter } from "./idempotent-writer.ts";
 
 type Stored = KeyValue<Uint8Array> | undefined;
+type Decide = (stored: Stored) => Uint8Array | undefined;
 
 export class AtomicValue {
   readonly name: string;
@@ -46,18 +47,19 @@ export class AtomicValue {
 
   /**
    * Writes the result of `decide` with compare-and-swap, retrying on conflicts. Returns the revision of the write. If
-   * `decide` returns `undefined`, nothing is written and the key's current mod revision is returned.
+   * `decide` returns `undefined`, nothing is written and the key's current mod revision is returned. `onNotApplied` is
+   * called after each write that had no effect.
    *
    * @throws {UnconfirmedError} The outcome of the write could not be determined.
    */
-  change(decide: (stored: Stored) => Uint8Array | undefined, deadline: WaitDeadline): Promise<bigint> {
-    const changing = raceAbort(this.#work, deadline.signal).then(() => this.#change(decide, deadline));
+  change(decide: Decide, deadline: WaitDeadline, onNotApplied?: () => void): Promise<bigint> {
+    const changing = raceAbort(this.#work, deadline.signal).then(() => this.#change(decide, deadline, onNotApplied));
     // Also wait for the previous change: if this caller gives up early, the next one must not overtake it.
-    this.#work = Promise.allSettled([this.#work, changing]);
+    this.#work = Promise.allSettled([this.#work, changing]).then(() => undefined);
     return changing;
   }
 
-  async #change(decide: (stored: Stored) => Uint8Array | undefined, deadline: WaitDeadline): Promise<bigint> {
+  async #change(decide: Decide, deadline: WaitDeadline, onNotApplied?: () => void): Promise<bigint> {
     for (let attempt = 0; ; attempt++) {
       // Back off under contention, so that one of the writers succeeds.
       if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
@@ -74,6 +76,7 @@ export class AtomicValue {
       }
       const revision = await this.#write(stored, next, deadline);
       if (revision !== undefined) return revision;
+      onNotApplied?.();
     }
   }
 

@@ -2,6 +2,7 @@
 
 import { type Client, CodecError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { type Batch, Batcher } from "../internal/batcher.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
@@ -10,12 +11,6 @@ import { AtomicValue } from "./atomic-value.ts";
 export interface ValueOptions {
   /** The session that idempotency keys are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
-}
-
-interface Addition {
-  readonly amount: bigint;
-  readonly resolve: (value: bigint) => void;
-  readonly reject: (error: unknown) => void;
 }
 
 const decoder = new TextDecoder();
@@ -37,13 +32,13 @@ const encoder = new TextEncoder();
  */
 export class Counter {
   readonly #cell: AtomicValue;
-  readonly #waiting: Addition[] = [];
-  #isAdding = false;
+  readonly #batcher: Batcher<bigint, bigint>;
 
   /** Sends no requests. `name` is the counter's key and must not be empty. */
   constructor(client: Client, name: string, options: ValueOptions = {}) {
     checkOptions(options, ["session"], "Counter");
     this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
+    this.#batcher = new Batcher(client, `counter ${name}`, (batch) => this.#addAll(batch));
   }
 
   /** The name given at creation, from which the keys in the store are derived. */
@@ -63,39 +58,27 @@ export class Counter {
 
   /**
    * Adds an integer `amount` (default: 1) and returns the new value. If all amounts are positive, every call returns a
-   * different value. Waits indefinitely while the cluster is unavailable.
+   * different value.
    *
    * @throws {CodecError} The key does not hold a decimal integer.
-   * @throws {UnconfirmedError} The session was lost before the outcome could be determined.
+   * @throws {WaitTimeoutError} `timeout` (default: `"30s"`) elapsed, and nothing was added. `AbortError` if `signal`
+   *   aborted.
+   * @throws {UnconfirmedError} The call or the session ended before the outcome could be determined.
    */
-  add(amount: bigint | number = 1n): Promise<bigint> {
-    return new Promise((resolve, reject) => {
-      this.#waiting.push({ amount: BigInt(amount), resolve, reject });
-      if (!this.#isAdding) void this.#addAll();
-    });
+  async add(amount: bigint | number = 1n, options: WaitOptions = {}): Promise<bigint> {
+    return this.#batcher.add(BigInt(amount), options);
   }
 
-  async #addAll(): Promise<void> {
-    this.#isAdding = true;
-    while (this.#waiting.length > 0) {
-      const together = this.#waiting.splice(0);
-      const sum = together.reduce((total, { amount }) => total + amount, 0n);
-      let before = 0n;
-      try {
-        const add = (stored: { readonly value: Uint8Array } | undefined): Uint8Array => {
-          before = this.#parse(stored?.value);
-          return encoder.encode(String(before + sum));
-        };
-        await this.#cell.withDeadline({}, (deadline) => this.#cell.change(add, deadline));
-        for (const { amount, resolve } of together) {
-          before += amount;
-          resolve(before);
-        }
-      } catch (error) {
-        for (const { reject } of together) reject(error);
-      }
-    }
-    this.#isAdding = false;
+  /** Returns the value after each addition. */
+  async #addAll({ deadline, take, putBack }: Batch<bigint>): Promise<readonly bigint[]> {
+    let values: readonly bigint[] = [];
+    const add = (stored: { readonly value: Uint8Array } | undefined): Uint8Array | undefined => {
+      let value = this.#parse(stored?.value);
+      values = take().map((amount) => (value += amount));
+      return values.length === 0 ? undefined : encoder.encode(String(value));
+    };
+    await this.#cell.change(add, deadline, putBack);
+    return values;
   }
 
   #parse(stored: Uint8Array | undefined): bigint {

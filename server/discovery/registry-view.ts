@@ -157,7 +157,7 @@ export class RegistryView {
     const { signal } = this.#ending;
     let catalog: Catalog;
     try {
-      catalog = await new Registry(client).catalog({ prefix, signal });
+      catalog = await new Registry(client).catalog({ prefix, signal, timeout: Number.POSITIVE_INFINITY });
     } catch (error) {
       if (!signal.aborted) this.#onRefused(error as Error, () => this.#start(client, prefix));
       throw error;

@@ -1,11 +1,13 @@
 // Tests of singleton, once and schedule.
 import assert from "node:assert/strict";
+import { once as nextEvent } from "node:events";
 import { test } from "node:test";
 import {
   LockLostError,
   once,
   openSession,
   RecipeError,
+  type ScheduleContext,
   type ScheduleOptions,
   type SingletonContext,
   schedule,
@@ -161,7 +163,7 @@ eachTarget((world) => {
     const today = Math.floor(Date.now() / dayMs) * dayMs;
     const record = (outcome: string): string => {
       const slot = new Date(today - 3 * dayMs);
-      return JSON.stringify({ slot, outcome, startedAt: slot, by: "somebody" });
+      return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1" });
     };
     const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
       await client.kv.put(prefix + name, record(outcome));
@@ -178,6 +180,107 @@ eachTarget((world) => {
     assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
     assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
     assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
+  });
+
+  test("slots from before a change of pattern or time zone are not run", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const slot = new Date(Date.now() - 2 * 86_400_000);
+    slot.setUTCMinutes(0, 0, 0);
+    const run = { slot, outcome: "done", startedAt: slot, by: "old 1" };
+    // A daily slot that is hours away from the present and from the last run.
+    const pattern = `30 ${(slot.getUTCHours() + 12) % 24} * * *`;
+    const records = {
+      "earlier-version": run,
+      pattern: { ...run, pattern: `0 ${slot.getUTCHours()} * * * UTC`, since: slot },
+      "time-zone": { ...run, pattern: `${pattern} Asia/Tokyo`, since: slot },
+    };
+    for (const [name, record] of Object.entries(records)) {
+      await client.kv.put(prefix + name, JSON.stringify(record));
+      let runs = 0;
+      await using job = schedule(client, prefix + name, pattern, () => runs++, { missed: "all" });
+      await waitFor("the leader's first write", async () => (await client.kv.get(prefix + name))!.version > 1n);
+      await job.close();
+      assert.equal(runs, 0, name);
+      assert.deepEqual((await job.last())?.slot, slot, name);
+    }
+  });
+
+  test("a first slot that passes while no instance is running counts as missed", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}job`;
+    const slot = new Date((Math.floor(Date.now() / 1000) + 3600) * 1000);
+    const pattern = `${slot.getUTCSeconds()} ${slot.getUTCMinutes()} ${slot.getUTCHours()} * * *`;
+    await using first = schedule(client, name, pattern, () => assert.fail("no slot is due"));
+    await waitFor("the record", async () => (await client.kv.get(name)) !== undefined);
+    await first.close();
+    assert.equal(await first.last(), undefined);
+    // Move the first deploy one day into the past.
+    const record = JSON.parse((await client.kv.get(name))!.value);
+    await client.kv.put(name, JSON.stringify({ ...record, since: new Date(Date.parse(record.since) - 86_400_000) }));
+    await using second = schedule(client, name, pattern, () => undefined);
+    const [run] = await nextEvent(second, "run");
+    assert.equal(run.slot.getTime(), slot.getTime() - 86_400_000);
+  });
+
+  test("close() lets a run finish within the grace period and starts no further slot", async () => {
+    const client = await world.connect();
+    const signals: AbortSignal[] = [];
+    let finish!: () => void;
+    const body = ({ signal }: SingletonContext): Promise<void> => {
+      signals.push(signal);
+      return new Promise((resolve) => (finish = resolve));
+    };
+    const job = schedule(client, `${world.prefix()}job`, "* * * * * *", body, { gracePeriod: "5m", missed: "all" });
+    await waitFor("a run", () => signals.length > 0);
+    await assert.rejects(job.close({ timeout: 1100 }), /timed out after 1100 ms waiting for job .* to stop/);
+    assert.equal(signals[0]!.aborted, false);
+    finish();
+    await job.close();
+    assert.equal(signals.length, 1);
+    assert.equal((await job.last())?.outcome, "done");
+  });
+
+  for (const reaction of ["throws", "returns"]) {
+    test(`a run that ${reaction} at the end of the grace period is retried by the next instance`, async () => {
+      const client = await world.connect();
+      const name = `${world.prefix()}job`;
+      const options = { gracePeriod: 10, retryInterrupted: true, missed: "none" } as const;
+      const slots: Date[] = [];
+      const body = async (context: ScheduleContext): Promise<void> => {
+        slots.push(context.slot);
+        await untilAborted(context);
+        if (reaction === "throws") context.signal.throwIfAborted();
+      };
+      const first = schedule(client, name, "* * * * * *", body, options);
+      const failures: unknown[] = [];
+      first.on("failure", (error) => failures.push(error));
+      await waitFor("a run", () => slots.length > 0);
+      await first.close();
+      assert.equal((await first.last())?.outcome, "interrupted");
+      assert.deepEqual(failures, []);
+      await using second = schedule(client, name, "* * * * * *", () => undefined, options);
+      const [run] = await nextEvent(second, "run");
+      assert.deepEqual([run.slot, run.outcome], [slots[0], "done"]);
+    });
+  }
+
+  test("a slot is abandoned after its third crash", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}job`;
+    const slot = new Date(Date.now() - 1000);
+    await client.kv.put(name, JSON.stringify({ slot, outcome: "running", startedAt: slot, by: "old 1" }));
+    let runs = 0;
+    const body = async ({ leadership, signal }: ScheduleContext): Promise<void> => {
+      runs += 1;
+      await client.kv.delete(leadership.key);
+      if (!signal.aborted) await untilAborted({ signal });
+    };
+    await using job = schedule(client, name, "0 0 29 2 *", body, { retryInterrupted: true, restartDelay: 1 });
+    const [error] = await nextEvent(job, "failure");
+    assert.match(String(error), /crashed or lost leadership 3 times/);
+    assert.equal(runs, 2);
+    assert.equal((await job.last())?.outcome, "failed");
   });
 
   test("a failed run is reported and recorded, and an invalid pattern is rejected", async () => {

@@ -6,7 +6,7 @@ import { ownershipChannel } from "../../diagnostics.ts";
 import type { OwnershipKind } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
-import { anySignal, keepProcessAlive, WaitDeadline, type WaitOptions } from "../waiting.ts";
+import { anySignal, keepProcessAlive, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
 import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";
 import type { WaiterSpec } from "./waiter-spec.ts";
@@ -92,7 +92,7 @@ export function tryAcquire(claim: Claim, options: WaitOptions): Promise<Acquired
 
 async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
   const startMs = monotonicMs();
-  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options);
+  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, withDefaultTimeout(options));
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);

@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { type Client, type Codec, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
 import { RecipeError } from "../../errors.ts";
+import { readFromCluster, type WaitOptions } from "../waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;
@@ -114,20 +115,22 @@ export const lenientText: Codec<string> = {
 export async function listContenders(
   client: Client,
   name: string,
-  options: { readonly signal?: AbortSignal | undefined },
+  options: WaitOptions,
 ): Promise<{ readonly revision: bigint; readonly contenders: readonly Contender[] }> {
   const { revision, items } = await listQueue(client, queuePrefix(name), options);
   return { revision, contenders: items.filter((item) => isContender(name, item)).map(toContender) };
 }
 
-const listQueue = (client: Client, prefix: string, { signal }: { readonly signal?: AbortSignal | undefined }) =>
-  client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal });
+const listQueue = (client: Client, prefix: string, options: WaitOptions) =>
+  readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
+    client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal }),
+  );
 
 /** Lists all keys under a prefix at one revision, oldest first, with their holder information. */
 export async function listKeys(
   client: Client,
   prefix: string,
-  options: { readonly signal?: AbortSignal | undefined },
+  options: WaitOptions,
 ): Promise<{
   readonly revision: bigint;
   readonly keys: readonly { readonly info: KeyWithLease; readonly contender: LockContender }[];

@@ -24,7 +24,7 @@ import {
   type OwnershipLostReason,
 } from "../../errors.ts";
 import type { Session, SessionState } from "../../session/session.ts";
-import { cleanupTimeoutMs, raceAbort, retryDelayMs, timeoutSignal } from "../waiting.ts";
+import { cleanupTimeoutMs, retryDelayMs, timeoutSignal, type WaitOptions, waitForCompletion } from "../waiting.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
 
@@ -44,7 +44,7 @@ const watchDelayMs = 50;
 /**
  * Backoff for re-watching the own key. Retries never stop, because read permission can be revoked and granted again.
  */
-const maxWatchPauseMs = 5000;
+const maxWatchBackoffMs = 5000;
 
 /** Base class of {@link HeldLock}, {@link Leadership} and {@link BarrierHandle}. */
 export abstract class Ownership implements AsyncDisposable {
@@ -152,12 +152,10 @@ export abstract class Ownership implements AsyncDisposable {
    * once the server confirms. If ownership was already lost, changes nothing and returns `released: false`. Idempotent.
    *
    * @throws {UnconfirmedError} The server did not respond within 3 s. The delete is retried in the background.
+   * @throws {WaitTimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
    */
-  release(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
-    const releasing = (this.#releasing ??= this.#release());
-    // Avoid an unhandled rejection if every caller has stopped waiting.
-    releasing.catch(() => undefined);
-    return raceAbort(releasing, options.signal);
+  release(options: WaitOptions = {}): Promise<ReleaseResult> {
+    return waitForCompletion(`the release of ${this.name}`, options, (this.#releasing ??= this.#release()));
   }
 
   /** Calls `release()` at the end of an `await using` block. */
@@ -239,7 +237,7 @@ export abstract class Ownership implements AsyncDisposable {
         attempt = 1;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
-        await sleep(retryDelayMs(attempt, maxWatchPauseMs), signal, { ref: false });
+        await sleep(retryDelayMs(attempt, maxWatchBackoffMs), signal, { ref: false });
       }
     }
   }

@@ -1,0 +1,150 @@
+// Combines concurrent calls into one write, while each call keeps its own timeout and signal.
+
+import { AbortError, type Client, toMs } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
+import { maxTimerMs } from "../../sdk/internal/sleep.ts";
+import { WaitTimeoutError } from "../errors.ts";
+import {
+  cleanupTimeoutMs,
+  connectionError,
+  keepProcessAlive,
+  unconfirmedError,
+  WaitDeadline,
+  type WaitOptions,
+  withDefaultTimeout,
+} from "./waiting.ts";
+
+/** The pending items, as seen by the function that writes them. */
+export interface Batch<Item> {
+  /** Expires when no caller is waiting any more. */
+  readonly deadline: WaitDeadline;
+  /**
+   * Returns the pending items in call order, up to the first one that `fits` rejects. Call it immediately before
+   * sending them: from then on, a caller that times out gets `UnconfirmedError`. The result may be empty.
+   */
+  take(fits?: (item: Item) => boolean): readonly Item[];
+  /** Reports that the items taken were not written and never will be. They become pending again. */
+  putBack(): void;
+}
+
+interface Call<Item, Result> {
+  readonly item: Item;
+  readonly resolve: (result: Result) => void;
+  readonly reject: (error: unknown) => void;
+  stopListening: () => void;
+  timer: NodeJS.Timeout | undefined;
+  /** Set if the call timed out or was aborted while its item was being written. */
+  expiry: Error | undefined;
+}
+
+export class Batcher<Item, Result> {
+  readonly #client: Client;
+  readonly #subject: string;
+  readonly #write: (batch: Batch<Item>) => Promise<readonly Result[]>;
+  /** The unsettled calls, in call order. */
+  readonly #calls = new Set<Call<Item, Result>>();
+  #taken = new Set<Call<Item, Result>>();
+  #current: { readonly deadline: WaitDeadline; readonly abandoned: AbortController } | undefined;
+
+  /**
+   * `write` takes and writes one batch, and returns a result for each item that it took. If it throws, the calls that it
+   * took are rejected, or all calls if it took none. `subject` completes the phrase "waiting for ...".
+   */
+  constructor(client: Client, subject: string, write: (batch: Batch<Item>) => Promise<readonly Result[]>) {
+    this.#client = client;
+    this.#subject = subject;
+    this.#write = write;
+  }
+
+  /**
+   * Resolves with the item's result once it is written.
+   *
+   * @throws {WaitTimeoutError} `timeout` elapsed, and the item will not be written. `AbortError` if `signal` aborted.
+   * @throws {UnconfirmedError} The item may have been written.
+   */
+  add(item: Item, options: WaitOptions): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const { signal, timeout } = withDefaultTimeout(options);
+      const timeoutMs = toMs(timeout, "timeout");
+      const abortError = (): Error => new AbortError("aborted by the caller", { cause: signal?.reason });
+      if (signal?.aborted) throw abortError();
+      const onTimeout = (): void => {
+        const cause = this.#current?.deadline.lastError ?? new Error("no response from the cluster");
+        this.#expire(call, new WaitTimeoutError(this.#subject, timeoutMs, cause));
+      };
+      const call: Call<Item, Result> = {
+        item,
+        resolve,
+        reject,
+        stopListening: onAbort(signal, () => this.#expire(call, abortError())),
+        timer: timeoutMs > maxTimerMs ? undefined : setTimeout(onTimeout, timeoutMs),
+        expiry: undefined,
+      };
+      this.#calls.add(call);
+      if (this.#current === undefined) void keepProcessAlive(this.#run());
+    });
+  }
+
+  async #run(): Promise<void> {
+    while (this.#calls.size > 0) {
+      const abandoned = new AbortController();
+      const { signal } = abandoned;
+      const deadline = new WaitDeadline(this.#subject, { signal }, () => connectionError(this.#client));
+      this.#current = { deadline, abandoned };
+      try {
+        const results = await this.#write({
+          deadline,
+          take: (fits) => this.#take(fits),
+          putBack: () => this.#putBack(),
+        });
+        for (const [index, call] of [...this.#taken].entries()) this.#remove(call).resolve(results[index]!);
+      } catch (error) {
+        // Calls made after the write was abandoned are not affected by its failure.
+        const failed = this.#taken.size > 0 || signal.aborted ? this.#taken : this.#calls;
+        for (const call of failed) this.#remove(call).reject(error);
+      } finally {
+        this.#taken = new Set();
+        deadline.dispose();
+      }
+    }
+    this.#current = undefined;
+  }
+
+  #take(fits: (item: Item) => boolean = () => true): readonly Item[] {
+    this.#putBack();
+    for (const call of this.#current?.abandoned.signal.aborted ? [] : this.#calls) {
+      if (!fits(call.item)) break;
+      this.#taken.add(call);
+    }
+    return [...this.#taken].map(({ item }) => item);
+  }
+
+  #putBack(): void {
+    for (const call of this.#taken) if (call.expiry !== undefined) this.#giveUp(call, call.expiry);
+    this.#taken = new Set();
+  }
+
+  #expire(call: Call<Item, Result>, error: Error): void {
+    if (!this.#taken.has(call)) {
+      this.#giveUp(call, error);
+      return;
+    }
+    // The write continues for the other calls. Its outcome is usually known within the cleanup time.
+    call.stopListening();
+    clearTimeout(call.timer);
+    call.expiry = error;
+    call.timer = setTimeout(() => this.#giveUp(call, unconfirmedError(error.message, error)), cleanupTimeoutMs);
+  }
+
+  #giveUp(call: Call<Item, Result>, error: Error): void {
+    this.#remove(call).reject(error);
+    if (this.#calls.size === 0) this.#current?.abandoned.abort();
+  }
+
+  #remove(call: Call<Item, Result>): Call<Item, Result> {
+    call.stopListening();
+    clearTimeout(call.timer);
+    this.#calls.delete(call);
+    return call;
+  }
+}

@@ -1,0 +1,134 @@
+// Every recipe call that waits takes `timeout` and `signal`.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  acquireAll,
+  Barrier,
+  Counter,
+  DoubleBarrier,
+  Election,
+  Group,
+  Locks,
+  Mutex,
+  once,
+  ReadWriteLock,
+  Semaphore,
+  SharedValue,
+  schedule,
+  sharedSession,
+  type WaitOptions,
+} from "../../recipes/index.ts";
+import { type Client, connect } from "../../sdk/index.ts";
+import { rejection } from "../sdk/harness.ts";
+import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
+
+type Calls = { readonly [name: string]: (client: Client, options: WaitOptions) => Promise<unknown> };
+
+const waitsForCluster: Calls = {
+  "Mutex.tryAcquire": (client, options) => new Mutex(client, "n").tryAcquire(options),
+  "Mutex.inspect": (client, options) => new Mutex(client, "n").inspect(options),
+  "Locks.tryAcquire": (client, options) => new Locks(client).tryAcquire("n", options),
+  "Locks.inspect": (client, options) => new Locks(client).inspect("n", options),
+  "ReadWriteLock.inspect": (client, options) => new ReadWriteLock(client, "n").inspect(options),
+  "Semaphore.inspect": (client, options) => new Semaphore(client, "n", { permits: 2 }).inspect(options),
+  "Election.leader": (client, options) => new Election(client, "n").leader(options),
+  "Barrier.hold": (client, options) => new Barrier(client, "n").hold(options),
+  "Barrier.release": (client, options) => new Barrier(client, "n").release(options),
+  "Barrier.isHeld": (client, options) => new Barrier(client, "n").isHeld(options),
+  "Counter.get": (client, options) => new Counter(client, "n").get(options),
+  "Counter.add": (client, options) => new Counter(client, "n").add(1, options),
+  "SharedValue.get": (client, options) => new SharedValue(client, "n").get(options),
+  "SharedValue.set": (client, options) => new SharedValue(client, "n").set("v", options),
+  "Group.members": (client, options) => new Group(client, "n").members(options),
+  once: (client, options) => once(client, "n", () => undefined, options),
+  sharedSession: (client, options) => sharedSession(client, options),
+  "Schedule.last": async (client, options) => {
+    const job = schedule(client, "n", "0 3 * * *", () => undefined);
+    await job.close();
+    return job.last(options);
+  },
+};
+
+const waitsForOthers: Calls = {
+  "Mutex.acquire": (client, options) => new Mutex(client, "n").acquire(options),
+  acquireAll: (client, options) => acquireAll([new Mutex(client, "n")], options),
+  "Election.campaign": (client, options) => new Election(client, "n").campaign("v", options),
+  "Barrier.wait": (client, options) => new Barrier(client, "n").wait(options),
+  "DoubleBarrier.enter": (client, options) => new DoubleBarrier(client, "n", { count: 2 }).enter(options),
+};
+
+const unreachable = (): Promise<Client> => connect({ endpoints: "http://127.0.0.1:1", lazy: true });
+
+test("every call honors its timeout and signal while the cluster is unavailable", async () => {
+  await using client = await unreachable();
+  await Promise.all(
+    Object.entries({ ...waitsForCluster, ...waitsForOthers }).map(async ([name, call]) => {
+      await assert.rejects(call(client, { timeout: 20 }), { code: "WAIT_TIMEOUT", outcome: "notApplied" }, name);
+      await assert.rejects(call(client, { signal: AbortSignal.timeout(20) }), { name: "AbortError" }, name);
+      await assert.rejects(call(client, { signal: AbortSignal.abort() }), { name: "AbortError" }, name);
+    }),
+  );
+});
+
+test("only calls that wait for the cluster time out by default", async (t) => {
+  await using client = await unreachable();
+  const stop = new AbortController();
+  const start = (calls: Calls) =>
+    Object.entries(calls).map(([name, call]) => ({ name, error: rejection(call(client, { signal: stop.signal })) }));
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const [limited, unlimited] = [start(waitsForCluster), start(waitsForOthers)];
+  await new Promise(setImmediate);
+  t.mock.timers.tick(30_000);
+  await new Promise(setImmediate);
+  t.mock.timers.tick(3000);
+  await new Promise(setImmediate);
+  for (const { name, error } of unlimited) assert.equal(await isSettled(error), false, name);
+  stop.abort();
+  t.mock.timers.reset();
+  for (const { name, error } of limited) assert.match(String(await error), /timed out after 30000 ms/, name);
+  await Promise.all(unlimited.map(({ error }) => error));
+});
+
+eachTarget((world) => {
+  test("an addition that times out in a batch neither affects the others nor misreports its outcome", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const counter = new Counter(proxied.client, `${world.prefix()}counter`);
+    await counter.add(1);
+    proxied.proxy.blackhole("toClient");
+    const sent = rejection(counter.add(10, { timeout: 200 }));
+    await new Promise(setImmediate);
+    const pending = rejection(counter.add(100, { timeout: 1 }));
+    const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
+    assert.match(String(await pending), /WaitTimeoutError/);
+    assert.match(String(await sent), /UnconfirmedError.*may have been applied/);
+    proxied.proxy.heal();
+    assert.equal(await unlimited, 1011n);
+  });
+
+  test("a proclamation that times out behind another one is never written", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const election = new Election(proxied.client, `${world.prefix()}election`, { session: { ttl: "120s" } });
+    await using leadership = await election.campaign("a");
+    proxied.proxy.blackhole("toClient");
+    const first = leadership.proclaim("b");
+    await assert.rejects(leadership.proclaim("c", { timeout: 1 }), { code: "WAIT_TIMEOUT" });
+    proxied.proxy.heal();
+    await first;
+    assert.equal((await election.leader())?.value, "b");
+  });
+
+  test("previousPermits changes the limit of a semaphore while it is in use", async () => {
+    const name = `${world.prefix()}semaphore`;
+    const old = new Semaphore(await world.connect(), name, { permits: 1 });
+    const client = await world.connect();
+    await using first = await old.acquire();
+    await assert.rejects(new Semaphore(client, name, { permits: 2 }).acquire(), /pass previousPermits: 1/);
+    const resized = new Semaphore(client, name, { permits: 2, previousPermits: 1 });
+    await using second = await resized.acquire();
+    assert.equal(await resized.tryAcquire(), undefined);
+    await first.release();
+    assert.equal(await old.tryAcquire(), undefined);
+    await second.release();
+    await (await old.acquire()).release();
+  });
+});
