@@ -2,7 +2,6 @@
 // permission hard to find when a recipe issues the request.
 
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { keyText, prefixEnd } from "../keys/keys.ts";
 import { kvMethods } from "./methods.ts";
 
 interface Keys {
@@ -57,10 +56,12 @@ function describe(accesses: readonly Access[]): string {
 }
 
 function describeRange({ key, rangeEnd }: Keys): string {
-  const quote = (bytes: Uint8Array): string => JSON.stringify(keyText(bytes));
+  const quote = (bytes: Uint8Array): string => JSON.stringify(Buffer.from(bytes).toString());
   const isZero = (bytes: Uint8Array): boolean => bytes.length === 1 && bytes[0] === 0;
   if (rangeEnd === undefined || rangeEnd.length === 0) return `key ${quote(key)}`;
   if (isZero(rangeEnd)) return isZero(key) ? "all keys" : `all keys from ${quote(key)}`;
-  if (Buffer.compare(prefixEnd(key), rangeEnd) === 0) return `prefix ${quote(key)}`;
-  return `range [${quote(key)}, ${quote(rangeEnd)})`;
+  const prefixEnd = Uint8Array.from(key, (byte, index) => (index === key.length - 1 ? byte + 1 : byte));
+  return Buffer.compare(prefixEnd, rangeEnd) === 0
+    ? `prefix ${quote(key)}`
+    : `range [${quote(key)}, ${quote(rangeEnd)})`;
 }
