@@ -34,6 +34,7 @@ export type {
   WatchDiagnostics,
 } from "./diagnostics.ts";
 export { type Duration, type DurationString, toMs } from "./duration.ts";
+export { clientOptionsFromEnv } from "./environment.ts";
 export {
   AbortError,
   AuthError,

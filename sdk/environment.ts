@@ -1,0 +1,83 @@
+// Reads connection settings from the environment variables of the command line client.
+import { InvalidArgumentError } from "./errors.ts";
+import type { ClientOptions, TlsOptions } from "./options.ts";
+
+/** Returns the value of `QUORATECTL_<name>` or `ETCDCTL_<name>`; `undefined` if both are unset or empty. */
+type Read = (name: string) => string | undefined;
+
+/**
+ * Returns client options from the variables that `quorate` and `etcdctl` read. Each has the prefix `QUORATECTL_` or,
+ * with lower precedence, `ETCDCTL_`. An empty variable counts as unset.
+ *
+ * | Variable | Meaning |
+ * |---|---|
+ * | `ENDPOINTS` | Comma-separated client URLs. Default: `127.0.0.1:2379`. |
+ * | `USER`, `PASSWORD` | Credentials. `USER` may also be `username:password`. |
+ * | `AUTH_JWT_TOKEN` | A token, instead of credentials. |
+ * | `CACERT`, `CERT`, `KEY` | Paths of PEM files, which are read again for each new connection. |
+ * | `INSECURE_TRANSPORT` | `false` uses TLS for endpoints without a scheme, as any other TLS setting does. |
+ * | `INSECURE_SKIP_TLS_VERIFY` | `true` accepts any server certificate: for tests only. |
+ *
+ * @param overrides Options that take precedence. `credentials` or `token` replaces all three auth variables, and `tls`
+ *   all TLS files.
+ * @param env Default: `process.env`.
+ * @throws {InvalidArgumentError} The variables are incomplete or contradictory, or the endpoints would have to come
+ *   from `DISCOVERY_SRV`, which only the command line supports.
+ *
+ * @example
+ * await using client = await connect(clientOptionsFromEnv({ requestTimeout: "5s" }));
+ */
+export function clientOptionsFromEnv(
+  overrides: Partial<ClientOptions> = {},
+  env: { readonly [name: string]: string | undefined } = process.env,
+): ClientOptions {
+  const read: Read = (name) => env[`QUORATECTL_${name}`] || env[`ETCDCTL_${name}`] || undefined;
+  if (overrides.endpoints === undefined && read("DISCOVERY_SRV") !== undefined) {
+    throw invalid("DISCOVERY_SRV", "the SDK does not read SRV records; unset it and set QUORATECTL_ENDPOINTS");
+  }
+  const tls = overrides.tls ?? readTlsOptions(read);
+  const isTls = tls !== undefined || readBoolean(read, "INSECURE_TRANSPORT") === false;
+  const given = overrides.endpoints ?? read("ENDPOINTS") ?? "127.0.0.1:2379";
+  const endpoints = (typeof given === "string" ? given.split(",") : given)
+    .map((endpoint) => endpoint.trim())
+    .map((endpoint) => (isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint));
+  const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
+  return { ...overrides, ...(hasAuth ? {} : readAuth(read)), ...(tls === undefined ? {} : { tls }), endpoints };
+}
+
+function readAuth(read: Read): Pick<ClientOptions, "credentials" | "token"> {
+  const [user, password, token] = [read("USER"), read("PASSWORD"), read("AUTH_JWT_TOKEN")];
+  if (user === undefined) {
+    if (password !== undefined) throw invalid("PASSWORD", "it requires QUORATECTL_USER");
+    return token === undefined ? {} : { token };
+  }
+  if (token !== undefined) throw invalid("AUTH_JWT_TOKEN", "it cannot be combined with QUORATECTL_USER");
+  if (password !== undefined) return { credentials: { username: user, password } };
+  const colon = user.indexOf(":");
+  if (colon < 0) throw invalid("USER", "missing password; set QUORATECTL_PASSWORD");
+  return { credentials: { username: user.slice(0, colon), password: user.slice(colon + 1) } };
+}
+
+function readTlsOptions(read: Read): TlsOptions | undefined {
+  const [caFile, certFile, keyFile] = [read("CACERT"), read("CERT"), read("KEY")];
+  if ((certFile === undefined) !== (keyFile === undefined)) {
+    throw invalid("CERT", "it must be set together with QUORATECTL_KEY");
+  }
+  const tls = {
+    ...(caFile === undefined ? {} : { caFile }),
+    ...(certFile === undefined || keyFile === undefined ? {} : { certFile, keyFile }),
+    ...(readBoolean(read, "INSECURE_SKIP_TLS_VERIFY") ? { rejectUnauthorized: false } : {}),
+  };
+  return Object.keys(tls).length === 0 ? undefined : tls;
+}
+
+/** Accepts the spellings of Go's `strconv.ParseBool`, as `etcdctl` does. */
+function readBoolean(read: Read, name: string): boolean | undefined {
+  const value = read(name);
+  if (value === undefined) return undefined;
+  if (/^(1|t|true|0|f|false)$/i.test(value)) return /^[1t]/i.test(value);
+  throw invalid(name, `expected true or false, got ${JSON.stringify(value)}`);
+}
+
+const invalid = (name: string, cause: string): InvalidArgumentError =>
+  new InvalidArgumentError(`invalid QUORATECTL_${name} or ETCDCTL_${name}: ${cause}`);
