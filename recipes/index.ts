@@ -99,7 +99,6 @@ export {
   gracefulShutdown,
   type ShutdownHandle,
   type ShutdownOptions,
-  type StoppableServer,
 } from "./registry/graceful-shutdown.ts";
 export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
 export type { HealthCheck } from "./registry/health-probe.ts";
@@ -138,6 +137,7 @@ export {
   type ServiceSummary,
   type ServicesChange,
 } from "./registry/service-list.ts";
+export type { Stoppable } from "./registry/stoppable.ts";
 export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
 export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
 export { collectMetrics, type MetricsOptions, type PrometheusModule } from "./telemetry/metrics.ts";

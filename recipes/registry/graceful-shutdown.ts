@@ -1,22 +1,16 @@
 // Graceful shutdown of a service: deregister, stop accepting connections, finish in-flight requests, then close the
 // remaining resources. It works without the cluster and is bounded by a grace period.
 
-import { Server as HttpServer } from "node:http";
-import { Server as HttpsServer } from "node:https";
-import { type Duration, toMs } from "../../sdk/index.ts";
+import { setImmediate } from "node:timers/promises";
+import { Client, type Duration, toMs } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
-import { reasonOf } from "../errors.ts";
 import type { Registration } from "./registration.ts";
+import { pendingSteps, ShutdownStep, type Stoppable, tracked, warnOfShutdown } from "./stoppable.ts";
 
-/** Interval at which idle connections are closed once their server has stopped. */
-const idleMs = 100;
-
-/** A server from `node:http`, `node:https` or `node:net`. */
-export interface StoppableServer {
-  /** Stops accepting connections, and calls back when the open ones have ended. */
-  close(onClosed: (error?: Error) => void): unknown;
-}
+export const defaultDrainDelay = "2s";
+/** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
+const progressAfterMs = 8000;
 
 /** Options of {@link gracefulShutdown}. */
 export interface ShutdownOptions {
@@ -25,15 +19,15 @@ export interface ShutdownOptions {
   /** Delay between deregistration and stopping the servers, so that clients can notice. Default: `"2s"`. */
   readonly drainDelay?: Duration;
   /**
-   * Servers to stop after the delay. They stop accepting connections and finish in-flight requests. Pass a function for
-   * other servers, such as gRPC's: `() => promisify(server.tryShutdown.bind(server))()`.
+   * Servers and workers to stop concurrently after the delay: HTTP and gRPC servers, NestJS and Fastify apps, queue
+   * consumers, schedules and singletons. They stop accepting work and finish what is in flight.
    */
-  readonly servers?: readonly (StoppableServer | (() => unknown))[];
-  /** Resources to close last, in order, such as a database pool and the client. */
-  readonly resources?: readonly (AsyncDisposable | (() => unknown))[];
+  readonly servers?: readonly Stoppable[];
+  /** Resources to close afterwards, in order, such as a database pool. A {@link Client} is always closed last. */
+  readonly resources?: readonly Stoppable[];
   /**
-   * Time limit of the whole shutdown, after which the process exits with code 1. Default: `"25s"`, below the 30 s after
-   * which Kubernetes sends SIGKILL.
+   * Time limit of the whole shutdown, after which the process reports the pending steps and exits with code 1.
+   * Default: `"25s"`, below the 30 s after which Kubernetes sends SIGKILL.
    */
   readonly gracePeriod?: Duration;
   /** Signals that start the shutdown. Default: `SIGTERM` and `SIGINT`. */
@@ -56,6 +50,8 @@ export interface ShutdownHandle extends Disposable {
  * A failed step is reported as a process warning and sets the exit code to 1. An unreachable cluster causes a warning,
  * but does not interrupt requests or change the exit code.
  *
+ * @throws {InvalidArgumentError} An entry of `servers` or `resources` is not {@link Stoppable}.
+ *
  * @example
  * import { createServer } from "node:http";
  * const server = createServer(handle).listen(8443);
@@ -69,28 +65,35 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     "gracefulShutdown",
   );
   const { signals = ["SIGTERM", "SIGINT"], exit = (code) => process.exit(code) } = options;
-  const waitMs = toMs(options.drainDelay ?? "2s", "drainDelay");
-  const limitMs = toMs(options.gracePeriod ?? "25s", "gracePeriod");
-  const begun = new AbortController();
-  let ending: Promise<number> | undefined;
-  const end = async (): Promise<number> => {
-    begun.abort();
-    const done = new AbortController();
-    const late = sleep(limitMs, done.signal).then(() => {
-      if (!done.signal.aborted) warn(`shutdown did not finish within the grace period of ${limitMs} ms`);
-      return 1;
-    });
-    const code = await Promise.race([runShutdown(options, waitMs), late]);
-    done.abort();
+  const drainDelayMs = toMs(options.drainDelay ?? defaultDrainDelay, "drainDelay");
+  const gracePeriodMs = toMs(options.gracePeriod ?? "25s", "gracePeriod");
+  const servers = (options.servers ?? []).map((server, index) => new ShutdownStep(server, `servers[${index}]`));
+  const resources = (options.resources ?? [])
+    .map((target, index) => ({ target, step: new ShutdownStep(target, `resources[${index}]`) }))
+    // Other resources may need the client to finish their work.
+    .sort((a, b) => Number(a.target instanceof Client) - Number(b.target instanceof Client))
+    .map(({ step }) => step);
+  const started = new AbortController();
+  let result: Promise<number> | undefined;
+  const run = async (): Promise<number> => {
+    started.abort();
+    const finished = new AbortController();
+    const code = await Promise.race([
+      runSteps(options.registrations ?? [], drainDelayMs, servers, resources),
+      enforceGracePeriod(gracePeriodMs, finished.signal),
+    ]);
+    finished.abort();
+    // Node.js prints warnings on a later tick, so exiting now would discard them.
+    await setImmediate();
     exit(code);
     return code;
   };
-  const shutdown = (): Promise<number> => (ending ??= end());
+  const shutdown = (): Promise<number> => (result ??= run());
   // A second signal forces an immediate exit.
-  const onSignal = (): void => (ending === undefined ? void shutdown() : exit(1));
+  const onSignal = (): void => (result === undefined ? void shutdown() : exit(1));
   for (const name of signals) process.on(name, onSignal);
   return {
-    signal: begun.signal,
+    signal: started.signal,
     shutdown,
     [Symbol.dispose]: () => {
       for (const name of signals) process.off(name, onSignal);
@@ -98,55 +101,35 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   };
 }
 
-async function runShutdown(options: ShutdownOptions, waitMs: number): Promise<number> {
-  const { registrations = [], servers = [], resources = [] } = options;
-  let code = 0;
-  const step = async (what: string, work: () => unknown): Promise<void> => {
-    try {
-      await work();
-    } catch (error) {
-      code = 1;
-      warn(`failed to close ${what}: ${reasonOf(error)}`);
-    }
-  };
-  for (const server of servers) if (typeof server !== "function") letConnectionsEnd(server);
-  const removals = await Promise.all(registrations.map((registration) => registration.drain({ drainDelay: waitMs })));
-  for (const removal of removals) if (!removal.removed) warn(removal.error.message);
-  // Unconfirmed removals continue in the background; do not wait for them a second time.
-  const removed = registrations.filter((_, index) => removals[index]!.removed);
-  await Promise.all(
-    servers.map((server) => step("a server", typeof server === "function" ? server : () => closed(server))),
-  );
-  await Promise.all(removed.map((registration) => registration.close()));
-  for (const last of resources) {
-    await step("a resource", typeof last === "function" ? last : () => last[Symbol.asyncDispose]());
-  }
-  return code;
+async function runSteps(
+  registrations: readonly Registration[],
+  drainDelayMs: number,
+  servers: readonly ShutdownStep[],
+  resources: readonly ShutdownStep[],
+): Promise<number> {
+  for (const server of servers) server.prepare();
+  await Promise.all(registrations.map((registration) => deregister(registration, drainDelayMs)));
+  const results = await Promise.all(servers.map((server) => server.run()));
+  for (const resource of resources) results.push(await resource.run());
+  return results.includes(false) ? 1 : 0;
 }
 
-const isHttp = (server: StoppableServer): server is HttpServer | HttpsServer =>
-  server instanceof HttpServer || server instanceof HttpsServer;
+/** Removes an instance for good, and gives its callers `drainDelayMs` to notice. Warns if that is not confirmed. */
+export async function deregister(registration: Registration, drainDelayMs: number): Promise<void> {
+  // Unlike a drain, closing cannot be undone by a resume request that arrives during the shutdown.
+  const removal = await tracked(`the deregistration of ${registration.service}`, registration.close());
+  if (!removal.removed) warnOfShutdown(removal.error.message);
+  await tracked(`the drain delay of ${drainDelayMs} ms`, sleep(drainDelayMs));
+}
 
-/**
- * Sets `Connection: close` on responses. Otherwise keep-alive connections would keep sending requests after `close()`.
- */
-function letConnectionsEnd(server: StoppableServer): void {
-  if (!isHttp(server)) return;
-  server.prependListener("request", (_, response) => {
-    if (!response.headersSent) response.setHeader("connection", "close");
+/** Resolves with exit code 1 when the grace period ends, or when `finished` aborts. */
+async function enforceGracePeriod(gracePeriodMs: number, finished: AbortSignal): Promise<number> {
+  const waiting = (): string => `still waiting for ${pendingSteps().join(", ")}`;
+  void sleep(progressAfterMs, finished).then(() => {
+    if (!finished.aborted) warnOfShutdown(`shutdown is ${waiting()}`);
   });
+  await sleep(gracePeriodMs, finished);
+  if (!finished.aborted)
+    warnOfShutdown(`failed to shut down within the grace period of ${gracePeriodMs} ms: ${waiting()}`);
+  return 1;
 }
-
-async function closed(server: StoppableServer): Promise<void> {
-  // Responses to requests that started before the shutdown leave their connections open.
-  const sweeping = setInterval(() => isHttp(server) && server.closeIdleConnections(), idleMs);
-  try {
-    await new Promise<void>((resolve, reject) => {
-      server.close((error) => (error === undefined ? resolve() : reject(error)));
-    });
-  } finally {
-    clearInterval(sweeping);
-  }
-}
-
-const warn = (text: string): void => process.emitWarning(text, "QuorateShutdownWarning");

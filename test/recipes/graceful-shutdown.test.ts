@@ -2,18 +2,70 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { connect as connectHttp2 } from "node:http2";
+import { connect as connectTcp } from "node:net";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { gracefulShutdown } from "../../recipes/index.ts";
+import { pathToFileURL } from "node:url";
+import express from "express";
+import { createChannel, createClient } from "nice-grpc";
+import { gracefulShutdown, Queue } from "../../recipes/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
-import { launchNode } from "../support/process.ts";
+import { launchNode, run } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { waitFor } from "../support/wait.ts";
+import { call } from "./bytes-method.ts";
 import { eachTarget } from "./support.ts";
 
 const program = join(repositoryRoot, "dist", "test", "recipes", "orderly-service.js");
 
+const isRefused = (port: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    const socket = connectTcp(port, "127.0.0.1", () => {
+      socket.destroy();
+      resolve(false);
+    });
+    socket.on("error", () => resolve(true));
+  });
+
 eachTarget((world) => {
+  test("Nest, Fastify, HTTP/2 and gRPC servers and a consumer finish their work, and the process exits with 0", async (t) => {
+    const queue = new Queue(await world.connect(), `${world.prefix()}q`);
+    const args = [join(program, "..", "shutdown-kinds.js"), world.server.endpoint, queue.name];
+    await using instance = launchNode(args, { ipc: true });
+    const messages: unknown[] = [];
+    instance.child.on("message", (message) => messages.push(message));
+    await waitFor("the servers listen", () => messages.length > 0 || !instance.isRunning, 120_000);
+    assert(instance.isRunning, instance.output);
+    const ports = messages[0] as Record<"nest" | "fastify" | "http2" | "grpc" | "nice", number>;
+    // All connections stay open, as those of real callers do.
+    const session = connectHttp2(`http://127.0.0.1:${ports.http2}`);
+    const channels = [ports.grpc, ports.nice].map((port) => createChannel(`127.0.0.1:${port}`));
+    t.after(() => [session, ...channels].map((connection) => connection.close()));
+    const responses = Promise.all([
+      ...[ports.nest, ports.fastify].map(async (port) => (await fetch(`http://127.0.0.1:${port}`)).text()),
+      text(session.request()),
+      ...channels.map(async (channel) => String(await createClient({ call }, channel).call(Buffer.alloc(0)))),
+    ]);
+    await queue.add("job");
+    await waitFor("all work has started", () => messages.length === 7);
+    instance.signal("SIGTERM");
+    for (const [kind, port] of Object.entries(ports)) await waitFor(`${kind} stops listening`, () => isRefused(port));
+    instance.child.send("finish");
+    assert.deepEqual(await responses, ["nest", "fastify", "http2", "grpc", "nice"]);
+    assert.deepEqual(await instance.closed, [0, null], instance.output);
+    assert.deepEqual(instance.stdout.trim().split("\n"), [
+      "closed function while the client is connected",
+      "closed callback function",
+      "closed callback method",
+      "closed promise method",
+      "closed disposable",
+    ]);
+    const { ready, claimed, delayed } = await queue.inspect();
+    assert.deepEqual([ready, claimed, delayed], [0, 0, 0]);
+  });
+
   for (const isAway of [false, true]) {
     test(`an in-flight request completes before exit${isAway ? " while the cluster is unavailable" : ""}`, async () => {
       const direct = await world.connect();
@@ -70,12 +122,28 @@ test("shutdown runs once, reports failed steps, continues and respects the grace
     assert.deepEqual([codes, done, server.listening], [[1], ["released"], false]);
     using endless = gracefulShutdown({ servers: [() => new Promise(() => undefined)], gracePeriod: 20, exit });
     assert.equal(await endless.shutdown(), 1);
-    await waitFor("both are told", () => warnings.length === 2);
+    await waitFor("both warnings are emitted", () => warnings.length === 2);
     assert.match(
       warnings.join("\n"),
-      /failed to close a server: stuck\nshutdown did not finish within the grace period of 20 ms/,
+      /failed to stop servers\[1\] \(failing\): stuck\nfailed to shut down within the grace period of 20 ms/,
     );
   } finally {
     process.off("warning", onWarning);
   }
+});
+
+test("a timeout prints what is pending before the process exits", async () => {
+  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "registry", "graceful-shutdown.js"));
+  const script = `
+    const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
+    class Mailer { name = "outbox"; close() { return new Promise(() => {}); } }
+    gracefulShutdown({ servers: [() => {}, new Mailer()], gracePeriod: 20 }).shutdown();`;
+  const { status, stderr } = await run(process.execPath, ["--input-type=module", "-e", script]);
+  assert.equal(status, 1);
+  assert.match(stderr, /grace period of 20 ms: still waiting for servers\[1\] \(Mailer outbox\)\n/);
+});
+
+test("an object that cannot be stopped is rejected at once, not at shutdown", () => {
+  assert.throws(() => gracefulShutdown({ resources: [{} as never] }), /invalid resources\[0\]: expected a function/);
+  assert.throws(() => gracefulShutdown({ servers: [express() as never] }), /pass the server that app.listen\(\)/);
 });

@@ -1,0 +1,174 @@
+// Stops servers, workers and resources, whichever convention they follow, and tracks the pending ones so that a
+// shutdown timeout can name them.
+
+import type { Server as HttpServer, ServerResponse } from "node:http";
+import type { Http2Session } from "node:http2";
+import { Server as NetServer } from "node:net";
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import { reasonOf } from "../errors.ts";
+
+/**
+ * Something that {@link gracefulShutdown} can stop. The first form that matches is used:
+ * 1. A function.
+ * 2. A server from `node:http`, `node:https`, `node:http2` or `node:net`.
+ * 3. An `AsyncDisposable`, such as a Fastify app, a queue consumer, a schedule or a client.
+ * 4. An object with `tryShutdown` (grpc-js), `close` (a NestJS app) or `shutdown` (nice-grpc).
+ * 5. A `Disposable`.
+ *
+ * A function or method that declares a parameter and is not `async` receives a Node-style callback. It has finished
+ * when it calls the callback or the promise that it returns settles.
+ */
+export type Stoppable =
+  | ((done: (error?: unknown) => void) => unknown)
+  | AsyncDisposable
+  | Disposable
+  | { readonly close: (done: never) => unknown }
+  | { readonly tryShutdown: (done: never) => unknown }
+  | { readonly shutdown: (done: never) => unknown };
+
+/** Interval at which idle connections are closed once their server has stopped. */
+const idleSweepMs = 100;
+const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", Symbol.dispose] as const;
+
+/** The steps in progress. Shared by the process, because a step can run inside a framework that another step closes. */
+const pending = new Set<{ readonly label: string }>();
+
+export const pendingSteps = (): readonly string[] => [...pending].map(({ label }) => label);
+
+export const warnOfShutdown = (message: string): void => process.emitWarning(message, "QuorateShutdownWarning");
+
+/** Lists `label` in {@link pendingSteps} until `work` settles. */
+export async function tracked<T>(label: string, work: Promise<T>): Promise<T> {
+  const step = { label };
+  pending.add(step);
+  try {
+    return await work;
+  } finally {
+    pending.delete(step);
+  }
+}
+
+/** The shutdown of one {@link Stoppable}. */
+export class ShutdownStep {
+  readonly #label: string;
+  readonly #stop: () => Promise<unknown>;
+  readonly #connections: Connections | undefined;
+
+  /**
+   * @param position Where the caller listed `target`, such as `servers[0]`.
+   * @throws {InvalidArgumentError} `target` follows no known convention.
+   */
+  constructor(target: Stoppable, position: string) {
+    this.#stop = stopFunctionOf(target, position);
+    const description = describe(target);
+    this.#label = description === "" ? position : `${position} (${description})`;
+    const server = serverOf(target);
+    this.#connections = server === undefined ? undefined : new Connections(server);
+  }
+
+  /** Makes callers drop their keep-alive connections. Requests are still served. */
+  prepare(): void {
+    this.#connections?.disableKeepAlive();
+  }
+
+  /** Stops the target. Resolves with `false`, after a process warning, if that fails. */
+  async run(): Promise<boolean> {
+    this.#connections?.closeWhenIdle();
+    try {
+      await tracked(this.#label, this.#stop());
+      return true;
+    } catch (error) {
+      warnOfShutdown(`failed to stop ${this.#label}: ${reasonOf(error)}`);
+      return false;
+    }
+  }
+}
+
+/** Ends the long-lived connections of a server, for which `server.close()` would wait. */
+export class Connections {
+  readonly #server: NetServer & Partial<Pick<HttpServer, "closeIdleConnections">>;
+  readonly #sessions = new Set<Http2Session>();
+
+  constructor(server: NetServer) {
+    this.#server = server;
+    // Before Node.js 24, an HTTP/2 server does not close its sessions, and no version lists them.
+    server.on("session", (session: Http2Session) => {
+      this.#sessions.add(session);
+      session.once("close", () => this.#sessions.delete(session));
+    });
+  }
+
+  /** Sets `Connection: close` on HTTP/1 responses. Otherwise callers would keep sending requests after `close()`. */
+  disableKeepAlive(): void {
+    this.#server.prependListener("request", (request: { httpVersionMajor: number }, response: ServerResponse) => {
+      if (request.httpVersionMajor === 1 && !response.headersSent) response.setHeader("connection", "close");
+    });
+  }
+
+  /** Once the server has stopped listening, closes each connection when its requests have finished. */
+  closeWhenIdle(): void {
+    const server = this.#server;
+    if (!server.listening) return;
+    const sweep = setInterval(() => {
+      // A framework may run its own hooks first. Until then, callers could not tell a closed connection from a crash.
+      if (server.listening) return;
+      server.closeIdleConnections?.();
+      for (const session of this.#sessions) session.close();
+    }, idleSweepMs).unref();
+    server.once("close", () => clearInterval(sweep));
+  }
+}
+
+/** Returns the Node.js server that `target` is or wraps: Fastify has `server`, and NestJS `getHttpServer()`. */
+function serverOf(target: Stoppable): NetServer | undefined {
+  const app = target as { readonly server?: unknown; getHttpServer?(): unknown };
+  return [target, app.server, app.getHttpServer?.()].find((candidate) => candidate instanceof NetServer);
+}
+
+function stopFunctionOf(target: Stoppable, position: string): () => Promise<unknown> {
+  if (typeof target === "function") {
+    if (!("listen" in target)) return () => invoke(target, undefined);
+    throw new InvalidArgumentError(
+      `invalid ${position}: got an Express app; pass the server that app.listen() returns`,
+    );
+  }
+  if (target instanceof NetServer) {
+    // The only error of `close` is that the server was already closed.
+    return () => new Promise((resolve) => target.close(resolve));
+  }
+  const methods = Object(target) as Record<PropertyKey, unknown>;
+  const name = methodNames.find((candidate) => typeof methods[candidate] === "function");
+  if (name !== undefined) return () => invoke(methods[name] as StopMethod, target);
+  throw new InvalidArgumentError(
+    `invalid ${position}: expected a function, a disposable, or an object with close(), shutdown() or tryShutdown(); ` +
+      "wrap anything else in a function, such as () => pool.end()",
+  );
+}
+
+type StopMethod = (done: (error?: unknown) => void) => unknown;
+
+function invoke(method: StopMethod, receiver: unknown): Promise<unknown> {
+  // The parameter of an async method is an option, such as `force`, which a callback would turn on.
+  const takesCallback = method.length > 0 && method.constructor.name !== "AsyncFunction";
+  return new Promise((resolve, reject) => {
+    const done = (error?: unknown): void => (error ? reject(error) : resolve(undefined));
+    const result = Reflect.apply(method, receiver, takesCallback ? [done] : []) as Partial<PromiseLike<unknown>> | null;
+    if (typeof result?.then === "function") result.then(resolve, reject);
+    else if (!takesCallback) resolve(undefined);
+  });
+}
+
+/** Returns what is known about `target`, such as `Consumer queues/mails` or `Server on port 8080`. */
+function describe(target: Stoppable): string {
+  if (typeof target === "function") return target.name;
+  const type = target.constructor?.name;
+  const { name } = target as { readonly name?: unknown };
+  const address = serverOf(target)?.address();
+  return [
+    type === "Object" ? undefined : type,
+    typeof name === "string" ? name : undefined,
+    address ? `on ${typeof address === "string" ? address : `port ${address.port}`}` : undefined,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
