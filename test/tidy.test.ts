@@ -123,6 +123,7 @@ const rules: readonly Rule[] = [
     prefix: "server/proxy/",
     may: [
       "server/services/metrics.ts",
+      "server/services/auth/rpc-path.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",
       "server/transport/",

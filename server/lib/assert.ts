@@ -24,11 +24,6 @@ export function assert(condition: boolean, message: string | (() => string)): as
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());
 }
 
-/** Exhaustiveness check for a switch over a union: a missing case is a compile error, an unknown value throws. */
-export function assertNever(value: never, what: string): never {
-  throw new InvariantError(`unexpected ${what}: ${JSON.stringify(value)}`);
-}
-
 /** Asserts that a revision, index or term is a non-negative integer that a number represents exactly (below 2^53). */
 export function assertSafeInteger(value: number, what: string): void {
   if (!Number.isSafeInteger(value) || value < 0) throw new InvariantError(`${what} is not a safe integer: ${value}`);

@@ -4,26 +4,18 @@ import { crc32 as zlibCrc32 } from "node:zlib";
 
 const nativeFromBytes = 128;
 
-const tables = Array.from({ length: 4 }, () => new Uint32Array(256)) as [
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-];
-for (let byte = 0; byte < 256; byte++) {
-  let c = byte;
-  for (let bit = 0; bit < 8; bit++) c = c & 1 ? (c >>> 1) ^ 0xedb88320 : c >>> 1;
-  tables[0][byte] = c >>> 0;
-}
-for (let slice = 1; slice < 4; slice++) {
-  const previous = tables[slice - 1] as Uint32Array;
-  const table = tables[slice] as Uint32Array;
-  for (let byte = 0; byte < 256; byte++) {
-    const c = previous[byte] as number;
-    table[byte] = ((tables[0][c & 0xff] as number) ^ (c >>> 8)) >>> 0;
-  }
-}
-const [table0, table1, table2, table3] = tables;
+/** Returns a function that builds the lookup table for a byte that is followed by `slice` more bytes. */
+export const crcTableFor =
+  (polynomial: number) =>
+  (slice: number): Uint32Array =>
+    Uint32Array.from({ length: 256 }, (_, byte) => {
+      let c = byte;
+      for (let bit = 0; bit < 8 * (slice + 1); bit++) c = c & 1 ? (c >>> 1) ^ polynomial : c >>> 1;
+      return c;
+    });
+
+const table = crcTableFor(0xedb88320);
+const [table0, table1, table2, table3] = [table(0), table(1), table(2), table(3)];
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {

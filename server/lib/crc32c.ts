@@ -1,30 +1,11 @@
 // CRC-32C (Castagnoli), which etcd uses for its hashes. Uses slicing-by-8, because `snapshot status` hashes every row.
+import { crcTableFor } from "./crc32.ts";
 
 const polynomial = 0x82f63b78;
 
-const tables = Array.from({ length: 8 }, () => new Uint32Array(256));
-for (let byte = 0; byte < 256; byte++) {
-  let c = byte;
-  for (let bit = 0; bit < 8; bit++) c = c & 1 ? (c >>> 1) ^ polynomial : c >>> 1;
-  (tables[0] as Uint32Array)[byte] = c >>> 0;
-}
-for (let slice = 1; slice < 8; slice++) {
-  const previous = tables[slice - 1] as Uint32Array;
-  for (let byte = 0; byte < 256; byte++) {
-    const c = previous[byte] as number;
-    (tables[slice] as Uint32Array)[byte] = ((tables[0] as Uint32Array)[c & 0xff] as number) ^ (c >>> 8);
-  }
-}
-const [table0, table1, table2, table3, table4, table5, table6, table7] = tables as [
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-];
+const table = crcTableFor(polynomial);
+const [table0, table1, table2, table3] = [table(0), table(1), table(2), table(3)];
+const [table4, table5, table6, table7] = [table(4), table(5), table(6), table(7)];
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {

@@ -22,11 +22,6 @@ export class Heap<T> {
     return this.#positions.has(item);
   }
 
-  rankOf(item: T): number | undefined {
-    const position = this.#positions.get(item);
-    return position === undefined ? undefined : this.#slots[position]?.rank;
-  }
-
   /** Inserts an item, or updates its rank if it is already present. */
   set(item: T, rank: number): void {
     const position = this.#positions.get(item);

@@ -140,17 +140,13 @@ function makeDir(path: string): void {
 }
 
 export const systemDisk: Disk = {
-  makeDir: makeDir,
-  list(dir) {
-    return readdirSync(dir).sort();
-  },
+  makeDir,
+  list: (dir) => readdirSync(dir).sort(),
   open(path, mode) {
     const plain = openSync(path, mode === "create" ? "wx+" : "r+", 0o600);
     return new SystemFile(plain, openSync(path, durableFlags));
   },
-  rename(from, to) {
-    renameSync(from, to);
-  },
+  rename: renameSync,
   remove(path) {
     rmSync(path, { force: true });
   },

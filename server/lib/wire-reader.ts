@@ -160,3 +160,20 @@ export class WireReader {
     throw new WireError(`varint longer than 10 bytes at byte ${this.position}`);
   }
 }
+
+/** Reads the last occurrence of the int64 field with the given tag. Returns 0 if it is absent. */
+export function readInt64Field(reader: WireReader, wantedTag: number): bigint {
+  let value = 0n;
+  while (reader.hasMore) {
+    const tag = reader.readTag();
+    if (tag === wantedTag) value = reader.readInt64AsBigint();
+    else reader.skip(tag);
+  }
+  return value;
+}
+
+/** Clamps a revision to the safe integer range, and maps any negative revision to -1. */
+export function clampToSafeInteger(value: bigint): number {
+  if (value > Number.MAX_SAFE_INTEGER) return Number.MAX_SAFE_INTEGER;
+  return value < 0n ? -1 : Number(value);
+}

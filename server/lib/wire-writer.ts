@@ -2,7 +2,7 @@
 // nested message is known when its header is written and one pass is enough. Write fields in descending order of field
 // number.
 
-import { varintLength } from "./wire-put.ts";
+import { putVarint, putVarint64, varint64Length, varintLength } from "./wire-put.ts";
 
 /** Shorter byte arrays are copied, which is cheaper than a separate chunk. */
 const referenceBytesMin = 4096;
@@ -102,16 +102,8 @@ export class WireWriter {
       this.uintField(field, Number(value));
       return;
     }
-    let rest = BigInt.asUintN(64, value);
-    const septets: number[] = [];
-    do {
-      septets.push(Number(rest & 0x7fn));
-      rest >>= 7n;
-    } while (rest !== 0n);
-    const start = this.#reserve(septets.length);
-    for (let i = 0; i < septets.length; i++) {
-      this.#bytes[start + i] = (septets[i] as number) | (i < septets.length - 1 ? 0x80 : 0);
-    }
+    const start = this.#reserve(varint64Length(value));
+    putVarint64(this.#bytes, start, value);
     this.varint(field * 8 + wireVarint);
   }
 
@@ -122,14 +114,8 @@ export class WireWriter {
       this.#bytes[start] = value;
       return;
     }
-    const length = varintLength(value);
-    let at = this.#reserve(length);
-    let rest = value;
-    while (rest >= 0x80) {
-      this.#bytes[at++] = (rest % 0x80) | 0x80;
-      rest = Math.floor(rest / 0x80);
-    }
-    this.#bytes[at] = rest;
+    const start = this.#reserve(varintLength(value));
+    putVarint(this.#bytes, start, value);
   }
 
   /**

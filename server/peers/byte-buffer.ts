@@ -106,12 +106,11 @@ export class ByteWriter {
 export class ByteReader {
   readonly #bytes: Buffer;
   readonly #view: DataView;
-  #at: number;
+  #at = 0;
 
-  constructor(bytes: Buffer, at = 0) {
+  constructor(bytes: Buffer) {
     this.#bytes = bytes;
     this.#view = viewOf(bytes);
-    this.#at = at;
   }
 
   get hasMore(): boolean {

@@ -65,6 +65,8 @@ export type HelloResponse =
   | { readonly kind: "refused"; readonly reason: string; readonly versions: VersionReport }
   | { readonly kind: "refused"; readonly reason: HelloRejection };
 
+const hex = (id: bigint): string => id.toString(16);
+
 const protocolName = "quorate-peer";
 
 export function encodeHello(hello: Hello): string {
@@ -152,10 +154,6 @@ function parseObject(line: string): { readonly [name: string]: unknown } {
     throw new PeerProtocolError("invalid handshake: malformed JSON", { cause });
   }
   throw new PeerProtocolError("invalid handshake: expected a JSON object");
-}
-
-function hex(id: bigint): string {
-  return id.toString(16);
 }
 
 function unhex(value: unknown): bigint {

@@ -17,11 +17,11 @@ import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 
-export interface PeerLinkOptions extends DialOptions {
+/** The options that all links of a member share. */
+export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly clusterId: bigint;
   readonly ownId: bigint;
-  readonly peerId: bigint;
-  readonly peerUrls: readonly string[];
+
   /** This member's peer URLs. */
   readonly ownPeerUrls: () => readonly string[];
   readonly peerVerifier: PeerVerifier;
@@ -29,11 +29,16 @@ export interface PeerLinkOptions extends DialOptions {
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
+  /** Called when a peer reports that this member was removed from the cluster. */
+  readonly onRemoved: () => void;
+}
+
+export interface PeerLinkOptions extends PeerLinkContext, DialOptions {
+  readonly peerId: bigint;
+  readonly peerUrls: readonly string[];
   readonly onUnreachable: () => void;
   /** Called when a connection is established, before anything is sent on it. */
   readonly onConnected: () => void;
-  /** Called when the peer reports that this member was removed from the cluster. */
-  readonly onRemoved: () => void;
 }
 
 const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };

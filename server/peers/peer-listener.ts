@@ -1,4 +1,6 @@
 // Accepts connections from peers, verifies their handshakes and dispatches their messages and requests.
+
+import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
@@ -6,7 +8,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
-import { hostPort, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
+import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
 import { isProbe, serverNameOf } from "../transport/tls/handshake-errors.ts";
@@ -68,16 +70,9 @@ export class PeerListener {
     const address = parseListenUrl(url);
     const server = createServer({ noDelay: true, keepAlive: true }, this.#acceptor(address.isTls));
     const options = await listenOptionsOf(address, this.#options.reusePort ?? false);
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen(options, () => {
-        server.off("error", reject);
-        resolve();
-      });
-    });
+    await once(server.listen(options), "listening");
     this.#servers.push(server);
-    const bound = server.address();
-    const taken = typeof bound === "object" && bound !== null ? url.replace(/:\d+\/?$/, `:${bound.port}`) : url;
+    const taken = boundUrl(url, server);
     this.#options.logger.log("info", "serving peer traffic", { address: taken });
     return taken;
   }
@@ -240,10 +235,8 @@ export class PeerListener {
   }
 
   #note(socket: Socket, { reason, error }: Rejection): void {
-    const { remoteAddress, remotePort } = socket;
-    const isKnown = remoteAddress !== undefined && remotePort !== undefined;
     this.#options.logger.log(isProbe(socket) ? "debug" : "warn", "rejected connection on peer endpoint", {
-      "remote-addr": isKnown ? hostPort(remoteAddress, remotePort) : "unknown",
+      "remote-addr": peerOf(socket),
       "server-name": serverNameOf(socket),
       error,
       reason,

@@ -1,34 +1,16 @@
 // The replica's `Transport` over TCP, with one link to each peer.
-import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
-import type { Random } from "../lib/random.ts";
+
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
 import type { SnapshotFile } from "../wal/snapshot-store.ts";
+import type { PeerLinkContext } from "./peer-link.ts";
 import { PeerLink } from "./peer-link.ts";
-import type { PeerClientTls } from "./peer-tls.ts";
-import type { PeerVerifier } from "./peer-verifier.ts";
-import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 
-export interface PeerTransportOptions {
-  readonly clusterId: bigint;
-  readonly ownId: bigint;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly metrics: Metrics;
-  /** TLS options for `https` peer URLs. */
-  readonly tls?: () => Promise<PeerClientTls>;
-  /** This member's peer URLs, sent in each handshake. */
-  readonly ownPeerUrls: () => readonly string[];
-  readonly peerVerifier: PeerVerifier;
-  readonly versions: PeerVersions;
+export interface PeerTransportOptions extends PeerLinkContext {
   readonly onUnreachable: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
-  readonly onRemoved: () => void;
 }
 
 const dialTimeoutMs = 3000;

@@ -1,6 +1,9 @@
 // A typed client of the KV, Watch and Lease services, built on LocalCalls. Every call is authorized as the original
 // caller.
 import {
+  Compare,
+  Compare_CompareResult,
+  Compare_CompareTarget,
   DeleteRangeRequest,
   DeleteRangeResponse,
   KVDefinition,
@@ -158,3 +161,17 @@ export class LocalStore {
 async function* each(requests: readonly Uint8Array[]): AsyncIterable<Uint8Array> {
   yield* requests;
 }
+
+const compareTargets = {
+  version: Compare_CompareTarget.VERSION,
+  createRevision: Compare_CompareTarget.CREATE,
+  modRevision: Compare_CompareTarget.MOD,
+};
+
+/** Builds a txn comparison of a key's version or revision with `value`. */
+export const compareKey = (
+  key: Uint8Array,
+  $case: keyof typeof compareTargets,
+  value: bigint,
+  result: Compare_CompareResult = Compare_CompareResult.EQUAL,
+): Compare => Compare.create({ key, result, target: compareTargets[$case], targetUnion: { $case, value } });

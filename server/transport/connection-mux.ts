@@ -1,5 +1,7 @@
 // Listens on the client URLs, terminates TLS, detects each connection's protocol, and passes the connection to the gRPC
 // server (HTTP/2) or to the HTTP/1.1 adapter.
+
+import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
@@ -11,7 +13,7 @@ import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
-import { hostPort, listenOptionsOf, parseListenUrl } from "./listen-url.ts";
+import { boundUrl, hostPort, listenOptionsOf, parseListenUrl, peerOf, portOf } from "./listen-url.ts";
 import type { ClientVerification } from "./tls/client-verifier.ts";
 import { isProbe, serverNameOf } from "./tls/handshake-errors.ts";
 import { HandshakeLimiter } from "./tls/handshake-limiter.ts";
@@ -80,10 +82,6 @@ const trafficNames: { readonly [S in ServedProtocols]: string } = { all: "grpc+h
 /** Maximum length of the kernel's accept queue. */
 const listenBacklog = 1024;
 
-export function createConnectionMux(options: ConnectionMuxOptions): ConnectionMux {
-  return new ConnectionMux(options);
-}
-
 export class ConnectionMux {
   readonly #options: ConnectionMuxOptions;
   readonly #clock: Clock;
@@ -144,8 +142,7 @@ export class ConnectionMux {
     if (binding !== undefined && (address.isTls ? binding.startTls : binding.plain) === undefined) {
       Object.assign(binding, scheme);
     } else binding = await this.#bind(url, target, scheme);
-    const port = portOf(binding.server);
-    const taken = port === undefined ? url : url.replace(/:\d+\/?$/, `:${port}`);
+    const taken = boundUrl(url, binding.server);
     const announce = (): void =>
       this.#logger.log("info", address.isTls ? secureText : plainText, {
         traffic: trafficNames[serves],
@@ -153,7 +150,7 @@ export class ConnectionMux {
       });
     if (this.#announcements === undefined) announce();
     else this.#announcements.push(announce);
-    return { url: taken, port };
+    return { url: taken, port: portOf(binding.server) };
   }
 
   async #bind(url: string, target: BindOptions, scheme: Partial<Binding>): Promise<Binding> {
@@ -335,36 +332,17 @@ export class ConnectionMux {
 const bindingKey = (target: BindOptions): string =>
   "path" in target ? `unix:${target.path}` : hostPort(target.host, target.port);
 
-/** Returns the bound port, or undefined for a Unix socket. */
-function portOf(server: Server): number | undefined {
-  const bound = server.address();
-  return typeof bound === "object" && bound !== null ? bound.port : undefined;
-}
-
 async function bind(server: Server, target: BindOptions): Promise<void> {
   const options = { ...target, backlog: listenBacklog };
   try {
-    await listening(server, options);
+    await once(server.listen(options), "listening");
   } catch (error) {
     // Remove a stale Unix socket file left by a dead process, but not one that is still in use.
     const mayBeStale = "path" in options && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
     if (!mayBeStale || (await isListening(options.path))) throw error;
     await rm(options.path);
-    await listening(server, options);
+    await once(server.listen(options), "listening");
   }
-}
-
-function listening(
-  server: Server,
-  options: { path?: string; host?: string; port?: number; backlog: number },
-): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once("error", reject);
-    server.listen(options, () => {
-      server.off("error", reject);
-      resolve();
-    });
-  });
 }
 
 /** Returns whether a process is listening on the Unix socket. */
@@ -380,8 +358,4 @@ function isListening(path: string): Promise<boolean> {
 
 function infoOf(socket: Socket, isTls: boolean, clientCertificate: ClientCertificate | undefined): ConnectionInfo {
   return { peer: peerOf(socket), isTls, clientCertificate };
-}
-
-function peerOf({ remoteAddress, remotePort }: Socket): string {
-  return remoteAddress === undefined || remotePort === undefined ? "unknown" : hostPort(remoteAddress, remotePort);
 }

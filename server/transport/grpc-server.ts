@@ -65,10 +65,6 @@ const noopOwner: StreamOwner = {
   onSweep: () => undefined,
 };
 
-export function createGrpcServer(options: GrpcServerOptions = {}): GrpcServer {
-  return new GrpcServer(options);
-}
-
 export class GrpcServer {
   readonly #options: GrpcServerOptions;
   readonly #limits: TransportLimits;
@@ -89,7 +85,7 @@ export class GrpcServer {
   /** Resolves when the last connection has closed. */
   #empty: Deferred<void> | undefined;
 
-  constructor(options: GrpcServerOptions) {
+  constructor(options: GrpcServerOptions = {}) {
     this.#options = options;
     this.#limits = completeLimits(options.limits ?? {});
     this.#keepalive = { ...defaultKeepalive, ...options.keepalive };
@@ -162,7 +158,7 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const room = new SendQuota(this.#limits, this.#pools.sendQuota);
+    const sendQuota = new SendQuota(this.#limits, this.#pools.sendQuota);
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.#limits,
@@ -170,7 +166,7 @@ export class GrpcServer {
       clock: this.#clock,
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
-      sendQuota: room,
+      sendQuota,
       streamBudgets: {
         streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
         headers: new MemoryBudget(this.#limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
@@ -181,7 +177,7 @@ export class GrpcServer {
     });
     const environment: CallEnvironment = {
       connection,
-      sendQuota: room,
+      sendQuota,
       limits: this.#limits,
       clock: this.#clock,
       deadlines: this.#deadlines,
@@ -195,7 +191,9 @@ export class GrpcServer {
       observer: this.#options.observer,
       compression: this.#compression,
       compressesResponses: this.#options.compressesResponses ?? false,
-      onError: (error, path) => this.#onError(error, path),
+      onError:
+        this.#options.onError ??
+        ((error, path) => this.#logger.log("error", "unexpected error in request handler", { path, error })),
     };
     this.#connections.add(h2);
     this.#startSweeping();
@@ -296,11 +294,6 @@ export class GrpcServer {
     ] as const;
     stream.sendHeaders(200, fields, true);
     return noopOwner;
-  }
-
-  #onError(error: unknown, path: string): void {
-    if (this.#options.onError !== undefined) this.#options.onError(error, path);
-    else this.#logger.log("error", "unexpected error in request handler", { path, error });
   }
 
   #onClosed(h2: H2Connection, connection: ConnectionInfo, reason: string): void {

@@ -1,5 +1,6 @@
 // Parses listen URLs in the format of etcd's --listen-client-urls. The schemes are http, https, unix and unixs.
 import { lookup } from "node:dns/promises";
+import type { Server, Socket } from "node:net";
 
 export interface ListenAddress {
   readonly isTls: boolean;
@@ -54,4 +55,20 @@ export async function resolveListenHost(host: string): Promise<string> {
 /** Formats `address:port`, with brackets around an IPv6 address. */
 export function hostPort(address: string, port: number): string {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
+}
+
+export function peerOf({ remoteAddress, remotePort }: Socket): string {
+  return remoteAddress === undefined || remotePort === undefined ? "unknown" : hostPort(remoteAddress, remotePort);
+}
+
+/** Returns the bound port, or undefined for a Unix socket. */
+export function portOf(server: Server): number | undefined {
+  const bound = server.address();
+  return typeof bound === "object" && bound !== null ? bound.port : undefined;
+}
+
+/** Returns a listen URL with the port that the server is bound to, which differs if the URL has port 0. */
+export function boundUrl(url: string, server: Server): string {
+  const port = portOf(server);
+  return port === undefined ? url : url.replace(/:\d+\/?$/, `:${port}`);
 }

@@ -1,13 +1,7 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 import { readFileSync } from "node:fs";
-import {
-  type Client,
-  type ClientOptions,
-  type Credentials,
-  connect,
-  type Logger,
-  type TlsOptions,
-} from "../../../sdk/index.ts";
+import type { Logger } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, type Credentials, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
@@ -64,21 +58,17 @@ export function connectTo(
   options: Omit<ClientOptions, "endpoints">,
 ): Promise<Client> {
   const isTls = options.tls !== undefined || !flags.boolean("insecure-transport");
-  const urls = endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));
-  return connect({ ...options, endpoints: urls });
+  return connect({ ...options, endpoints: withScheme(endpoints, isTls) });
 }
 
 /** Connects to the cluster described by the `--dest-*` flags. Timeouts come from the global flags. */
 export async function connectToDestination(endpoint: string, flags: FlagValues, io: Io): Promise<Client> {
-  const { requestTimeout, connectTimeout, liveness } = readTimes(flags);
   const tls = readTls(flags, "dest-");
   const credentials = await readCredentials(flags, io, "dest-");
   const isTls = tls !== undefined || !flags.boolean("dest-insecure-transport");
   return connect({
-    requestTimeout,
-    connectTimeout,
-    liveness,
-    endpoints: endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`,
+    ...readTimes(flags),
+    endpoints: withScheme([endpoint], isTls),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
   }).catch((error: Error) => {
@@ -144,3 +134,6 @@ function debugLogger(bindings: object, io: Io): Logger {
 }
 
 const printable = (_: string, value: unknown): unknown => (typeof value === "bigint" ? value.toString() : value);
+
+export const withScheme = (endpoints: readonly string[], isTls: boolean): readonly string[] =>
+  endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));

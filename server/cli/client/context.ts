@@ -1,7 +1,7 @@
 // The state of a running command: arguments, flags, output, and clients that are created on demand.
 
-import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
-import type { Printable } from "../printers/printable.ts";
+import type { CallOptions, Client, ClientOptions, Method } from "../../../sdk/index.ts";
+import type { Done, Printable } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
@@ -60,6 +60,22 @@ export class CommandContext implements AsyncDisposable {
   /** Prints a result in the selected output format. */
   async print(answer: Printable): Promise<void> {
     await this.out.write(this.#printer.print(answer));
+  }
+
+  /** Makes a unary call with the shared client and `--command-timeout`. */
+  async call<Request, Response extends Done>(method: Method<Request, Response>, request: Request): Promise<Response> {
+    return (await this.client()).raw.call(method, request, this.callOptions);
+  }
+
+  /** Makes a unary call whose response has only a header. The simple format prints `text`. */
+  async callAndConfirm<Request>(method: Method<Request, Done>, request: Request, text: string): Promise<void> {
+    await this.print({ kind: "done", response: await this.call(method, request), text, method });
+  }
+
+  /** Returns the only positional argument, or fails with `message`. */
+  onlyArgument(message: string): string {
+    if (this.args.length !== 1) throw badArguments(message);
+    return this.args[0]!;
   }
 
   /** Creates a progress bar that is shown only if stderr is a terminal. */

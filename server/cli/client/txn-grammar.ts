@@ -6,13 +6,11 @@ import { delFlags, readDelete } from "../commands/del.ts";
 import { getFlags, readGet } from "../commands/get.ts";
 import { putFlags, readPut } from "../commands/put.ts";
 import type { ClientFlag } from "./command-description.ts";
-import { CommandError, exitStatus } from "./command-error.ts";
+import { CommandError } from "./command-error.ts";
 import { FlagValues, isInt64 } from "./flag-values.ts";
 import { parseCommandArguments } from "./parse-command.ts";
 import { toBytes } from "./raw-text.ts";
-import { readQuoted, splitWords } from "./txn-words.ts";
-
-const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
+import { invalid, readQuoted, splitWords } from "./txn-words.ts";
 
 const targets: { readonly [word: string]: "version" | "createRevision" | "modRevision" | "value" | "lease" } = {
   ver: "version",

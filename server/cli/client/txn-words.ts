@@ -3,7 +3,7 @@
 import { CommandError, exitStatus } from "./command-error.ts";
 import { fromBytes } from "./raw-text.ts";
 
-const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
+export const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
 
 /** Whether the line ends inside a double-quoted string, which then continues on the next line. */
 export function isOpen(line: string): boolean {

@@ -1,6 +1,6 @@
 // `auth enable|disable|status`.
 
-import { type Client, ClientError, methods } from "../../../sdk/index.ts";
+import { ClientError, methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -9,19 +9,12 @@ function expectNothing(context: CommandContext, name: string): void {
   if (context.args.length > 0) throw badArguments(`auth ${name} command does not accept any arguments`);
 }
 
-function hasMessage(error: unknown, text: string): boolean {
-  return error instanceof ClientError && error.message.includes(text);
-}
-
-/** Creates the root role and grants it to the root user, which enabling auth requires. etcdctl does the same. */
-async function makeRoot(client: Client, context: CommandContext): Promise<void> {
-  try {
-    await client.raw.call(methods.auth.roleAdd, { name: "root" }, context.callOptions);
-  } catch (error) {
-    if (!hasMessage(error, "role name already exists")) throw error;
-  }
-  await client.raw.call(methods.auth.userGrantRole, { user: "root", role: "root" }, context.callOptions);
-}
+const ignoring =
+  (text: string) =>
+  (error: unknown): "ignored" => {
+    if (error instanceof ClientError && error.message.includes(text)) return "ignored";
+    throw error;
+  };
 
 const enable: Command = {
   name: "auth enable",
@@ -30,13 +23,12 @@ const enable: Command = {
   flags: [],
   async run(context) {
     expectNothing(context, "enable");
-    const client = await context.client();
-    try {
-      await client.raw.call(methods.auth.enable, {}, context.callOptions);
-    } catch (error) {
-      if (!hasMessage(error, "root user does not have root role")) throw error;
-      await makeRoot(client, context);
-      await client.raw.call(methods.auth.enable, {}, context.callOptions);
+    const result = await context.call(methods.auth.enable, {}).catch(ignoring("root user does not have root role"));
+    if (result === "ignored") {
+      // Like etcdctl, create the root role and grant it to the root user.
+      await context.call(methods.auth.roleAdd, { name: "root" }).catch(ignoring("role name already exists"));
+      await context.call(methods.auth.userGrantRole, { user: "root", role: "root" });
+      await context.call(methods.auth.enable, {});
     }
     await context.out.write("Authentication Enabled\n");
   },
@@ -49,8 +41,7 @@ const disable: Command = {
   flags: [],
   async run(context) {
     expectNothing(context, "disable");
-    const client = await context.client();
-    await client.raw.call(methods.auth.disable, {}, context.callOptions);
+    await context.call(methods.auth.disable, {});
     await context.out.write("Authentication Disabled\n");
   },
 };
@@ -62,8 +53,7 @@ const status: Command = {
   flags: [],
   async run(context) {
     expectNothing(context, "status");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.status, {}, context.callOptions);
+    const response = await context.call(methods.auth.status, {});
     await context.print({ kind: "auth-status", response });
   },
 };

@@ -1,10 +1,11 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
+import type { TlsOptions } from "../../../sdk/index.ts";
+import { httpGetText } from "../../lib/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { exitStatus, SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { readMetric } from "../client/metrics-page.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { cleanUp, expectNoKeys, readLoad, reportErrors } from "../load/cleanup.ts";
@@ -143,3 +144,17 @@ async function fail(context: CommandContext, when: "before" | "after"): Promise<
 }
 
 export const commands: readonly Command[] = [perf, datascale];
+
+// Reads a single metric from a member's /metrics endpoint, using the command's TLS settings.
+
+/** Returns the value of an unlabeled metric, or undefined if the request fails or the metric is missing. */
+async function readMetric(endpoint: string, name: string, tls: TlsOptions | undefined): Promise<number | undefined> {
+  try {
+    const page = await httpGetText(endpoint, "/metrics", tls);
+    const found = new RegExp(`^${name} (\\S+)$`, "m").exec(page)?.[1];
+    return found === undefined ? undefined : Number(found);
+  } catch {
+    // The caller reports the missing value.
+    return undefined;
+  }
+}

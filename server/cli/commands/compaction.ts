@@ -3,7 +3,7 @@
 import { methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
-import { badArguments, CommandError } from "../client/command-error.ts";
+import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { isInt64 } from "../client/flag-values.ts";
 
@@ -18,8 +18,7 @@ export const commands: readonly Command[] = [
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  const [text] = context.args;
-  if (text === undefined || context.args.length !== 1) throw badArguments("compaction command needs 1 argument");
+  const text = context.onlyArgument("compaction command needs 1 argument");
   if (!/^[+-]?\d+$/.test(text)) throw new CommandError(`strconv.ParseInt: parsing "${text}": invalid syntax`);
   const revision = BigInt(text);
   if (!isInt64(revision)) throw new CommandError(`strconv.ParseInt: parsing "${text}": value out of range`);

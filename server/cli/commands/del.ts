@@ -26,8 +26,7 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   const request = readDelete(context.args, context.flags);
-  const client = await context.client();
-  const response = await client.raw.call(methods.kv.deleteRange, request, context.callOptions);
+  const response = await context.call(methods.kv.deleteRange, request);
   await context.print({ kind: "del", response });
 }
 

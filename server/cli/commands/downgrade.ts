@@ -17,10 +17,9 @@ function command(name: keyof typeof actions, summary: string): Command {
       else if (version === undefined) throw badArguments("TARGET_VERSION not provided");
       else if (more.length > 0) throw badArguments("too many arguments");
       else if (version === "") throw badArguments("target version not provided");
-      const client = await context.client();
       const request = { action: actions[name], version: version ?? "" };
       const method = methods.maintenance.downgrade;
-      const response = await client.raw.call(method, request, context.callOptions);
+      const response = await context.call(method, request);
       const text = `Downgrade ${name} success, cluster version ${response.version}\n`;
       await context.print({ kind: "downgrade", response, text });
     },

@@ -4,7 +4,7 @@ import { Election, openSession } from "../../../recipes/index.ts";
 import { methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
-import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { singleKey } from "./single-key.ts";
@@ -58,10 +58,7 @@ async function campaign(context: CommandContext, name: string, proposal: string)
   await using session = await openSession(client, { ttl: sessionTtl });
   const leadership = await new Election(client, name, { session })
     .campaign(proposal, { signal: stop.signal })
-    .catch((error: unknown) => {
-      if (stop.signal.aborted) throw new CommandError("context canceled", exitStatus.error, { cause: error });
-      throw error;
-    });
+    .catch(stop.rethrow);
   const response = await client.raw.call(methods.kv.range, singleKey(leadership.key), context.callOptions);
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop.signal, leadership.signal);

@@ -11,8 +11,7 @@ import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/p
 async function endpointsOf(context: CommandContext): Promise<readonly string[]> {
   if (!context.flags.boolean("cluster")) return context.endpoints();
   try {
-    const client = await context.client();
-    const { members } = await client.raw.call(methods.cluster.memberList, { linearizable: true }, context.callOptions);
+    const { members } = await context.call(methods.cluster.memberList, { linearizable: true });
     return members.flatMap(({ clientURLs }) => clientURLs);
   } catch (error) {
     const message = `failed to fetch endpoints from etcd cluster member list: ${(error as Error).message}`;

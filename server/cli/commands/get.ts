@@ -41,8 +41,7 @@ async function run(context: CommandContext): Promise<void> {
   if (request.countOnly && format !== "fields") throw badArguments("--count-only is only for `--write-out=fields`");
   const isValueOnly = flags.boolean("print-value-only");
   if (isValueOnly && format !== "simple") throw badArguments("print-value-only is only for `--write-out=simple`");
-  const client = await context.client();
-  const response = await client.raw.call(methods.kv.range, request, context.callOptions);
+  const response = await context.call(methods.kv.range, request);
   await context.print({ kind: "get", response, isValueOnly });
 }
 

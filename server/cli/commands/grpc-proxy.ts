@@ -11,7 +11,7 @@ import { TlsContext } from "../../transport/tls/tls-context.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
-import { findEndpoints, readTls } from "../client/connect.ts";
+import { findEndpoints, readTls, withScheme } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
@@ -184,9 +184,6 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
     ...(tls === undefined ? {} : { tls }),
   };
 }
-
-const withScheme = (endpoints: readonly string[], isTls: boolean): readonly string[] =>
-  endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));
 
 /** Refreshes the client's endpoints from the member list every `intervalMs`. Returns a function that stops it. */
 function keepEndpoints(client: Client, intervalMs: number): () => void {

@@ -17,8 +17,7 @@ const grant: Command = {
   summary: "Creates a lease with a TTL in seconds",
   flags: [],
   async run(context) {
-    const [text] = context.args;
-    if (text === undefined || context.args.length !== 1) throw badArguments("lease grant command needs TTL argument");
+    const text = context.onlyArgument("lease grant command needs TTL argument");
     if (!/^[+-]?\d+$/.test(text)) throw badArguments(`bad TTL (strconv.ParseInt: parsing "${text}": invalid syntax)`);
     const TTL = BigInt(text);
     if (!isInt64(TTL)) throw badArguments(`bad TTL (strconv.ParseInt: parsing "${text}": value out of range)`);
@@ -35,8 +34,7 @@ const revoke: Command = {
   summary: "Revokes a lease and deletes its attached keys",
   flags: [],
   async run(context) {
-    const [text] = context.args;
-    if (text === undefined || context.args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
+    const text = context.onlyArgument("lease revoke command needs 1 argument");
     const id = parseLeaseId(text, badId);
     const client = await context.client();
     const call = client.raw.call(methods.lease.revoke, { ID: id }, context.callOptions);
@@ -51,14 +49,10 @@ const timeToLive: Command = {
   summary: "Shows the remaining TTL of a lease",
   flags: [flag.boolean("keys", "Also list the attached keys")],
   async run(context) {
-    const [text] = context.args;
-    if (text === undefined || context.args.length !== 1) {
-      throw badArguments("lease timetolive command needs lease ID as argument");
-    }
+    const text = context.onlyArgument("lease timetolive command needs lease ID as argument");
     const ID = parseLeaseId(text, badId);
     const keys = context.flags.boolean("keys");
-    const client = await context.client();
-    const response = await client.raw.call(methods.lease.timeToLive, { ID, keys }, context.callOptions);
+    const response = await context.call(methods.lease.timeToLive, { ID, keys });
     await context.print({ kind: "lease-time-to-live", response, withKeys: keys });
   },
 };
@@ -70,8 +64,7 @@ const list: Command = {
   flags: [],
   async run(context) {
     context.expectAtMost(0, "lease list takes no arguments");
-    const client = await context.client();
-    const response = await client.raw.call(methods.lease.leases, {}, context.callOptions);
+    const response = await context.call(methods.lease.leases, {});
     await context.print({ kind: "lease-list", response });
   },
 };
@@ -82,10 +75,7 @@ const keepAlive: Command = {
   summary: "Renews a lease until interrupted",
   flags: [flag.boolean("once", "Renew the lease once and exit")],
   async run(context) {
-    const [text] = context.args;
-    if (text === undefined || context.args.length !== 1) {
-      throw badArguments("lease keep-alive command needs lease ID as argument");
-    }
+    const text = context.onlyArgument("lease keep-alive command needs lease ID as argument");
     const id = parseLeaseId(text, badId);
     const client = await context.client();
     for (;;) {

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
-import { type Client, methods } from "../../../sdk/index.ts";
+import { methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -27,27 +27,18 @@ async function run(context: CommandContext): Promise<void> {
   using stop = onStop();
   const client = await context.client();
   await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });
-  const lock = await acquire(new Mutex(client, name, { session }), stop.signal);
+  const lock = await new Mutex(client, name, { session }).acquire({ signal: stop.signal }).catch(stop.rethrow);
   const status =
     command.length === 0
-      ? await hold(context, client, lock, stop.signal)
+      ? await hold(context, lock, stop.signal)
       : await runHolding(context, lock, command, stop.signal);
   const result = await lock.release();
   if (!result.released) throw new CommandError(result.lost.message);
   if (status !== 0) throw new SilentExit(status);
 }
 
-async function acquire(mutex: Mutex, signal: AbortSignal): Promise<HeldLock> {
-  try {
-    return await mutex.acquire({ signal });
-  } catch (error) {
-    if (signal.aborted) throw new CommandError("context canceled", exitStatus.error, { cause: error });
-    throw error;
-  }
-}
-
-async function hold(context: CommandContext, client: Client, lock: HeldLock, stop: AbortSignal): Promise<number> {
-  const response = await client.raw.call(methods.kv.range, singleKey(lock.key), context.callOptions);
+async function hold(context: CommandContext, lock: HeldLock, stop: AbortSignal): Promise<number> {
+  const response = await context.call(methods.kv.range, singleKey(lock.key));
   if (response.kvs.length === 0) throw new CommandError("lock lost on init");
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop, lock.signal);

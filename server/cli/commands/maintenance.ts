@@ -6,7 +6,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";
 import { parseMemberId } from "../client/ids.ts";
 
-const everyMember = { memberID: 0n, alarm: 0 } as const;
+const allAlarms = { action: 0, memberID: 0n, alarm: 0 } as const;
 
 const alarmList: Command = {
   name: "alarm list",
@@ -15,12 +15,7 @@ const alarmList: Command = {
   flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm list command accepts no arguments");
-    const client = await context.client();
-    const response = await client.raw.call(
-      methods.maintenance.alarmGet,
-      { action: 0, ...everyMember },
-      context.callOptions,
-    );
+    const response = await context.call(methods.maintenance.alarmGet, allAlarms);
     await context.print({ kind: "alarm", response });
   },
 };
@@ -32,16 +27,10 @@ const alarmDisarm: Command = {
   flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm disarm command accepts no arguments");
-    const client = await context.client();
-    const found = await client.raw.call(
-      methods.maintenance.alarmGet,
-      { action: 0, ...everyMember },
-      context.callOptions,
-    );
+    const found = await context.call(methods.maintenance.alarmGet, allAlarms);
     const disarmed: wire.AlarmResponse["alarms"] = [];
     for (const { memberID, alarm } of found.alarms) {
-      const request = { action: 2, memberID, alarm } as const;
-      const { alarms } = await client.raw.call(methods.maintenance.alarm, request, context.callOptions);
+      const { alarms } = await context.call(methods.maintenance.alarm, { action: 2, memberID, alarm });
       disarmed.push(...alarms);
     }
     await context.print({ kind: "alarm", response: { header: undefined, alarms: disarmed } });
@@ -54,8 +43,7 @@ const moveLeader: Command = {
   summary: "Transfers leadership to another member",
   flags: [],
   async run(context) {
-    const [text] = context.args;
-    if (text === undefined || context.args.length !== 1) throw badArguments("move-leader command needs 1 argument");
+    const text = context.onlyArgument("move-leader command needs 1 argument");
     const targetID = parseMemberId(text, "bad member ID arg");
     // Only the leader accepts MoveLeader, so find it among the endpoints first.
     for (const endpoint of await context.endpoints()) {
@@ -82,12 +70,7 @@ const defrag: Command = {
     context.expectAtMost(0, "defrag takes no arguments");
     let endpoints = await context.endpoints();
     if (context.flags.boolean("cluster")) {
-      const client = await context.client();
-      const { members } = await client.raw.call(
-        methods.cluster.memberList,
-        { linearizable: true },
-        context.callOptions,
-      );
+      const { members } = await context.call(methods.cluster.memberList, { linearizable: true });
       endpoints = members.flatMap(({ clientURLs }) => clientURLs);
     }
     const callOptions = context.flags.isSet("command-timeout") ? context.callOptions : { timeout: defragTimeoutMs };

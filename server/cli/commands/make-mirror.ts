@@ -40,9 +40,8 @@ export const commands: readonly Command[] = [
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  const { args, flags } = context;
-  const [endpoint] = args;
-  if (endpoint === undefined || args.length !== 1) throw badArguments("make-mirror takes one destination argument");
+  const { flags } = context;
+  const endpoint = context.onlyArgument("make-mirror takes one destination argument");
   const prefix = toBytes(flags.string("prefix"));
   const destinationPrefix = readDestinationPrefix(context);
   const startRevision = flags.integer("rev");

@@ -7,7 +7,8 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseMemberId } from "../client/ids.ts";
 
-const badId = "bad member ID arg";
+const onlyId = (context: CommandContext): bigint =>
+  parseMemberId(context.onlyArgument("member ID is not provided"), "bad member ID arg");
 
 const peerUrlsFlag = flag.list("peer-urls", "Comma-separated peer URLs of the member");
 
@@ -20,9 +21,8 @@ const list: Command = {
     context.expectAtMost(0, "member list takes no arguments");
     const consistency = context.flags.string("consistency");
     if (consistency !== "l" && consistency !== "s") throw badArguments(`unknown consistency flag "${consistency}"`);
-    const client = await context.client();
     const linearizable = consistency === "l";
-    const response = await client.raw.call(methods.cluster.memberList, { linearizable }, context.callOptions);
+    const response = await context.call(methods.cluster.memberList, { linearizable });
     await context.print({ kind: "member-list", response });
   },
 };
@@ -38,8 +38,7 @@ const add: Command = {
     if (context.args.length > 1) throw badArguments("too many arguments");
     const peerURLs = peerUrlsOf(context);
     const isLearner = context.flags.boolean("learner");
-    const client = await context.client();
-    const response = await client.raw.call(methods.cluster.memberAdd, { peerURLs, isLearner }, context.callOptions);
+    const response = await context.call(methods.cluster.memberAdd, { peerURLs, isLearner });
     await context.print({ kind: "member-add", response, text: addedText(name, response) });
   },
 };
@@ -51,8 +50,7 @@ const remove: Command = {
   flags: [],
   async run(context) {
     const ID = onlyId(context);
-    const client = await context.client();
-    const response = await client.raw.call(methods.cluster.memberRemove, { ID }, context.callOptions);
+    const response = await context.call(methods.cluster.memberRemove, { ID });
     const text = `Member ${idText(ID)} removed from cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
   },
@@ -66,8 +64,7 @@ const update: Command = {
   async run(context) {
     const ID = onlyId(context);
     const peerURLs = peerUrlsOf(context);
-    const client = await context.client();
-    const response = await client.raw.call(methods.cluster.memberUpdate, { ID, peerURLs }, context.callOptions);
+    const response = await context.call(methods.cluster.memberUpdate, { ID, peerURLs });
     const text = `Member ${idText(ID)} updated in cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
   },
@@ -80,18 +77,11 @@ const promote: Command = {
   flags: [],
   async run(context) {
     const ID = onlyId(context);
-    const client = await context.client();
-    const response = await client.raw.call(methods.cluster.memberPromote, { ID }, context.callOptions);
+    const response = await context.call(methods.cluster.memberPromote, { ID });
     const text = `Member ${idText(ID)} promoted in cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
   },
 };
-
-function onlyId(context: CommandContext): bigint {
-  const [text] = context.args;
-  if (text === undefined || context.args.length !== 1) throw badArguments("member ID is not provided");
-  return parseMemberId(text, badId);
-}
 
 function peerUrlsOf(context: CommandContext): string[] {
   const urls = [...context.flags.list("peer-urls")];

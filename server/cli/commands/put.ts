@@ -1,5 +1,6 @@
 // `put`: writes a key, with a value from the command line or from standard input.
 
+import { buffer } from "node:stream/consumers";
 import { methods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -7,7 +8,6 @@ import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
-import { readAll } from "../client/line-reader.ts";
 import { toBytes } from "../client/raw-text.ts";
 
 export const putFlags = [
@@ -31,9 +31,8 @@ export const commands: readonly Command[] = [
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  const request = await readPut(context.args, context.flags, () => readAll(context.io.input));
-  const client = await context.client();
-  const response = await client.raw.call(methods.kv.put, request, context.callOptions);
+  const request = await readPut(context.args, context.flags, () => buffer(context.io.input));
+  const response = await context.call(methods.kv.put, request);
   await context.print({ kind: "put", response });
 }
 

@@ -8,11 +8,8 @@ import type { CommandContext } from "../client/context.ts";
 import { toRange, type WireRange } from "../client/key-range.ts";
 import { fromBytes } from "../client/raw-text.ts";
 
-function onlyRole(context: CommandContext, command: string): string {
-  const [role] = context.args;
-  if (role !== undefined && context.args.length === 1) return role;
-  throw badArguments(`role ${command} command requires role name as its argument`);
-}
+const onlyRole = (context: CommandContext, command: string): string =>
+  context.onlyArgument(`role ${command} command requires role name as its argument`);
 
 const rangeFlags = [
   flag.boolean("prefix", "Apply to all keys with the prefix <key>"),
@@ -26,9 +23,7 @@ const add: Command = {
   flags: [],
   async run(context) {
     const name = onlyRole(context, "add");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.roleAdd, { name }, context.callOptions);
-    await context.print({ kind: "done", response, text: `Role ${name} created\n`, method: methods.auth.roleAdd });
+    await context.callAndConfirm(methods.auth.roleAdd, { name }, `Role ${name} created\n`);
   },
 };
 
@@ -39,9 +34,7 @@ const remove: Command = {
   flags: [],
   async run(context) {
     const role = onlyRole(context, "delete");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.roleDelete, { role }, context.callOptions);
-    await context.print({ kind: "done", response, text: `Role ${role} deleted\n`, method: methods.auth.roleDelete });
+    await context.callAndConfirm(methods.auth.roleDelete, { role }, `Role ${role} deleted\n`);
   },
 };
 
@@ -52,8 +45,7 @@ const get: Command = {
   flags: [],
   async run(context) {
     const role = onlyRole(context, "get");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.roleGet, { role }, context.callOptions);
+    const response = await context.call(methods.auth.roleGet, { role });
     await context.print({ kind: "role-get", response, role });
   },
 };
@@ -65,8 +57,7 @@ const list: Command = {
   flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("role list command requires no arguments");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.roleList, {}, context.callOptions);
+    const response = await context.call(methods.auth.roleList, {});
     await context.print({ kind: "role-list", response });
   },
 };
@@ -86,10 +77,7 @@ const grantPermission: Command = {
     const permType = permissionTypes[type.toUpperCase()];
     if (permType === undefined) throw badArguments(`invalid permission type: ${type}`);
     const perm = { permType, ...rangeOf(context, keys) };
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.roleGrantPermission, { name, perm }, context.callOptions);
-    const method = methods.auth.roleGrantPermission;
-    await context.print({ kind: "done", response, text: `Role ${name} updated\n`, method });
+    await context.callAndConfirm(methods.auth.roleGrantPermission, { name, perm }, `Role ${name} updated\n`);
   },
 };
 
@@ -104,11 +92,8 @@ const revokePermission: Command = {
       throw badArguments("role revoke-permission command requires role name and key [endkey] as its argument");
     }
     const range = rangeOf(context, keys);
-    const client = await context.client();
-    const request = { role, ...range };
-    const response = await client.raw.call(methods.auth.roleRevokePermission, request, context.callOptions);
     const text = `Permission of ${rangeText(keys[0]!, range)} is revoked from role ${role}\n`;
-    await context.print({ kind: "done", response, text, method: methods.auth.roleRevokePermission });
+    await context.callAndConfirm(methods.auth.roleRevokePermission, { role, ...range }, text);
   },
 };
 

@@ -28,7 +28,7 @@ const status: Command = {
   summary: "Shows the hash, revision, key count and size of a snapshot",
   flags: [],
   async run(context) {
-    const path = pathIn(context, "snapshot status");
+    const path = context.onlyArgument("snapshot status requires exactly one argument");
     await context.print({ kind: "snapshot-status", ...readFile(path, statusOf) });
   },
 };
@@ -39,7 +39,7 @@ const hashKv: Command = {
   summary: "Shows the hash of the key history in a snapshot or an etcd db file",
   flags: [flag.integer("rev", "Highest revision to hash; 0 for the latest")],
   async run(context) {
-    const path = pathIn(context, "hashkv");
+    const path = context.onlyArgument("hashkv requires exactly one argument");
     const revision = Number(context.flags.integer("rev"));
     await context.print({ kind: "file-hash", ...readFile(path, (file) => keyValueHashOf(file, revision)) });
   },
@@ -60,7 +60,7 @@ const restore: Command = {
     flag.integer("initial-memory-map-size", "Ignored (etcdutl compatibility)"),
   ],
   async run(context) {
-    const path = pathIn(context, "snapshot restore");
+    const path = context.onlyArgument("snapshot restore requires exactly one argument");
     const { flags } = context;
     const bumpRevision = Number(flags.integer("bump-revision"));
     const isCompacted = flags.boolean("mark-compacted");
@@ -122,12 +122,6 @@ async function memberOf({ flags }: CommandContext) {
 
 /** Returns 0 for a missing file, which is reported when the file is opened. */
 const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
-
-function pathIn({ args }: CommandContext, command: string): string {
-  const [path] = args;
-  if (path === undefined || args.length !== 1) throw badArguments(`${command} requires exactly one argument`);
-  return path;
-}
 
 /** @throws CommandError if the file is missing or corrupt. */
 function readFile<T>(path: string, read: (file: BboltReader) => T): T {

@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
+import { systemDisk } from "../../lib/system-disk.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -28,8 +29,7 @@ export const commands: readonly Command[] = [
  * Writes to `<path>.part` and renames it after verifying the checksum, so that `path` never holds a partial snapshot.
  */
 async function run(context: CommandContext): Promise<void> {
-  const [path] = context.args;
-  if (path === undefined || context.args.length !== 1) throw badArguments("snapshot save expects one argument");
+  const path = context.onlyArgument("snapshot save expects one argument");
   const endpoints = await context.endpoints();
   if (endpoints.length !== 1) {
     const found = `snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`;
@@ -43,7 +43,7 @@ async function run(context: CommandContext): Promise<void> {
     await file.sync();
     await file.close();
     await rename(partPath, path);
-    await syncDir(dirname(path));
+    await systemDisk.syncDir(dirname(path));
   } catch (error) {
     await file.close();
     await rm(partPath, { force: true });
@@ -82,13 +82,4 @@ async function copy(
   if (tail.length < digestBytes) throw new CommandError("snapshot is empty or truncated", exitStatus.io);
   if (!hash.digest().equals(tail))
     throw new CommandError("snapshot checksum mismatch: the data was corrupted in transit", exitStatus.io);
-}
-
-async function syncDir(dir: string): Promise<void> {
-  const handle = await open(dir, "r");
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }

@@ -45,8 +45,7 @@ async function run(context: CommandContext): Promise<void> {
   await prompt("failure requests (get, put, del):");
   const failure = await readPart(lines, parseOperation);
   const request: wire.TxnRequest = { compare, success, failure };
-  const client = await context.client();
-  const response = await client.raw.call(methods.kv.txn, request, context.callOptions);
+  const response = await context.call(methods.kv.txn, request);
   await context.print({ kind: "txn", response });
 }
 

@@ -8,11 +8,8 @@ import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { promptPassword } from "../client/prompt.ts";
 
-function onlyName(context: CommandContext, command: string): string {
-  const [name] = context.args;
-  if (name !== undefined && context.args.length === 1) return name;
-  throw badArguments(`user ${command} command requires user name as its argument`);
-}
+const onlyName = (context: CommandContext, command: string): string =>
+  context.onlyArgument(`user ${command} command requires user name as its argument`);
 
 function userAndRole(context: CommandContext, command: string): readonly [string, string] {
   const [user, role] = context.args;
@@ -48,10 +45,8 @@ const add: Command = {
       else password = await newPassword(context, given);
     }
     if (name === "") throw badArguments("empty user name is not allowed");
-    const client = await context.client();
     const request = { name, password, options: { noPassword }, hashedPassword: "" };
-    const response = await client.raw.call(methods.auth.userAdd, request, context.callOptions);
-    await context.print({ kind: "done", response, text: `User ${name} created\n`, method: methods.auth.userAdd });
+    await context.callAndConfirm(methods.auth.userAdd, request, `User ${name} created\n`);
   },
 };
 
@@ -63,11 +58,8 @@ const passwd: Command = {
   async run(context) {
     const name = onlyName(context, "passwd");
     const password = await newPassword(context, name);
-    const client = await context.client();
     const request = { name, password, hashedPassword: "" };
-    const response = await client.raw.call(methods.auth.userChangePassword, request, context.callOptions);
-    const method = methods.auth.userChangePassword;
-    await context.print({ kind: "done", response, text: "Password updated\n", method });
+    await context.callAndConfirm(methods.auth.userChangePassword, request, "Password updated\n");
   },
 };
 
@@ -92,9 +84,7 @@ const remove: Command = {
   flags: [],
   async run(context) {
     const name = onlyName(context, "delete");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.userDelete, { name }, context.callOptions);
-    await context.print({ kind: "done", response, text: `User ${name} deleted\n`, method: methods.auth.userDelete });
+    await context.callAndConfirm(methods.auth.userDelete, { name }, `User ${name} deleted\n`);
   },
 };
 
@@ -105,8 +95,7 @@ const get: Command = {
   flags: [flag.boolean("detail", "Also show the permissions of each role")],
   async run(context) {
     const name = onlyName(context, "get");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.userGet, { name }, context.callOptions);
+    const response = await context.call(methods.auth.userGet, { name });
     if (!context.flags.boolean("detail")) {
       await context.print({ kind: "user-get", response, user: name });
       return;
@@ -114,7 +103,7 @@ const get: Command = {
     await context.out.write(`User: ${name}\n`);
     for (const role of response.roles) {
       await context.out.write("\n");
-      const found = await client.raw.call(methods.auth.roleGet, { role }, context.callOptions);
+      const found = await context.call(methods.auth.roleGet, { role });
       await context.print({ kind: "role-get", response: found, role });
     }
   },
@@ -127,8 +116,7 @@ const list: Command = {
   flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("user list command requires no arguments");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.userList, {}, context.callOptions);
+    const response = await context.call(methods.auth.userList, {});
     await context.print({ kind: "user-list", response });
   },
 };
@@ -140,10 +128,11 @@ const grantRole: Command = {
   flags: [],
   async run(context) {
     const [user, role] = userAndRole(context, "grant");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.userGrantRole, { user, role }, context.callOptions);
-    const text = `Role ${role} is granted to user ${user}\n`;
-    await context.print({ kind: "done", response, text, method: methods.auth.userGrantRole });
+    await context.callAndConfirm(
+      methods.auth.userGrantRole,
+      { user, role },
+      `Role ${role} is granted to user ${user}\n`,
+    );
   },
 };
 
@@ -154,10 +143,11 @@ const revokeRole: Command = {
   flags: [],
   async run(context) {
     const [name, role] = userAndRole(context, "revoke-role");
-    const client = await context.client();
-    const response = await client.raw.call(methods.auth.userRevokeRole, { name, role }, context.callOptions);
-    const text = `Role ${role} is revoked from user ${name}\n`;
-    await context.print({ kind: "done", response, text, method: methods.auth.userRevokeRole });
+    await context.callAndConfirm(
+      methods.auth.userRevokeRole,
+      { name, role },
+      `Role ${role} is revoked from user ${name}\n`,
+    );
   },
 };
 

@@ -17,7 +17,10 @@ import { clusterFromRecords } from "./srv-records.ts";
  */
 export async function discover(config: MemberConfig, discovery: Discovery, logger: Logger): Promise<MemberConfig> {
   if (existsSync(join(config.dataDir, "member", "identity.json"))) return config;
-  const initialCluster = await findCluster(config, discovery, logger);
+  const initialCluster =
+    discovery.kind === "srv"
+      ? await clusterFromRecords(discovery, config)
+      : clusterOf((await clusterFromRegistry(discovery, config, logger)).split(","));
   const urls = initialCluster.flatMap(({ peerUrls }) => peerUrls);
   if (new Set(urls).size < urls.length)
     throw new StartError(`the discovered cluster has duplicate url: ${urls.join()}`);
@@ -25,13 +28,4 @@ export async function discover(config: MemberConfig, discovery: Discovery, logge
     "initial-cluster": initialCluster.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).join(),
   });
   return { ...config, initialCluster };
-}
-
-async function findCluster(
-  config: MemberConfig,
-  discovery: Discovery,
-  logger: Logger,
-): Promise<MemberConfig["initialCluster"]> {
-  if (discovery.kind === "srv") return clusterFromRecords(discovery, config);
-  return clusterOf((await clusterFromRegistry(discovery, config, logger)).split(","));
 }

@@ -1,7 +1,9 @@
 // Writes changes to the mirror's destination in source order, batched into transactions and retried until they succeed.
 // A source revision is not split across transactions unless it is too large, so the destination only passes through
 // states that the source had.
+
 import { type Client, methods, type wire } from "../../../sdk/index.ts";
+import { byteStringFrom } from "../../lib/byte-string.ts";
 import { type RetryOptions, retry } from "./retry.ts";
 
 /** A put, or a delete if `value` is undefined. */
@@ -39,12 +41,12 @@ export class MirrorWriter {
     const isFull =
       this.#waiting.size + changes.length > this.#operationsMax || this.#waitingBytes + sizeBytes > joinedBytesMax;
     // A transaction cannot write the same key twice.
-    if (isFull || changes.some(({ key }) => this.#waiting.has(nameOf(key)))) await this.flush();
+    if (isFull || changes.some(({ key }) => this.#waiting.has(byteStringFrom(key)))) await this.flush();
     for (const change of changes) {
       const changeBytes = change.key.length + (change.value?.length ?? 0);
       const isOver = this.#waiting.size >= this.#operationsMax || this.#waitingBytes + changeBytes > joinedBytesMax;
       if (isOver) await this.flush();
-      this.#waiting.set(nameOf(change.key), change);
+      this.#waiting.set(byteStringFrom(change.key), change);
       this.#waitingBytes += changeBytes;
     }
   }
@@ -64,8 +66,6 @@ export class MirrorWriter {
     this.#waitingBytes = 0;
   }
 }
-
-const nameOf = (key: Uint8Array): string => Buffer.from(key.buffer, key.byteOffset, key.length).toString("latin1");
 
 function toOperation({ key, value }: Change): wire.RequestOp {
   if (value === undefined) {

@@ -28,36 +28,32 @@ const header = (from: wire.ResponseHeader | undefined): Fields | undefined =>
         raft_term: from.raftTerm,
       });
 
-const keyValue = (kv: wireKv.KeyValue | undefined): Fields | undefined =>
-  kv === undefined
-    ? undefined
-    : compact({
-        key: kv.key,
-        create_revision: kv.createRevision,
-        mod_revision: kv.modRevision,
-        version: kv.version,
-        value: kv.value,
-        lease: kv.lease,
-      });
-
-const keyValues = (kvs: readonly wireKv.KeyValue[]): readonly Fields[] => kvs.map((kv) => keyValue(kv)!);
+const keyValue = (kv: wireKv.KeyValue): Fields =>
+  compact({
+    key: kv.key,
+    create_revision: kv.createRevision,
+    mod_revision: kv.modRevision,
+    version: kv.version,
+    value: kv.value,
+    lease: kv.lease,
+  });
 
 const range = (response: wire.RangeResponse): Fields =>
   compact({
     header: header(response.header),
-    kvs: keyValues(response.kvs),
+    kvs: response.kvs.map(keyValue),
     more: response.more,
     count: response.count,
   });
 
 const put = (response: wire.PutResponse): Fields =>
-  compact({ header: header(response.header), prev_kv: keyValue(response.prevKv) });
+  compact({ header: header(response.header), prev_kv: response.prevKv && keyValue(response.prevKv) });
 
 const deleted = (response: wire.DeleteRangeResponse): Fields =>
   compact({
     header: header(response.header),
     deleted: response.deleted,
-    prev_kvs: keyValues(response.prevKvs),
+    prev_kvs: response.prevKvs.map(keyValue),
   });
 
 const txn = (response: wire.TxnResponse): Fields =>
@@ -83,7 +79,7 @@ function oneOfTxn({ response }: wire.ResponseOp): GoJson {
 }
 
 const event = ({ type, kv, prevKv }: wireKv.Event): Fields =>
-  compact({ type, kv: keyValue(kv), prev_kv: keyValue(prevKv) });
+  compact({ type, kv: kv && keyValue(kv), prev_kv: prevKv && keyValue(prevKv) });
 
 const watch = (response: wire.WatchResponse): Fields => ({
   Header: header(response.header),

@@ -1,6 +1,8 @@
 // The results that commands print: etcd response messages, and values derived from them.
+
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
 import type { Method, wire } from "../../../sdk/index.ts";
+import type { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../diagnostics/index.ts";
 
 /** A response that contains only a header. */
@@ -45,19 +47,8 @@ export type Printable =
   | { readonly kind: "endpoint-health"; readonly list: readonly EndpointHealth[] }
   | { readonly kind: "endpoint-hash"; readonly list: readonly EndpointHash[] }
   | { readonly kind: "downgrade"; readonly response: wire.DowngradeResponse; readonly text: string }
-  | {
-      readonly kind: "snapshot-status";
-      readonly hash: number;
-      readonly revision: number;
-      readonly rowCount: number;
-      readonly sizeBytes: number;
-    }
-  | {
-      readonly kind: "file-hash";
-      readonly hash: number;
-      readonly revision: number;
-      readonly compactRevision: number;
-    }
+  | ({ readonly kind: "snapshot-status" } & ReturnType<typeof statusOf>)
+  | ({ readonly kind: "file-hash" } & ReturnType<typeof keyValueHashOf>)
   | { readonly kind: "alarm"; readonly response: wire.AlarmResponse }
   | { readonly kind: "auth-status"; readonly response: wire.AuthStatusResponse }
   | { readonly kind: "user-get"; readonly response: wire.AuthUserGetResponse; readonly user: string }

@@ -1,7 +1,8 @@
 // `-w simple`: the default plain-text format.
-import type { wire, wireKv } from "../../../sdk/index.ts";
+
+import type { wireKv } from "../../../sdk/index.ts";
+import { prefixEnd, type wire } from "../../../sdk/index.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "./go-text.ts";
-import { permissionText } from "./permission-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 
 const lineEnd = Buffer.from("\n");
@@ -44,13 +45,7 @@ function eventText({ type, kv, prevKv }: wireKv.Event, isHex: boolean): Uint8Arr
   return join(parts);
 }
 
-function timeToLiveText({
-  response,
-  withKeys,
-}: {
-  response: wire.LeaseTimeToLiveResponse;
-  withKeys: boolean;
-}): Uint8Array {
+function timeToLiveText({ response, withKeys }: PrintableOf<"lease-time-to-live">): Uint8Array {
   const id = leaseId(response.ID);
   if (response.grantedTTL === 0n && response.TTL === -1n) return Buffer.from(`lease ${id} already expired\n`);
   const start = `lease ${id} granted with TTL(${response.grantedTTL}s), remaining(${response.TTL}s)`;
@@ -59,15 +54,14 @@ function timeToLiveText({
   return join([`${start}, attached keys([`, ...keys, "])\n"]);
 }
 
-const memberLine = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.Member): string =>
-  [
-    ID.toString(16),
-    name === "" ? "unstarted" : "started",
-    name,
-    peerURLs.join(","),
-    clientURLs.join(","),
-    isLearner,
-  ].join(", ");
+export const memberCells = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.Member): string[] => [
+  ID.toString(16),
+  name === "" ? "unstarted" : "started",
+  name,
+  peerURLs.join(","),
+  clientURLs.join(","),
+  String(isLearner),
+];
 
 const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join("");
 
@@ -92,7 +86,7 @@ export const simpleViews: Views = {
   "lease-time-to-live": timeToLiveText,
   "lease-list": ({ response: { leases } }) =>
     lines([`found ${leases.length} leases`, ...leases.map(({ ID }) => leaseId(ID))]),
-  "member-list": ({ response }) => lines(response.members.map(memberLine)),
+  "member-list": ({ response }) => lines(response.members.map((member) => memberCells(member).join(", "))),
   "member-add": ({ text }) => text,
   "member-change": ({ text }) => text,
   "endpoint-status": ({ list }) => lines(list.map((entry) => statusCells(entry).join(", "))),
@@ -134,3 +128,28 @@ const healthLine = ({ endpoint, isHealthy, tookNanoseconds, error }: EndpointHea
   isHealthy
     ? `${endpoint} is healthy: successfully committed proposal: took = ${goDuration(tookNanoseconds)}`
     : `${endpoint} is unhealthy: failed to commit proposal: ${error}`;
+
+// Formats the permissions of a role.
+
+type Permission = wire.AuthRoleGetResponse["perm"][number];
+
+const [read, write, readWrite] = [0, 1, 2];
+
+/** Returns the output of `role get` and `user get --detail` for one role. */
+function permissionText(role: string, permissions: readonly Permission[]): Uint8Array {
+  const of = (kinds: readonly number[]): Uint8Array[] =>
+    permissions.filter(({ permType }) => kinds.includes(permType)).map(permissionRangeText);
+  return join([`Role ${role}\nKV Read:\n`, ...of([read, readWrite]), "KV Write:\n", ...of([write, readWrite])]);
+}
+
+function permissionRangeText({ key, rangeEnd }: Permission): Uint8Array {
+  const parts: (string | Uint8Array)[] = ["\t"];
+  if (rangeEnd.length === 0) parts.push(key);
+  else if (rangeEnd.length === 1 && rangeEnd[0] === 0) parts.push("[", key, ", <open ended>");
+  else {
+    parts.push("[", key, ", ", rangeEnd, ")");
+    if (Buffer.compare(prefixEnd(key), rangeEnd) === 0) parts.push(" (prefix ", key, ")");
+  }
+  parts.push("\n");
+  return join(parts);
+}

@@ -1,22 +1,13 @@
 // `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
+
 import stringWidth from "string-width";
 import { goDuration } from "./go-text.ts";
 import type { Views } from "./printable.ts";
-import { snapshotCells, statusCells } from "./simple.ts";
+import { memberCells, snapshotCells, statusCells } from "./simple.ts";
 
 export const tableViews: Views = {
   "member-list": ({ response }) =>
-    drawTable(
-      ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
-      response.members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
-        ID.toString(16),
-        name === "" ? "unstarted" : "started",
-        name,
-        peerURLs.join(","),
-        clientURLs.join(","),
-        String(isLearner),
-      ]),
-    ),
+    drawTable(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], response.members.map(memberCells)),
   "endpoint-status": ({ list }) =>
     drawTable(
       [

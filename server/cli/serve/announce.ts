@@ -70,12 +70,7 @@ export function announce(member: Member, { name, dataDir }: MemberConfig, { logg
   }
 }
 
-interface WelcomeInfo {
-  readonly name: string;
-  readonly dataDir: string;
-  readonly clientUrls: readonly string[];
-  readonly metricsUrls: readonly string[];
-}
+type WelcomeInfo = Pick<MemberConfig, "name" | "dataDir"> & Pick<Member, "clientUrls" | "metricsUrls">;
 
 /** Returns the welcome banner, with the listen URLs and example commands that start with `program`. */
 export function welcome({ name, dataDir, clientUrls, metricsUrls }: WelcomeInfo, program: string): string {

@@ -54,24 +54,19 @@ export const used = (name: string, type: FlagType, preset: string, help: string,
 });
 
 /** Declares a flag that is accepted for compatibility but has no effect. */
-export const noEffect = (
-  name: string,
-  type: FlagType,
-  preset: string,
-  help: string,
-  reason: string,
-  more: More = {},
-): Flag => ({ name, type, default: preset, effect: { kind: "no-effect", reason }, help, ...more });
+const withReason =
+  (kind: "no-effect" | "unsupported") =>
+  (name: string, type: FlagType, preset: string, help: string, reason: string, more: More = {}): Flag => ({
+    name,
+    type,
+    default: preset,
+    effect: { kind, reason },
+    help,
+    ...more,
+  });
 
-/** Declares a flag whose feature is not supported. */
-export const unsupported = (
-  name: string,
-  type: FlagType,
-  preset: string,
-  help: string,
-  reason: string,
-  more: More = {},
-): Flag => ({ name, type, default: preset, effect: { kind: "unsupported", reason }, help, ...more });
+export const noEffect = withReason("no-effect");
+export const unsupported = withReason("unsupported");
 
 /** Declares a deprecated alias of another flag or of a feature gate. */
 export const renamed = (name: string, type: FlagType, target: string, gate?: string): Flag => ({

@@ -3,25 +3,30 @@
 
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
-import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../../config.ts";
+import type { MemberConfig } from "../../config.ts";
+import { defaultApiVersion, defaultQuotaBytes } from "../../config.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
+import type { AutoCompaction } from "../../replica/maintenance/auto-compactor.ts";
 import { maintenanceIntervals } from "../../replica/maintenance/maintenance-intervals.ts";
+import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
+import type { TokenSettings } from "../../services/auth/token-settings.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
-import { parseListenUrl } from "../../transport/listen-url.ts";
+import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
+import { defaultLimits } from "../../transport/limits.ts";
+import { canReusePorts, parseListenUrl } from "../../transport/listen-url.ts";
 import type { Discovery } from "../discovery/settings.ts";
 import type { Environment } from "./environment.ts";
 import { parseEnvironment } from "./environment.ts";
+import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
-import { resolveAuthToken } from "./resolve-auth-token.ts";
-import { resolveAutoCompaction } from "./resolve-auto-compaction.ts";
-import { resolveConnections } from "./resolve-connections.ts";
 import { resolveDiscovery } from "./resolve-discovery.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { resolveTls } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
-import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
+import type { SettingsTable } from "./settings-table.ts";
+import { mergeSettings, typedAs } from "./settings-table.ts";
 import { checkSidecars, resolveSidecars, type Sidecar } from "./sidecars.ts";
 import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
@@ -63,10 +68,10 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   for (const { label, text, flag } of dropped) {
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
   }
-  const { member, problems: memberProblems } = resolveMember(merged.table, environment, warnings);
-  const { log, problems: logProblems } = resolveLog(merged.table);
   const discovery = resolveDiscovery(merged.table, problems);
-  problems.push(...memberProblems, ...logProblems, ...checkSidecars(merged.table));
+  const member = resolveMember(merged.table, environment, problems, warnings);
+  const log = resolveLog(merged.table, problems);
+  problems.push(...checkSidecars(merged.table));
   if (problems.length > 0) return { kind: "problems", problems };
   return {
     kind: "config",
@@ -93,17 +98,16 @@ async function fileSettings(parts: readonly Settings[]): Promise<Settings> {
   return readConfigFile(setting.text, setting.label);
 }
 
-interface ResolvedMember {
-  readonly member: MemberConfig;
-  readonly problems: readonly Problem[];
-}
-
-function resolveMember(table: SettingsTable, environment: Environment, warnings: string[]): ResolvedMember {
-  const problems: Problem[] = [];
-  const labelOf = (name: string): string => table.setting(name)?.label ?? `--${name}`;
+function resolveMember(
+  table: SettingsTable,
+  environment: Environment,
+  problems: Problem[],
+  warnings: string[],
+): MemberConfig {
   const expect = (isGood: boolean, name: string, expected: string, example: string): void => {
     const found = `"${table.string(name)}"`;
-    if (!isGood) problems.push({ label: labelOf(name), found, expected, type: typedAs(labelOf(name), example) });
+    if (!isGood)
+      problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
   };
 
   const name = table.string("name");
@@ -147,13 +151,13 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   if (table.setting("listen-client-urls") !== undefined && table.setting("advertise-client-urls") === undefined) {
     problems.push({
       label: "--advertise-client-urls",
-      found: `not set, but ${labelOf("listen-client-urls")} is set`,
+      found: `not set, but ${table.label("listen-client-urls")} is set`,
       expected: "the URLs that clients use to reach this member",
       type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
     });
   }
   const progressMs = table.durationMs("watch-progress-notify-interval");
-  const member: MemberConfig = {
+  return {
     name,
     dataDir: table.setting("data-dir")?.text ?? `${name}.quorate`,
     walDir: table.string("wal-dir") === "" ? undefined : table.string("wal-dir"),
@@ -202,7 +206,6 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     enablePprof: table.boolean("enable-pprof"),
     apiVersion: apiVersionOf(environment, problems),
   };
-  return { member, problems };
 }
 
 /** Converts etcd's convention (0: default, negative: unlimited) to MemberConfig's (0: unlimited). */
@@ -250,8 +253,7 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
     name === "listen-client-http-urls" && !url.endsWith(":0") && table.list("listen-client-urls").includes(url);
   for (const name of [...listenFlags, ...advertiseFlags]) {
     const urls = table.list(name);
-    const setting = table.setting(name);
-    const label = setting?.label ?? `--${name}`;
+    const label = table.label(name);
     const example = name.includes("peer") ? "http://127.0.0.1:2380" : "http://127.0.0.1:2379";
     const type = typedAs(label, example);
     if (urls.length === 0 && !optionalFlags.includes(name)) {
@@ -291,3 +293,99 @@ function faultOfListenUrl(url: string): string | undefined {
 
 /** Extracts the expectation from a URL parse error. The problem report shows the value separately. */
 const expectedBy = (error: unknown): string => (error as Error).message.replace(/^expected |, found .*$/g, "");
+
+// Parses --auth-token: `simple`, an empty string, or `jwt,sign-method=RS512,pub-key=FILE,priv-key=FILE,ttl=10m`.
+
+const jwtTtlMsDefault = 5 * 60 * 1000;
+const jwtOptions = ["sign-method", "pub-key", "priv-key", "ttl"];
+
+function resolveAuthToken(table: SettingsTable, problems: Problem[]): TokenSettings {
+  const text = table.string("auth-token");
+  const label = table.label("auth-token");
+  const fail = (found: string, expected: string): void => {
+    const example = "jwt,sign-method=RS256,pub-key=jwt.pub,priv-key=jwt.key";
+    problems.push({ label, found, expected, type: typedAs(label, example) });
+  };
+  const [kind, ...parts] = text.split(",");
+  if (text === "") return { kind: "none" };
+  if (kind === "simple") return { kind: "simple" };
+  if (kind !== "jwt") {
+    fail(`"${text}"`, "simple, jwt followed by its options, or an empty string");
+    return { kind: "none" };
+  }
+  const options = new Map(parts.map((part) => [part.replace(/=.*/s, ""), part.replace(/^[^=]*=?/, "")]));
+  for (const name of options.keys()) {
+    if (!jwtOptions.includes(name)) fail(`unknown option "${name}"`, `one of ${jwtOptions.join(", ")}`);
+  }
+  const signMethod = jwtSignMethods.find((method) => method === options.get("sign-method"));
+  if (signMethod === undefined) {
+    fail(`sign-method "${options.get("sign-method") ?? ""}"`, `one of ${jwtSignMethods.join(", ")}`);
+  }
+  const ttlMs = options.has("ttl") ? parseDurationMs(options.get("ttl") ?? "") : jwtTtlMsDefault;
+  if (ttlMs === undefined || ttlMs <= 0) fail(`ttl "${options.get("ttl")}"`, "a positive duration such as 10m");
+  const publicKeyFile = options.get("pub-key");
+  const privateKeyFile = options.get("priv-key");
+  if (publicKeyFile === undefined && privateKeyFile === undefined) fail("no key", "pub-key or priv-key, or both");
+  const method: JwtSignMethod = signMethod ?? "RS256";
+  return { kind: "jwt", signMethod: method, publicKeyFile, privateKeyFile, ttlMs: ttlMs ?? jwtTtlMsDefault };
+}
+
+// Resolves --auto-compaction-mode and --auto-compaction-retention.
+
+const hourMs = 60 * 60 * 1000;
+const retentionName = "auto-compaction-retention";
+
+/**
+ * As in etcd, a plain number means hours, or revisions in revision mode. In revision mode etcd also accepts a duration
+ * and uses its nanoseconds as the revision count; Quorate rejects that.
+ */
+function resolveAutoCompaction(table: SettingsTable, problems: Problem[]): AutoCompaction | undefined {
+  const text = table.string(retentionName);
+  const isRevisions = table.string("auto-compaction-mode") === "revision";
+  const count = parseInteger(text);
+  const amount = isRevisions || count !== undefined ? count : parseDurationMs(text);
+  if (amount === undefined || amount < 0) {
+    const label = table.label(retentionName);
+    const expected = isRevisions
+      ? "a number of revisions, or 0 to disable auto-compaction"
+      : "a number of hours, a duration such as 90m, or 0 to disable auto-compaction";
+    problems.push({ label, found: `"${text}"`, expected, type: typedAs(label, isRevisions ? "10000" : "8") });
+    return undefined;
+  }
+  if (amount === 0) return undefined;
+  if (isRevisions) return { mode: "revision", retentionRevisions: amount };
+  return { mode: "periodic", retentionMs: count === undefined ? amount : amount * hourMs };
+}
+
+// Resolves the flags for client connections: keepalive, concurrent streams and port reuse.
+
+/** grpc-go's default minimum interval between client pings. */
+const pingIntervalMsOfGrpc = 300_000;
+
+type ConnectionSettings = Pick<MemberConfig, "keepalive" | "maxConcurrentStreams" | "reusePort">;
+
+function resolveConnections(table: SettingsTable, warnings: string[]): ConnectionSettings {
+  const minMs = table.durationMs("grpc-keepalive-min-time");
+  const intervalMs = table.durationMs("grpc-keepalive-interval");
+  const timeoutMs = table.durationMs("grpc-keepalive-timeout");
+  // As in etcd, if either value is 0, both fall back to the defaults.
+  const hasOwnPings = intervalMs > 0 && timeoutMs > 0;
+  const { serverPingAfterMs, serverPingTimeoutMs } = defaultKeepalive;
+  const streams = table.integer("max-concurrent-streams");
+  const wantsPorts = table.boolean("socket-reuse-port");
+  if (wantsPorts && !canReusePorts()) {
+    const label = table.label("socket-reuse-port");
+    warnings.push(
+      `${label}=true has no effect: SO_REUSEPORT requires Node.js 22.12 or later, running ${process.version}`,
+    );
+  }
+  return {
+    keepalive: {
+      clientPingIntervalMinMs: minMs > 0 ? minMs : pingIntervalMsOfGrpc,
+      serverPingAfterMs: hasOwnPings ? intervalMs : serverPingAfterMs,
+      serverPingTimeoutMs: hasOwnPings ? timeoutMs : serverPingTimeoutMs,
+    },
+    maxConcurrentStreams: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
+    reusePort: wantsPorts && canReusePorts(),
+  };
+}

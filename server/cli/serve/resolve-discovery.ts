@@ -14,9 +14,8 @@ export function resolveDiscovery(table: SettingsTable, problems: Problem[]): Dis
     ...(endpoints.length === 0 ? [] : ["discovery-endpoints"]),
     ...(domain === "" ? [] : ["discovery-srv"]),
   ];
-  const labelOf = (name: string): string => table.setting(name)?.label ?? `--${name}`;
   if (ways.length > 1) {
-    const label = ways.map(labelOf).join(" and ");
+    const label = ways.map(table.label).join(" and ");
     const expected = "only one of --initial-cluster, --discovery-endpoints and --discovery-srv";
     problems.push({ label, found: "conflicting bootstrap flags", expected, type: "removing all but one of them" });
   }
@@ -24,7 +23,7 @@ export function resolveDiscovery(table: SettingsTable, problems: Problem[]): Dis
     const missing = token === "" ? "discovery-token" : "discovery-endpoints";
     const present = token === "" ? "discovery-endpoints" : "discovery-token";
     const type = typedAs(`--${missing}`, token === "" ? "$(uuidgen)" : "http://127.0.0.1:2379");
-    const found = `not set, but ${labelOf(present)} is set`;
+    const found = `not set, but ${table.label(present)} is set`;
     problems.push({ label: `--${missing}`, found, expected: "both --discovery-endpoints and --discovery-token", type });
   }
   if (domain !== "") return { kind: "srv", domain, suffix: table.string("discovery-srv-name") };

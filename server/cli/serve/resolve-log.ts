@@ -7,25 +7,21 @@ import { type SettingsTable, typedAs } from "./settings-table.ts";
 const mebibyte = 1024 * 1024;
 const rotationKeys = ["maxsize", "maxage", "maxbackups", "localtime", "compress"] as const;
 
-export function resolveLog(table: SettingsTable): { readonly log: LogSettings; readonly problems: readonly Problem[] } {
-  const problems: Problem[] = [];
+export function resolveLog(table: SettingsTable, problems: Problem[]): LogSettings {
   // systemd forwards stderr to the journal.
   const stderrNames = ["default", "systemd/journal"];
   const outputs = table.list("log-outputs").map((output) => (stderrNames.includes(output) ? "stderr" : output));
-  const { label = "--log-outputs" } = table.setting("log-outputs") ?? {};
+  const label = table.label("log-outputs");
   if (outputs.length === 0) {
     problems.push({ label, found: "no output", expected: "at least one output", type: typedAs(label, "default") });
   }
   const level = table.string("log-level");
   const formatSetting = table.setting("log-format");
   return {
-    log: {
-      level: level === "panic" ? "fatal" : (level as LogLevel),
-      format: formatSetting === undefined ? undefined : (formatSetting.text as "json" | "console"),
-      outputs: [...new Set(outputs)],
-      rotation: table.boolean("enable-log-rotation") ? resolveRotation(table, outputs, problems) : undefined,
-    },
-    problems,
+    level: level === "panic" ? "fatal" : (level as LogLevel),
+    format: formatSetting === undefined ? undefined : (formatSetting.text as "json" | "console"),
+    outputs: [...new Set(outputs)],
+    rotation: table.boolean("enable-log-rotation") ? resolveRotation(table, outputs, problems) : undefined,
   };
 }
 
@@ -37,14 +33,14 @@ function resolveRotation(
   const files = outputs.filter((output) => output !== "stderr" && output !== "stdout");
   if (outputs.length !== 1 || files.length !== 1) {
     problems.push({
-      label: table.setting("enable-log-rotation")?.label ?? "--enable-log-rotation",
+      label: table.label("enable-log-rotation"),
       found: `log outputs ${outputs.join(", ")}`,
       expected: "a single file in --log-outputs",
       type: "--log-outputs=quorate.log",
     });
   }
   const name = "log-rotation-config-json";
-  const label = table.setting(name)?.label ?? `--${name}`;
+  const label = table.label(name);
   const fail = (found: string, expected: string): undefined => {
     problems.push({ label, found, expected, type: typedAs(label, `'{"maxsize": 100, "maxbackups": 5}'`) });
   };

@@ -43,7 +43,7 @@ function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problem
       if (!/^(https|unixs):/.test(url) || hasTls) continue;
       const prefix = side === "peer" ? "peer-" : "";
       problems.push({
-        label: table.setting(name)?.label ?? `--${name}`,
+        label: table.label(name),
         found: url,
         expected:
           name === "listen-metrics-urls"

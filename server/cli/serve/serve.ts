@@ -1,19 +1,22 @@
 // Runs a member until a signal or a fatal error stops it. The server code is imported only after the settings are
 // validated.
 
+import { arch, platform } from "node:process";
 import type { MemberConfig } from "../../config.ts";
+import { currentFormat } from "../../datadir/identity.ts";
 import { type Logger, MutableLogLevel } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { createSystemLogger } from "../../lib/system-logger.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import type { Member } from "../../server.ts";
-import { versionText } from "../version.ts";
+import { supportedFeatureVersions } from "../../state/feature-version.ts";
+import { gitSha, productVersion } from "../../version.ts";
 import { announce, chooseFormat, minLevel, settingsOf } from "./announce.ts";
 import { openLogOutputs, type WriteLine } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
 import { apiVersionOf, resolveConfig, type ServeConfig } from "./resolve-config.ts";
 import { formatProblems } from "./setting.ts";
-import { Sidecars } from "./sidecars.ts";
+import { type SidecarProcess, startSidecars } from "./sidecars.ts";
 import { exitBySignal, killProcess, onStopSignal, switchLevelOnSignal } from "./signals.ts";
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 
@@ -93,12 +96,12 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
 
   let explain: typeof ExplainFailure = (error) => ({ message: String(error), advice: "" });
   let member: Member | undefined;
-  let sidecars: Sidecars | undefined;
+  let sidecars: SidecarProcess[] = [];
   onStopSignal((signal) => {
     own.log("info", "received signal, stopping", { signal });
     // A member that is still starting has acknowledged nothing and its startup is crash-safe, so there is nothing to
     // wait for.
-    const stopped = Promise.all([sidecars?.close(), member?.close()]);
+    const stopped = Promise.all([...sidecars.map((sidecar) => sidecar.close()), member?.close()]);
     const onLate = (): void => {
       own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": stopMsMax });
       exitBySignal(signal);
@@ -128,7 +131,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     const found = await withCluster(config, own);
     member = await startMember(found, { logger, logLevel, onFailed: crash, onRemoved });
     announce(member, found, { logger: own, format, write });
-    sidecars = new Sidecars(config.sidecars, member.clientUrls, found, systemClock, logger);
+    sidecars = startSidecars(config.sidecars, member.clientUrls, found, systemClock, logger);
     notifyReady(own);
   } catch (error) {
     report(error, "failed to start member");
@@ -143,4 +146,20 @@ async function withCluster({ member, discovery }: ServeConfig, logger: Logger): 
   // Imported lazily, because discovery depends on the SDK.
   const { discover } = await import("../discovery/discover.ts");
   return discover(member, discovery, logger);
+}
+
+// The output of `--version`.
+
+/** One `Name: value` per line, as in etcd. */
+function versionText(apiVersion: string): string {
+  return [
+    `Quorate Version: ${productVersion}`,
+    `etcd Version: ${apiVersion}`,
+    `Git SHA: ${gitSha()}`,
+    `Feature Versions: ${supportedFeatureVersions.min} to ${supportedFeatureVersions.max}`,
+    `Storage Schema Version: ${currentFormat}`,
+    `Node.js Version: ${process.version}`,
+    `OS/Arch: ${platform}/${arch}`,
+    "",
+  ].join("\n");
 }

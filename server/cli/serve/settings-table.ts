@@ -14,6 +14,8 @@ const gatesName = "feature-gates";
 export interface SettingsTable {
   /** Returns the effective setting, or undefined if the flag is not set. */
   setting(name: string): Setting | undefined;
+  /** The flag, variable or file key that set the value, for use in messages. */
+  label(name: string): string;
   string(name: string): string;
   boolean(name: string): boolean;
   integer(name: string): number;
@@ -82,6 +84,7 @@ function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[
   const text = (name: string): string => winners.get(name)?.text ?? flagsByName.get(name)!.default;
   return {
     setting: (name) => winners.get(name),
+    label: (name) => winners.get(name)?.label ?? `--${name}`,
     string: text,
     boolean: (name) => parseBoolean(text(name))!,
     integer: (name) => parseInteger(text(name))!,

@@ -62,31 +62,18 @@ const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 const stableAfterMs = 60_000;
 
 /** Starts the sidecars and restarts them with backoff until closed. */
-export class Sidecars {
-  readonly #running: readonly Running[];
-
-  constructor(
-    sidecars: readonly Sidecar[],
-    clientUrls: readonly string[],
-    config: MemberConfig,
-    clock: Clock,
-    logger: Logger,
-  ) {
-    const flags = connectionFlags(clientUrls[0] ?? "", config);
-    this.#running = sidecars.map((sidecar) => new Running(sidecar, flags, clock, logger));
-  }
-
-  /** Stops all sidecars and waits for them to exit. */
-  async close(): Promise<void> {
-    await Promise.all(this.#running.map((running) => running.close()));
-  }
+/** Starts the sidecars, which connect to the first client URL of the member. */
+export function startSidecars(
+  sidecars: readonly Sidecar[],
+  clientUrls: readonly string[],
+  config: MemberConfig,
+  clock: Clock,
+  logger: Logger,
+): SidecarProcess[] {
+  const flags = connectionFlags(clientUrls[0] ?? "", config);
+  return sidecars.map((sidecar) => new SidecarProcess(sidecar, flags, clock, logger));
 }
 
-/**
- * Returns the flags for connecting to the local member. Server verification is skipped, because the connection is local
- * and the certificate is issued for the advertised names. The member's own certificate serves as the client
- * certificate.
- */
 function connectionFlags(url: string, { clientTls }: MemberConfig): readonly string[] {
   const endpoint = `--endpoints=${url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")}`;
   if (!/^(https|unixs):/.test(url)) return [endpoint];
@@ -95,7 +82,7 @@ function connectionFlags(url: string, { clientTls }: MemberConfig): readonly str
   return [endpoint, "--insecure-skip-tls-verify=true", ...own];
 }
 
-class Running {
+export class SidecarProcess {
   readonly #sidecar: Sidecar;
   readonly #connection: readonly string[];
   readonly #clock: Clock;

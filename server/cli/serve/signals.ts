@@ -7,20 +7,15 @@ const signals = ["SIGTERM", "SIGINT"] as const;
 export type StopSignal = (typeof signals)[number];
 
 /** Calls `onStop` on the first signal. Returns a function that removes the handlers. */
-export function onStopSignal(onStop: (signal: StopSignal) => void): () => void {
+export function onStopSignal(onStop: (signal: StopSignal) => void): void {
   let isStopping = false;
-  const listeners = signals.map((signal) => {
-    const listener = (): void => {
+  for (const signal of signals) {
+    process.on(signal, () => {
       if (isStopping) exitBySignal(signal);
       isStopping = true;
       onStop(signal);
-    };
-    process.on(signal, listener);
-    return { signal, listener };
-  });
-  return () => {
-    for (const { signal, listener } of listeners) process.off(signal, listener);
-  };
+    });
+  }
 }
 
 /** Makes SIGUSR2 toggle between debug logging and the configured level. */

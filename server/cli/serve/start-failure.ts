@@ -1,5 +1,6 @@
 // Translates startup failures and fatal errors into a message and a remedy for the operator.
 
+import type { AddressInfo } from "node:net";
 import type { MemberConfig } from "../../config.ts";
 import { DataDirLockedError } from "../../datadir/dir-lock.ts";
 import { StartError } from "../../datadir/identity.ts";
@@ -47,15 +48,8 @@ export function explainFailure(error: unknown, config: MemberConfig): StartFailu
   return { message, advice: adviceForSystem(error, config) };
 }
 
-type SystemError = {
-  readonly code?: string;
-  readonly path?: string;
-  readonly port?: number;
-  readonly address?: string;
-};
-
 function adviceForSystem(error: unknown, { dataDir }: MemberConfig): string {
-  const { code, port, address, path } = (error ?? {}) as SystemError;
+  const { code, port, address, path } = (error ?? {}) as NodeJS.ErrnoException & Partial<AddressInfo>;
   const where = port === undefined ? (address ?? path ?? "") : `port ${port} of ${address}`;
   switch (code) {
     case "EADDRINUSE":

@@ -1,7 +1,7 @@
 // Implements `--resolver-prefix`. Each proxy registers under a leased key, in the format of etcd's endpoint manager,
 // and MemberList returns the registered proxies.
 import { hostname } from "node:os";
-import { ClusterDefinition, type Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { ClusterDefinition, Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -57,13 +57,7 @@ export async function listProxies(client: Client, prefix: string, address: strin
   return proxies.length > 0 ? proxies : [memberOf(address, hostname())];
 }
 
-const memberOf = (address: string, name: string): Member => ({
-  ID: 0n,
-  name,
-  peerURLs: [],
-  clientURLs: [address],
-  isLearner: false,
-});
+const memberOf = (address: string, name: string): Member => Member.create({ name, clientURLs: [address] });
 
 /** Replaces the members in an encoded MemberList response. */
 export function withMembers(answer: Uint8Array, members: readonly Member[]): Uint8Array {

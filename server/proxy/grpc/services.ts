@@ -1,33 +1,13 @@
 // Defines the proxy's gRPC services. Messages are forwarded as opaque bytes unless a namespace applies. Watches,
 // keepalives, serializable reads and MemberList have their own handlers.
+
 import type { CompatServiceDefinition, MethodDefinition } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
-import {
-  AuthDefinition,
-  ClusterDefinition,
-  KVDefinition,
-  LeaseDefinition,
-  MaintenanceDefinition,
-  WatchDefinition,
-} from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
-import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
-import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
+import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
+import { serviceDefinitions } from "../../services/auth/rpc-path.ts";
+import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import type { Rewrites } from "./namespace.ts";
-import { passStream } from "./pass-stream.ts";
-import type { Upstream } from "./upstream.ts";
-
-const definitions = [
-  KVDefinition,
-  WatchDefinition,
-  LeaseDefinition,
-  ClusterDefinition,
-  MaintenanceDefinition,
-  AuthDefinition,
-  LockDefinition,
-  ElectionDefinition,
-  HealthDefinition,
-] as const;
+import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
 /** A handler that replaces plain forwarding for one method. */
 export interface OwnCall {
@@ -49,7 +29,7 @@ export function createPassedServices(
   own: ReadonlyMap<string, OwnCall>,
   rewrites: ReadonlyMap<string, Rewrites>,
 ): readonly PassedService[] {
-  return definitions.map(({ fullName, methods }) => {
+  return serviceDefinitions.map(({ fullName, methods }) => {
     const definition: { [method: string]: MethodDefinition<unknown, unknown, Uint8Array, Uint8Array> } = {};
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};
     for (const [key, { name, requestStream, responseStream }] of Object.entries(methods)) {
@@ -75,4 +55,53 @@ export function createPassedServices(
     }
     return { definition, implementation };
   });
+}
+
+// Forwards a server-streaming call, such as Snapshot, with backpressure from the client to the member.
+
+/** The upstream call is paused when this many messages are buffered. */
+const waitingMax = 8;
+
+export function passStream(
+  upstream: Upstream,
+  path: string,
+  request: Uint8Array,
+  context: CallContext,
+  rewrite: (message: Uint8Array) => Uint8Array,
+): AsyncIterable<Uint8Array> {
+  const waiting: Uint8Array[] = [];
+  let call: StreamCall | undefined;
+  let isPaused = false;
+  let failure: CallFailure | undefined;
+  const responseStream: ResponseStream<Uint8Array> = new ResponseStream({
+    signal: context.signal,
+    next: () => waiting.shift(),
+    onSent: () => {
+      if (failure !== undefined && waiting.length === 0) responseStream.end(toServerError(failure));
+      if (!isPaused || waiting.length > waitingMax / 2) return;
+      isPaused = false;
+      call?.resume();
+    },
+    onEnd: () => call?.cancel(),
+  });
+  const onEnd = (ended: CallFailure | undefined): void => {
+    // Deliver the buffered messages before the error.
+    failure = ended;
+    if (ended === undefined) responseStream.finish();
+    else if (waiting.length === 0) responseStream.end(toServerError(ended));
+  };
+  const onMessage = (message: Uint8Array): void => {
+    waiting.push(rewrite(message));
+    responseStream.wake();
+    if (waiting.length < waitingMax || isPaused) return;
+    isPaused = true;
+    call?.pause();
+  };
+  upstream.stream(path, metadataOf(context), { onMessage, onEnd }, context.signal).then((opened) => {
+    call = opened;
+    if (context.signal.aborted) return opened.cancel();
+    opened.write(request);
+    opened.endWriting();
+  }, onEnd);
+  return responseStream;
 }

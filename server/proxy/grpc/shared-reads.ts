@@ -1,23 +1,16 @@
 // Coalesces identical concurrent serializable reads. Responses are not cached, so none is staler than the member's own
 // would be.
+
 import type { CallContext } from "nice-grpc-common";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import { credentialsKeyOf, metadataOf } from "./upstream.ts";
 
 export type Read = (request: Uint8Array, context: CallContext) => Promise<Uint8Array>;
 
 const serializableTag = 56;
 
-export function isSerializable(request: Uint8Array): boolean {
-  const reader = new WireReader(request);
-  let isIt = false;
-  while (reader.hasMore) {
-    const tag = reader.readTag();
-    if (tag === serializableTag) isIt = reader.readBool();
-    else reader.skip(tag);
-  }
-  return isIt;
-}
+export const isSerializable = (request: Uint8Array): boolean =>
+  readInt64Field(new WireReader(request), serializableTag) !== 0n;
 
 /** Appends `serializable: false` to an encoded request. In protobuf, the last occurrence of a scalar field wins. */
 export const toLinearizable = (request: Uint8Array): Uint8Array =>

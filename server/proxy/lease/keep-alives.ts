@@ -1,9 +1,10 @@
 // Multiplexes the keepalives of clients with the same credentials onto one upstream stream. Requests for the same lease
 // are coalesced, but never with one already in flight: a client measures the TTL from its own request, so an earlier
 // renewal would be unsafe.
+
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
@@ -16,25 +17,16 @@ const unavailable = 14;
 /** The proxy stops reading from a client that has this many pending responses. */
 const waitingMax = 1_000;
 
-/** Reads the lease ID from an encoded message. Its field number differs between requests and responses. */
-function leaseOf(message: Uint8Array, idTag: number): bigint {
-  const reader = new WireReader(message);
-  let id = 0n;
-  while (reader.hasMore) {
-    const tag = reader.readTag();
-    if (tag === idTag) id = reader.readInt64AsBigint();
-    else reader.skip(tag);
-  }
-  return id;
-}
-
 /** An encoded keepalive request and its lease ID. */
 export interface KeepAlive {
   readonly id: bigint;
   readonly request: Uint8Array;
 }
 
-export const readKeepAlive = (request: Uint8Array): KeepAlive => ({ id: leaseOf(request, requestIdTag), request });
+export const readKeepAlive = (request: Uint8Array): KeepAlive => ({
+  id: readInt64Field(new WireReader(request), requestIdTag),
+  request,
+});
 
 /** A request that awaits its response. Responses are sent in request order. */
 interface PendingRenewal {
@@ -168,7 +160,7 @@ class SharedKeepAlives {
   }
 
   #onMessage(message: Uint8Array): void {
-    const id = leaseOf(message, responseIdTag);
+    const id = readInt64Field(new WireReader(message), responseIdTag);
     const queue = this.#leases.get(id);
     if (queue === undefined) return;
     const { asked } = queue;

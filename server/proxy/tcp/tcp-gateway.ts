@@ -1,7 +1,10 @@
 // A TCP proxy that gives a cluster one address. It does not inspect the traffic, so TLS is end to end.
+
+import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { portOf } from "../../transport/listen-url.ts";
 import { breakOff, type Link, linkSockets } from "./link.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 
@@ -64,19 +67,12 @@ export class TcpGateway implements AsyncDisposable {
   /** Resolves when the gateway is listening. */
   static async start(options: TcpGatewayOptions): Promise<TcpGateway> {
     const gateway = new TcpGateway(options);
-    await new Promise<void>((resolve, reject) => {
-      gateway.#server.once("error", reject);
-      gateway.#server.listen({ ...options.listen, backlog: 4096 }, () => {
-        gateway.#server.off("error", reject);
-        resolve();
-      });
-    });
+    await once(gateway.#server.listen({ ...options.listen, backlog: 4096 }), "listening");
     return gateway;
   }
 
   get port(): number {
-    const address = this.#server.address();
-    return typeof address === "object" && address !== null ? address.port : 0;
+    return portOf(this.#server) ?? 0;
   }
 
   /** Number of open proxied connections. */

@@ -1,5 +1,7 @@
 // One client watch. It connects a broadcast to the client's stream.
+
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
 import type { EventBatch, UpstreamResponse } from "./watch-message.ts";
 
@@ -31,7 +33,7 @@ export class ClientWatch implements Receiver {
     this.spec = spec;
     this.request = request;
     this.#events = events;
-    this.next = toSafeInteger(request.startRevision);
+    this.next = clampToSafeInteger(request.startRevision);
   }
 
   /** Detaches the watch from its broadcast until it is attached again. */
@@ -75,10 +77,4 @@ export class ClientWatch implements Receiver {
     if (this.id === undefined) this.#events.onDecided();
     else this.#events.onCanceled(this, response);
   }
-}
-
-/** Clamps a revision to the safe integer range, and maps any negative revision to -1. */
-function toSafeInteger(revision: bigint): number {
-  if (revision > Number.MAX_SAFE_INTEGER) return Number.MAX_SAFE_INTEGER;
-  return revision < 0n ? -1 : Number(revision);
 }

@@ -1,9 +1,13 @@
 // Coalesces watches: one upstream watch serves all clients with the same credentials and range. A client that needs
 // older events gets its own broadcast until it has caught up.
+
+import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { AccessCheck } from "./access-check.ts";
-import { UpstreamStream, type UpstreamStreamOptions } from "./upstream-stream.ts";
-import { type Receiver, WatchBroadcast, type WatchSpec } from "./watch-broadcast.ts";
+import { UpstreamStream, type UpstreamStreamOptions, type UpstreamWatcher } from "./upstream-stream.ts";
+import type { WatchSpec } from "./watch-broadcast.ts";
+import { type Receiver, WatchBroadcast } from "./watch-broadcast.ts";
+import type { UpstreamResponse } from "./watch-message.ts";
 
 /** The broadcasts of one range. */
 interface RangeBroadcasts {
@@ -166,7 +170,32 @@ const newLine = (): RangeBroadcasts => ({
 });
 
 const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
-  JSON.stringify([text(key), text(rangeEnd), [...filters].sort(), prevKv]);
+  JSON.stringify([byteStringFrom(key), byteStringFrom(rangeEnd), [...filters].sort(), prevKv]);
 
-const text = (bytes: Uint8Array): string =>
-  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
+// Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an
+// existing watch is thereby authorized against current permissions.
+
+class AccessCheck implements UpstreamWatcher {
+  readonly #spec: WatchSpec;
+  readonly #stream: UpstreamStream;
+  readonly #onVerdict: (refusal: UpstreamResponse | undefined) => void;
+
+  /** Starts the check. `onVerdict` is called once, with the member's rejection or `undefined`. */
+  constructor(spec: WatchSpec, stream: UpstreamStream, onVerdict: (refusal: UpstreamResponse | undefined) => void) {
+    this.#spec = spec;
+    this.#stream = stream;
+    this.#onVerdict = onVerdict;
+    stream.add(this);
+  }
+
+  createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment"> {
+    return { ...this.#spec, startRevision: 0n, progressNotify: false };
+  }
+
+  onResponse(response: UpstreamResponse): void {
+    const { created, canceled } = response.about;
+    if (!created && !canceled) return;
+    this.#stream.remove(this);
+    this.#onVerdict(canceled ? response : undefined);
+  }
+}

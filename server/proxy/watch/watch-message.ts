@@ -1,7 +1,10 @@
 // Partial decoding of watch responses. Events stay encoded, and one copy of them is sent to every client under its own
 // watch ID.
+
 import { type ResponseHeader, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { varintBytesMax } from "../../lib/wire-put.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
+import { WireWriter } from "../../lib/wire-writer.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 
 /** An encoded event, including its protobuf tag and length. */
@@ -60,14 +63,6 @@ function revisionOfEvent(event: Uint8Array): number {
   return 0;
 }
 
-function toField(event: Uint8Array): Uint8Array {
-  const header = [eventsTag];
-  let length = event.length;
-  for (; length >= 0x80; length >>>= 7) header.push((length & 0x7f) | 0x80);
-  header.push(length);
-  return Buffer.concat([Buffer.from(header), event]);
-}
-
 /** Events for many clients. Their bytes are concatenated only once. */
 export class EventBatch {
   readonly header: ResponseHeader | undefined;
@@ -122,19 +117,16 @@ export class EventBatch {
   }
 }
 
-const nothing: WatchResponse = {
-  header: undefined,
-  watchId: 0n,
-  created: false,
-  canceled: false,
-  compactRevision: 0n,
-  cancelReason: "",
-  fragment: false,
-  events: [],
-};
+const emptyResponse = WatchResponse.create();
 
 const aboutBytes = (about: Partial<WatchResponse>): Uint8Array =>
-  WatchResponse.encode({ ...nothing, ...about }).finish();
+  WatchResponse.encode({ ...emptyResponse, ...about }).finish();
 
 /** Encodes a response without events. */
 export const messageOf = (about: Partial<WatchResponse>): EncodedMessage => new EncodedMessage([aboutBytes(about)]);
+
+function toField(event: Uint8Array): Uint8Array {
+  const writer = new WireWriter(event.length + 1 + varintBytesMax);
+  writer.bytesField(eventsTag >>> 3, event);
+  return writer.finish();
+}

@@ -1,6 +1,6 @@
-// A union type of all RPC paths, derived from the generated definitions. Tables keyed by it fail to compile until a new
-// RPC has been added to them.
-import type {
+// The gRPC services, and a union type of all their RPC paths. Tables keyed by that type fail to compile until a new RPC
+// has been added to them.
+import {
   AuthDefinition,
   ClusterDefinition,
   KVDefinition,
@@ -8,25 +8,25 @@ import type {
   MaintenanceDefinition,
   WatchDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
-import type { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
-import type { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
+import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
+import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 
-interface Definition {
-  readonly fullName: string;
-  readonly methods: { readonly [method: string]: { readonly name: string } };
-}
+export const serviceDefinitions = [
+  KVDefinition,
+  WatchDefinition,
+  LeaseDefinition,
+  ClusterDefinition,
+  MaintenanceDefinition,
+  AuthDefinition,
+  LockDefinition,
+  ElectionDefinition,
+  HealthDefinition,
+] as const;
 
-type PathsOf<D extends Definition> = `/${D["fullName"]}/${D["methods"][keyof D["methods"]]["name"]}`;
+type Definition = (typeof serviceDefinitions)[number];
+type NameOf<Method> = Method extends { readonly name: infer Name extends string } ? Name : never;
+type PathsOf<D> = D extends Definition ? `/${D["fullName"]}/${NameOf<D["methods"][keyof D["methods"]]>}` : never;
 
-/** The full name, `/package.Service/Method`, of every RPC that a member serves. */
-export type RpcPath =
-  | PathsOf<typeof KVDefinition>
-  | PathsOf<typeof WatchDefinition>
-  | PathsOf<typeof LeaseDefinition>
-  | PathsOf<typeof ClusterDefinition>
-  | PathsOf<typeof MaintenanceDefinition>
-  | PathsOf<typeof AuthDefinition>
-  | PathsOf<typeof LockDefinition>
-  | PathsOf<typeof ElectionDefinition>
-  | PathsOf<typeof HealthDefinition>;
+/** The path of every RPC that the server implements. */
+export type RpcPath = PathsOf<Definition>;

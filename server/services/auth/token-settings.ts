@@ -1,9 +1,10 @@
 // Creates the token provider that --auth-token selects.
+
 import { readFileSync } from "node:fs";
 import type { Clock } from "../../lib/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
+import { AccessError } from "./access-error.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";
-import { noTokens } from "./no-tokens.ts";
 import { SimpleTokens } from "./simple-tokens.ts";
 import type { TokenProvider } from "./tokens.ts";
 
@@ -43,3 +44,14 @@ export async function createTokenProvider(
     publicKey: read(publicKeyFile),
   });
 }
+
+// The token provider for `--auth-token=''`. Password login is disabled, so users need client certificates.
+
+export const noTokens: TokenProvider = {
+  callerOf: () => {
+    throw new AccessError("invalid-token");
+  },
+  issue: async () => {
+    throw new AccessError("authentication-failed");
+  },
+};

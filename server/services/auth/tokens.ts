@@ -27,12 +27,7 @@ export class TokenCache<Known> {
   }
 
   set(token: string, known: Known): void {
-    if (this.#byToken.size >= maxCachedTokens) {
-      for (const oldest of this.#byToken.keys()) {
-        this.#byToken.delete(oldest);
-        break;
-      }
-    }
+    if (this.#byToken.size >= maxCachedTokens) this.#byToken.delete(this.#byToken.keys().next().value!);
     this.#byToken.set(token, known);
   }
 

@@ -6,13 +6,8 @@ import { ServerError, Status } from "nice-grpc-common";
 const keptCodes: ReadonlySet<Status> = new Set([Status.UNAVAILABLE, Status.UNAUTHENTICATED]);
 
 /** Awaits `result` and maps its error with {@link toConcurrencyError}. */
-export async function withConcurrencyErrors<T>(result: Promise<T>): Promise<T> {
-  try {
-    return await result;
-  } catch (error) {
-    throw toConcurrencyError(error);
-  }
-}
+export const withConcurrencyErrors = <T>(result: Promise<T>): Promise<T> =>
+  result.catch((error: unknown) => Promise.reject(toConcurrencyError(error)));
 
 export function toConcurrencyError(error: unknown): unknown {
   if (!(error instanceof ServerError) || keptCodes.has(error.code)) return error;

@@ -12,9 +12,7 @@
 
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import {
-  Compare,
   Compare_CompareResult,
-  Compare_CompareTarget,
   RangeRequest_SortOrder,
   RangeRequest_SortTarget,
   type ResponseHeader,
@@ -28,7 +26,7 @@ import { sleep } from "../../lib/sleep.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import { toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
-import { keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
+import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
 export interface WaitQueuesOptions {
@@ -167,7 +165,7 @@ export class WaitQueues {
     const value = claim.value ?? new Uint8Array();
     const { succeeded, responses, header } = await this.#options.store.txn(
       {
-        compare: [createdAt(key, 0n)],
+        compare: [compareKey(key, "createRevision", 0n)],
         success: [operation.put({ key, lease, value }), ...reads],
         failure: [operation.put({ key, lease, value, ignoreValue: claim.value === undefined }), ...reads],
       },
@@ -234,7 +232,7 @@ export class WaitQueues {
     const { key, token } = waiter;
     const { succeeded, header } = await this.#options.store.txn(
       {
-        compare: [createdAt(key, token)],
+        compare: [compareKey(key, "createRevision", token)],
         success: [operation.put({ key, ignoreValue: true, ignoreLease: true })],
       },
       caller,
@@ -284,35 +282,12 @@ export class WaitQueues {
     const isOurs =
       token === 0n
         ? [
-            Compare.create({
-              key,
-              target: Compare_CompareTarget.VERSION,
-              targetUnion: { $case: "version", value: 1n },
-            }),
-            Compare.create({
-              key,
-              target: Compare_CompareTarget.CREATE,
-              result: Compare_CompareResult.GREATER,
-              targetUnion: { $case: "createRevision", value: BigInt(startRevision) },
-            }),
+            compareKey(key, "version", 1n),
+            compareKey(key, "createRevision", BigInt(startRevision), Compare_CompareResult.GREATER),
           ]
-        : [
-            Compare.create({
-              key,
-              target: Compare_CompareTarget.MOD,
-              targetUnion: { $case: "modRevision", value: claimedAt },
-            }),
-          ];
+        : [compareKey(key, "modRevision", claimedAt)];
     departures.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, principal);
   }
-}
-
-export function createdAt(key: Uint8Array, revision: bigint): Compare {
-  return Compare.create({
-    key,
-    target: Compare_CompareTarget.CREATE,
-    targetUnion: { $case: "createRevision", value: revision },
-  });
 }
 
 const lost = ({ claim }: Waiter): ServerError => new ServerError(Status.UNKNOWN, claim.lostText);

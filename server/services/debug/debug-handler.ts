@@ -1,6 +1,14 @@
 // The /debug/ endpoints: /debug/vars, /debug/pprof (with --enable-pprof) and /debug/log-level.
+
 import type { MutableLogLevel } from "../../lib/logger.ts";
-import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
+import {
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+  pageNotFound,
+  plainText,
+  readBody,
+} from "../../transport/http/http-handler.ts";
 import type { Profiles } from "./profiles.ts";
 
 export interface DebugHandlerOptions {
@@ -19,19 +27,20 @@ export function createDebugHandler({ variables, profiles, logLevel }: DebugHandl
     const { pathname, searchParams } = new URL(request.target, "http://member");
     if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel);
     const isProfile = profiles !== undefined && /^\/debug\/pprof(\/|$)/.test(pathname);
-    if (pathname !== "/debug/vars" && !isProfile) return notFound;
-    if (request.method !== "GET") return text(405, "Method Not Allowed\n", { allow: "GET" });
+    if (pathname !== "/debug/vars" && !isProfile) return pageNotFound;
+    if (request.method !== "GET") return plainText(405, "Method Not Allowed\n", { allow: "GET" });
     if (!isProfile) return json(variables());
     const name = pathname.split("/")[3] ?? "";
     if (name === "") return { status: 200, headers: { "content-type": "text/html; charset=utf-8" }, body: index };
-    if (name === "cmdline") return text(200, redactedArguments().join("\0"));
-    if (name !== "profile" && name !== "heap" && name !== "allocs") return notFound;
+    if (name === "cmdline") return plainText(200, redactedArguments().join("\0"));
+    if (name !== "profile" && name !== "heap" && name !== "allocs") return pageNotFound;
     const seconds = Number(searchParams.get("seconds") ?? 30);
     if (!(seconds > 0 && seconds <= maxProfileSeconds)) {
-      return text(400, `invalid seconds: expected a positive number up to ${maxProfileSeconds}\n`);
+      return plainText(400, `invalid seconds: expected a positive number up to ${maxProfileSeconds}\n`);
     }
     const profile = await (name === "profile" ? profiles.cpu(seconds, request.signal) : profiles.heap());
-    if (profile === undefined) return text(409, "CPU profiling is already in progress; retry when it has finished\n");
+    if (profile === undefined)
+      return plainText(409, "CPU profiling is already in progress; retry when it has finished\n");
     const headers = {
       "content-type": "application/octet-stream",
       "content-disposition": `attachment; filename="${name}"`,
@@ -43,14 +52,17 @@ export function createDebugHandler({ variables, profiles, logLevel }: DebugHandl
 /** GET returns the log level and PUT sets it. The body is `{"level":"debug"}`, as in zap's AtomicLevel handler. */
 function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
   if (request.method === "GET") return json({ level: dial.level });
-  if (request.method !== "PUT") return text(405, "Method Not Allowed\n", { allow: "GET, PUT" });
+  if (request.method !== "PUT") return plainText(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // Also reject requests with an Origin header, since any web page in a local browser can reach localhost.
   if (!isLoopback(request.connection.peer) || request.headers.has("origin")) {
-    return text(403, "the log level can only be changed from localhost\n");
+    return plainText(403, "the log level can only be changed from localhost\n");
   }
   const level = levelIn(body.toString("utf8"));
   if (level !== undefined && dial.set(level)) return json({ level: dial.level });
-  return text(400, 'invalid request body: expected {"level":"debug"} with one of debug, info, warn, error or fatal\n');
+  return plainText(
+    400,
+    'invalid request body: expected {"level":"debug"} with one of debug, info, warn, error or fatal\n',
+  );
 }
 
 function levelIn(text: string): string | undefined {
@@ -86,14 +98,6 @@ const index = `<html><head><title>/debug/pprof/</title></head><body>/debug/pprof
 Read them with "go tool pprof".
 </body></html>
 `;
-
-const text = (status: number, body: string, headers: { readonly [name: string]: string } = {}): HttpResponse => ({
-  status,
-  headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff", ...headers },
-  body,
-});
-
-const notFound = text(404, "404 page not found\n");
 
 const json = (value: object): HttpResponse => ({
   status: 200,

@@ -41,7 +41,7 @@ export function debugVariables(replica: Pick<Replica, "raftStatus">): { readonly
 
 function memoryStatistics(): { readonly [name: string]: number } {
   const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
-  const { malloced_memory: malloced, number_of_native_contexts: _ } = getHeapStatistics();
+  const { malloced_memory: malloced } = getHeapStatistics();
   return {
     Alloc: heapUsed,
     Sys: rss,

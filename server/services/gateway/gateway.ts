@@ -1,5 +1,6 @@
 // The JSON gateway, compatible with etcd's grpc-gateway. It only translates: requests go through the same services as
 // gRPC calls.
+
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -11,13 +12,14 @@ import {
   type HttpResponse,
 } from "../../transport/http/http-handler.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
+import type { SendQuota } from "../../transport/send-quota.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
 import { clientStatusOf, errorJson, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
 import { JsonRequest, RequestTooLargeError } from "./json-request.ts";
-import { type JsonResponseOptions, toBody, toLine } from "./json-response.ts";
 import { JsonError } from "./json-values.ts";
+import { JsonWriter } from "./message-to-json.ts";
 
 export interface GatewayOptions {
   readonly calls: LocalCalls;
@@ -141,5 +143,55 @@ function pathOf({ target }: HttpRequest): string {
     return decodeURIComponent(path);
   } catch {
     return path;
+  }
+}
+
+// Encodes responses as JSON. Large responses are streamed in chunks, with backpressure, yielding to the event loop
+// between chunks.
+
+interface JsonResponseOptions {
+  /** Full protobuf name of the response type. */
+  readonly type: string;
+  /** The quota that a large response is charged to while it is being sent. */
+  readonly sendQuota: SendQuota;
+  readonly clock: Clock;
+}
+
+/** Encodes a unary response as the HTTP body. */
+function toBody(message: Uint8Array, options: JsonResponseOptions): string | AsyncIterable<string> {
+  const writer = new JsonWriter(options.type, message);
+  const firstChunk = writer.next();
+  return writer.isDone ? firstChunk : inChunks(message, firstChunk, writer, options);
+}
+
+/** Encodes one message of a stream as a line of JSON. */
+async function* toLine(message: Uint8Array, options: JsonResponseOptions): AsyncGenerator<string, void, undefined> {
+  const writer = new JsonWriter(options.type, message);
+  const firstChunk = `{"result":${writer.next()}`;
+  if (writer.isDone) {
+    yield `${firstChunk}}\n`;
+    return;
+  }
+  yield* inChunks(message, firstChunk, writer, options);
+  yield "}\n";
+}
+
+async function* inChunks(
+  message: Uint8Array,
+  firstChunk: string,
+  writer: JsonWriter,
+  { sendQuota, clock }: JsonResponseOptions,
+): AsyncGenerator<string, void, undefined> {
+  const budget = sendQuota.budgetFor(message.length);
+  // The response already exists, so charge it unconditionally. This delays the client's next large read.
+  budget.reserve(message.length);
+  try {
+    yield firstChunk;
+    while (!writer.isDone) {
+      await new Promise<void>((resolve) => clock.nextTurn(resolve));
+      yield writer.next();
+    }
+  } finally {
+    budget.release(message.length);
   }
 }

@@ -1,8 +1,10 @@
 // The /events endpoint: streams a key or prefix as server-sent events, for `curl -N` and EventSource. It sends the
 // current keys and then their changes. Event IDs are revisions, so a client that reconnects with `Last-Event-ID` misses
 // nothing.
+import { isUtf8 } from "node:buffer";
 import { ServerError, Status } from "nice-grpc-common";
 import { RangeRequest, RangeStreamResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -10,7 +12,6 @@ import { discardBody, type HttpHandler, type HttpRequest, textResponse } from ".
 import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
-import { changesText, idText, keysText, noticeText } from "./event-text.ts";
 import { clientStatusOf, errorJson, httpStatusOf } from "./gateway-status.ts";
 
 export interface KeyEventsOptions {
@@ -182,3 +183,51 @@ async function* watchRequests(
 
 const encode = (request: Parameters<typeof WatchRequest.fromPartial>[0]): Uint8Array =>
   WatchRequest.encode(WatchRequest.fromPartial(request)).finish();
+
+// Formats keys and changes as server-sent events. Changes are unnamed events, so `onmessage` receives them. Events
+// about the stream itself are named.
+
+/** Formats the event ID, which means that everything up to `revision` has been sent. */
+const idText = (revision: bigint): string => `id: ${revision}\n`;
+
+/** Formats a stream event: `synced`, `compacted` or `ended`. */
+const noticeText = (name: string, data: object): string => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
+
+const keysText = (kvs: readonly KeyValue[]): string =>
+  kvs.map((kv) => `data: ${JSON.stringify({ type: "put", ...toData(kv) })}\n\n`).join("");
+
+/**
+ * Formats watch events. Only the last event of a revision carries the ID, so a client that disconnects in the middle of
+ * a revision receives all of it again.
+ */
+function changesText(events: readonly Event[]): string {
+  return events
+    .map(({ type, kv }, index) => {
+      if (kv === undefined) return "";
+      const isLast = events[index + 1]?.kv?.modRevision !== kv.modRevision;
+      const data =
+        type === Event_EventType.DELETE
+          ? { type: "delete", ...textOf("key", kv.key), mod_revision: Number(kv.modRevision) }
+          : { type: "put", ...toData(kv) };
+      return `${isLast ? idText(kv.modRevision) : ""}data: ${JSON.stringify(data)}\n\n`;
+    })
+    .join("");
+}
+
+function toData({ key, value, createRevision, modRevision, version, lease }: KeyValue): object {
+  return {
+    ...textOf("key", key),
+    ...textOf("value", value),
+    create_revision: Number(createRevision),
+    mod_revision: Number(modRevision),
+    version: Number(version),
+    // A lease ID has 63 bits, which a JavaScript number cannot represent.
+    ...(lease === 0n ? {} : { lease: String(lease) }),
+  };
+}
+
+/** Returns `{ [name]: string }` for valid UTF-8, and otherwise base64 under `<name>_base64`. */
+function textOf(name: string, bytes: Uint8Array): object {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}_base64`]: buffer.toString("base64") };
+}

@@ -1,7 +1,6 @@
 // Stateless request validation, run before anything is proposed. The checks are in etcd's order, because only the first
 // error is reported.
 import type {
-  Compare,
   DeleteRangeOperation,
   Operation,
   PutOperation,
@@ -69,7 +68,7 @@ export function checkDeleteRangeRequest(operation: DeleteRangeOperation): void {
 export function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
   const longest = Math.max(txn.compares.length, txn.success.length, txn.failure.length);
   if (longest > operationsMax) throw new RequestError("too-many-operations");
-  for (const compare of txn.compares) checkCompare(compare);
+  for (const compare of txn.compares) checkKey(compare.range);
   for (const operation of txn.success) checkOperation(operation, operationsMax - longest);
   for (const operation of txn.failure) checkOperation(operation, operationsMax - longest);
 }
@@ -77,10 +76,6 @@ export function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
 /** @throws RequestError `duplicate-key` if the txn could put a key twice, or put a key that it deletes. */
 export function checkTxnWrites(txn: TxnOperation): void {
   if (hasDuplicateKey(txn)) throw new RequestError("duplicate-key");
-}
-
-function checkCompare(compare: Compare): void {
-  checkKey(compare.range);
 }
 
 function checkOperation(operation: Operation, operationsLeft: number): void {

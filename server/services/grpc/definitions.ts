@@ -1,5 +1,6 @@
 // Service definitions with hand-written codecs. Requests are decoded by the state machine's codec and keep their raw
 // bytes, and responses are pre-encoded or encode themselves. They remain valid nice-grpc definitions.
+
 import type { MethodDefinition } from "nice-grpc";
 import {
   KVDefinition,
@@ -9,10 +10,9 @@ import {
   WatchDefinition,
   WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import type { TxnOperation } from "../../state/command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn } from "../../state/request-codec.ts";
-import type { FastMethodHooks } from "../../transport/grpc/grpc-method.ts";
 import { encodeResponse, responseHooks, type ServiceResponse } from "./wire-responses.ts";
 
 /** A decoded request together with its raw bytes. */
@@ -62,6 +62,14 @@ function countOperations({ compares, success, failure }: TxnOperation): number {
   return count;
 }
 
+/** The part of a method definition that encodes a `ServiceResponse`. */
+const wireResponses = {
+  responseSerialize: encodeResponse,
+  responseDeserialize: passBytes,
+  options: {},
+  ...responseHooks,
+};
+
 const kvPath = `/${KVDefinition.fullName}/`;
 
 export const kvWireDefinition = {
@@ -83,24 +91,13 @@ export const watchWireDefinition = {
     responseStream: true,
     requestSerialize: (request: WatchRequest) => WatchRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => WatchRequest.decode(bytes),
-    responseSerialize: encodeResponse,
-    responseDeserialize: passBytes,
-    options: {},
-    ...responseHooks,
-  } satisfies MethodDefinition<WatchRequest, WatchRequest, ServiceResponse, Uint8Array, true, true> &
-    typeof responseHooks,
+    ...wireResponses,
+  } as const,
 };
 
 /** Decodes a LeaseKeepAliveRequest to its lease ID. */
 function decodeKeepAlive(bytes: Uint8Array, start = 0, end: number = bytes.length): bigint {
-  const reader = new WireReader(bytes, start, end);
-  let id = 0n;
-  while (reader.hasMore) {
-    const tag = reader.readTag();
-    if (tag === 8) id = reader.readInt64AsBigint();
-    else reader.skip(tag);
-  }
-  return id;
+  return readInt64Field(new WireReader(bytes, start, end), 8);
 }
 
 export const keepAliveWireDefinition = {
@@ -111,13 +108,8 @@ export const keepAliveWireDefinition = {
     requestSerialize: (ID: bigint) => LeaseKeepAliveRequest.encode({ ID }).finish(),
     requestDeserialize: (bytes: Uint8Array) => decodeKeepAlive(bytes),
     requestDecode: decodeKeepAlive,
-    responseSerialize: encodeResponse,
-    responseDeserialize: passBytes,
-    options: {},
-    ...responseHooks,
-  } satisfies MethodDefinition<bigint, bigint, ServiceResponse, Uint8Array, true, true> &
-    typeof responseHooks &
-    Pick<FastMethodHooks<bigint, ServiceResponse>, "requestDecode">,
+    ...wireResponses,
+  } as const,
 };
 
 export const leaseTimeToLiveWireDefinition = {
@@ -127,19 +119,8 @@ export const leaseTimeToLiveWireDefinition = {
     responseStream: false,
     requestSerialize: (request: LeaseTimeToLiveRequest) => LeaseTimeToLiveRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => LeaseTimeToLiveRequest.decode(bytes),
-    responseSerialize: encodeResponse,
-    responseDeserialize: passBytes,
-    options: {},
-    ...responseHooks,
-  } satisfies MethodDefinition<
-    LeaseTimeToLiveRequest,
-    LeaseTimeToLiveRequest,
-    ServiceResponse,
-    Uint8Array,
-    false,
-    false
-  > &
-    typeof responseHooks,
+    ...wireResponses,
+  } as const,
 };
 
 const { leaseKeepAlive: _, leaseTimeToLive: __, ...otherLeaseMethods } = LeaseDefinition.methods;

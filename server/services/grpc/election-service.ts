@@ -1,4 +1,5 @@
 // The Election service (v3electionpb), for clients without a client-side election implementation.
+
 import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
 import {
@@ -10,10 +11,9 @@ import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts"
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { toConcurrencyError, withConcurrencyErrors } from "../concurrency/errors.ts";
-import { createdAt } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
-import { type LocalStore, operation } from "../local-store.ts";
+import { compareKey, type LocalStore, operation } from "../local-store.ts";
 import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
 const path = (method: string): string => `/${ElectionDefinition.fullName}/${method}`;
@@ -22,11 +22,10 @@ const path = (method: string): string => `/${ElectionDefinition.fullName}/${meth
 const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
-export function createElectionService({
-  interceptor,
-  store,
-  queues,
-}: ConcurrencyServiceOptions): ServiceImplementation<typeof ElectionDefinition> {
+export function createElectionService(
+  options: ConcurrencyServiceOptions,
+): ServiceImplementation<typeof ElectionDefinition> {
+  const { interceptor, store, queues } = options;
   return {
     campaign: interceptor.unary(path("Campaign"), async ({ name, lease, value }, context) => {
       const claim = { name, leaseId: lease, value, lostText: notLeader };
@@ -37,7 +36,7 @@ export function createElectionService({
       const { key, rev, lease } = expectLeader(leader);
       // If the request omits the lease, keep the key's current lease.
       const put = operation.put({ key, value, lease, ignoreLease: lease === 0n });
-      const txn = store.txn({ compare: [createdAt(key, rev)], success: [put] }, callerOf(context));
+      const txn = store.txn({ compare: [compareKey(key, "createRevision", rev)], success: [put] }, callerOf(context));
       const { header, succeeded } = await withConcurrencyErrors(txn);
       if (!succeeded) throw new ServerError(Status.UNKNOWN, notLeader);
       return { header };
@@ -45,7 +44,10 @@ export function createElectionService({
     resign: interceptor.unary(path("Resign"), async ({ leader }, context) => {
       const { key, rev } = expectLeader(leader);
       const deletion = operation.deleteRange({ key });
-      const txn = store.txn({ compare: [createdAt(key, rev)], success: [deletion] }, callerOf(context));
+      const txn = store.txn(
+        { compare: [compareKey(key, "createRevision", rev)], success: [deletion] },
+        callerOf(context),
+      );
       return { header: (await withConcurrencyErrors(txn)).header };
     }),
     leader: interceptor.unary(path("Leader"), async ({ name }, context) => {

@@ -62,11 +62,9 @@ class CallReply<Response> implements Reply<Response> {
 
 export class Interceptor {
   readonly #options: InterceptorOptions;
-  readonly #logger: Logger;
 
   constructor(options: InterceptorOptions) {
     this.#options = options;
-    this.#logger = options.logger;
   }
 
   /** See {@link Access.isAuthDisabled}. Lets high-volume streams skip per-message authentication. */
@@ -233,7 +231,7 @@ export class Interceptor {
   #translate(error: unknown): unknown {
     if (error instanceof CorruptRecordError) this.#options.onCorruption(error);
     // Pass abort errors through. The transport knows whether the call was cancelled or timed out.
-    return isAbortError(error) ? error : toServerError(error, this.#logger);
+    return isAbortError(error) ? error : toServerError(error, this.#options.logger);
   }
 }
 

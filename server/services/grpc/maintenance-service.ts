@@ -1,18 +1,22 @@
 // The Maintenance service: status, alarms, defragmentation, hashes, snapshots, leadership transfer and downgrade.
+
 import type { ServiceImplementation } from "nice-grpc";
+import type { CallContext } from "nice-grpc-common";
+import type { SnapshotResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction,
   AlarmType,
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Snapshots } from "../../backup/snapshots.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
+import type { Caller } from "../auth/caller.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
-import { createSnapshotCall, type SnapshotCallOptions } from "./snapshot-call.ts";
 
 export interface MaintenanceServiceOptions extends SnapshotCallOptions {
   readonly replica: Replica;
@@ -94,7 +98,9 @@ export function createMaintenanceService(
         hashRevision: BigInt(found.revision),
       };
     }),
-    snapshot: interceptor.stream(path("Snapshot"), createSnapshotCall(options)),
+    snapshot: interceptor.stream(path("Snapshot"), (_request, context, caller) =>
+      streamSnapshot(options, context, caller),
+    ),
     moveLeader: interceptor.unary(path("MoveLeader"), async ({ targetID }) => {
       await replica.leaderTransfer.moveTo(targetID);
       // etcd's response has no header.
@@ -125,4 +131,39 @@ function toAlarmMember({ memberId, type }: Alarm): AlarmMember {
 /** Formats an alarm as etcd does in `StatusResponse.errors`. */
 function alarmText({ memberId, type }: Alarm): string {
   return `memberID:${memberId} alarm:${type === "no-space" ? "NOSPACE" : "CORRUPT"} `;
+}
+
+// Implements Maintenance.Snapshot. As in etcd, the file is streamed in small messages, followed by its SHA-256 digest.
+
+interface SnapshotCallOptions {
+  readonly snapshots: Snapshots;
+  /** The API version that this member reports. */
+  readonly apiVersion: string;
+}
+
+const blobBytes = 32 * 1024;
+
+export async function* streamSnapshot(
+  { snapshots, apiVersion }: SnapshotCallOptions,
+  context: CallContext,
+  caller: Caller,
+): AsyncIterable<SnapshotResponse> {
+  const snapshot = await snapshots.take(context.signal);
+  let remainingBytes = snapshot.sizeBytes;
+  try {
+    for await (const piece of snapshot.chunks()) {
+      for (let at = 0; at < piece.length; at += blobBytes) {
+        // Authorize each message, because the caller may lose the root role while the snapshot is taken or
+        // downloaded.
+        caller.check("root");
+        const blob = piece.subarray(at, at + blobBytes);
+        // The trailing digest is not included in the size.
+        remainingBytes = Math.max(0, remainingBytes - blob.length);
+        // etcd's response has no header.
+        yield { header: undefined, remainingBytes: BigInt(remainingBytes), blob, version: apiVersion };
+      }
+    }
+  } finally {
+    await snapshot.close();
+  }
 }

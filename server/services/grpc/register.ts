@@ -91,48 +91,29 @@ export function createServices(options: ServicesOptions): BoundService[] {
   });
   const { maxTxnOps } = options;
   const reads = new RangeReads(clock, options.responsePool);
-  const kv = bindService(
-    kvWireDefinition,
-    createKvService({ replica, header, interceptor, reads, maxTxnOps, streamChunkBytes: maxRequestBytes }),
-  );
+  const shared = { ...options, header, interceptor, reads };
+  const kv = bindService(kvWireDefinition, createKvService({ ...shared, streamChunkBytes: maxRequestBytes }));
   const watch = bindService(
     watchWireDefinition,
     createWatchService({
-      hub: options.hub,
-      header,
-      interceptor,
-      clock,
+      ...shared,
       random: random.fork("watch"),
       progressIntervalMs: options.watchProgressIntervalMs,
       fragmentBytes: maxRequestBytes + grpcOverheadBytes,
     }),
   );
   const leaseOptions = {
-    replica,
-    header,
-    interceptor,
-    clock,
+    ...shared,
     random: random.fork("lease"),
-    reads,
     // As in etcd, the minimum lease TTL is 1.5 election timeouts.
     minTtlSeconds: Math.ceil((options.electionTimeoutMs * 1.5) / 1000),
   };
   const lease = bindService(leaseDefinition, createLeaseService(leaseOptions));
   const leaseTimeToLive = bindService(leaseTimeToLiveWireDefinition, createLeaseTimeToLiveService(leaseOptions));
   const keepAlive = bindService(keepAliveWireDefinition, createKeepAliveService(leaseOptions));
-  const cluster = bindService(
-    ClusterDefinition,
-    createClusterService({
-      replica,
-      header,
-      interceptor,
-      clock,
-      initialClusterToken: options.initialClusterToken,
-      maxLearners: options.maxLearners,
-    }),
-  );
-  const maintenance = bindService(MaintenanceDefinition, createMaintenanceService({ ...options, header, interceptor }));
-  const auth = bindService(AuthDefinition, createAuthService({ replica, header, interceptor, tokens, passwords }));
+  const cluster = bindService(ClusterDefinition, createClusterService(shared));
+  const maintenance = bindService(MaintenanceDefinition, createMaintenanceService(shared));
+  const auth = bindService(AuthDefinition, createAuthService({ ...shared, tokens, passwords }));
   const health = bindService(HealthDefinition, createHealthService(options.serving, interceptor));
   const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
   const queues = new WaitQueues({

@@ -69,10 +69,7 @@ export function encodeRangeStreamResponse(
   end: RangeResult | undefined,
 ): Uint8Array {
   const writer = new WireWriter(sizeHintOf(keyValues) + 8);
-  if (end !== undefined) {
-    writer.uintField(4, end.count);
-    writer.boolField(3, end.hasMore);
-  }
+  if (end !== undefined) writeRangeTail(writer, end);
   writeKeyValues(writer, 2, keyValues);
   if (end !== undefined) header.write(writer, end.revision);
   writer.header(1, writer.length);

@@ -10,6 +10,7 @@ import {
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
 import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
@@ -99,10 +100,11 @@ function serveStream(
     },
   });
   requestStream = new RequestStream(requests, {
-    take: (request) => {
-      const { requestUnion } = request;
-      if (requestUnion?.$case !== "createRequest") serveRequest(hub, stream, request);
-      else {
+    take: ({ requestUnion }) => {
+      // Unknown request types are ignored, as in etcd.
+      if (requestUnion?.$case === "cancelRequest") hub.cancel(stream, requestUnion.value.watchId);
+      else if (requestUnion?.$case === "progressRequest") hub.requestProgress(stream);
+      else if (requestUnion?.$case === "createRequest") {
         const create = toWatchCreate(requestUnion.value);
         const denial = authorizer.denialOf(create);
         if (denial instanceof Promise) {
@@ -130,20 +132,6 @@ function serveStream(
   return responseStream;
 }
 
-function serveRequest(hub: WatchHub, stream: WatchStream, { requestUnion }: WatchRequest): void {
-  switch (requestUnion?.$case) {
-    case "cancelRequest":
-      hub.cancel(stream, requestUnion.value.watchId);
-      break;
-    case "progressRequest":
-      hub.requestProgress(stream);
-      break;
-    default:
-      // Ignore unknown request types, as etcd does.
-      break;
-  }
-}
-
 function toWatchCreate(request: WatchCreateRequest): WatchCreate {
   const { filters } = request;
   // As in etcd, an empty key means the smallest key.
@@ -158,11 +146,6 @@ function toWatchCreate(request: WatchCreateRequest): WatchCreate {
     wantsProgress: request.progressNotify,
     allowsFragments: request.fragment,
   };
-}
-
-function clampToSafeInteger(value: bigint): number {
-  if (value > Number.MAX_SAFE_INTEGER) return Number.MAX_SAFE_INTEGER;
-  return value < 0n ? -1 : Number(value);
 }
 
 interface ProgressTimer {

@@ -3,7 +3,13 @@
 import type { Replica } from "../../replica/replica.ts";
 import type { AlarmType } from "../../state/command.ts";
 import { StateError } from "../../state/errors.ts";
-import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
+import {
+  discardBody,
+  type HttpHandler,
+  type HttpResponse,
+  pageNotFound,
+  plainText,
+} from "../../transport/http/http-handler.ts";
 import { clusterVersionOf, minorVersionOf } from "../grpc/downgrade.ts";
 import { wireStatusOf } from "../grpc/errors.ts";
 import type { PrometheusMetrics } from "../metrics.ts";
@@ -52,9 +58,9 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
     const { pathname, searchParams } = new URL(target, "http://member");
     const [, root = "", check] = pathname.split("/");
     const isKnown = roots.includes(root);
-    if (!isKnown || (check !== undefined && root !== "livez" && root !== "readyz")) return notFound;
+    if (!isKnown || (check !== undefined && root !== "livez" && root !== "readyz")) return pageNotFound;
     if (method !== "GET" && root !== "metrics") {
-      return text(405, "Method Not Allowed\n", { allow: "GET" });
+      return plainText(405, "Method Not Allowed\n", { allow: "GET" });
     }
     switch (root) {
       case "version":
@@ -139,7 +145,7 @@ async function runChecks(
   let hasFailed = false;
   for (const name of names) {
     const check = checks[name];
-    if (check === undefined) return notFound;
+    if (check === undefined) return pageNotFound;
     const problem = await check();
     if (name === diskSpaceCheck && only === undefined && problem === undefined) continue;
     hasFailed ||= problem !== undefined;
@@ -148,17 +154,7 @@ async function runChecks(
   const isVerbose = query.has("verbose") || hasFailed;
   // As in etcd, a failure response ends with an empty line.
   const body = isVerbose ? `${[...lines, hasFailed ? "" : "ok"].join("\n")}\n` : "ok\n";
-  return text(hasFailed ? 503 : 200, body);
-}
-
-const notFound = text(404, "404 page not found\n");
-
-function text(status: number, body: string, headers: { readonly [name: string]: string } = {}): HttpResponse {
-  return {
-    status,
-    headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff", ...headers },
-    body,
-  };
+  return plainText(hasFailed ? 503 : 200, body);
 }
 
 function json(status: number, body: string): HttpResponse {

@@ -94,8 +94,6 @@ function addField(parts: HeadParts, field: HeaderField): string | undefined {
       parts.contentLength = length;
       break;
     }
-    default:
-      break;
   }
   parts.regular.push(field);
   return undefined;

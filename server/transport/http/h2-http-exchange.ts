@@ -1,24 +1,14 @@
 // Serves one non-gRPC request over HTTP/2 by connecting its stream to an HttpHandler.
-import type { Clock } from "../../lib/clock.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { ConnectionInfo } from "../call-context.ts";
+import type { CallEnvironment } from "../grpc/grpc-call.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
-import type { CompressionQueue } from "../grpc/message-compression.ts";
 import { RequestQueue } from "../grpc/request-queue.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
-import type { TransportLimits } from "../limits.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond, textResponse } from "./http-handler.ts";
 
-export interface HttpExchangeOptions {
+export interface HttpExchangeOptions extends CallEnvironment {
   readonly handler: HttpHandler;
-  readonly connection: ConnectionInfo;
-  readonly limits: TransportLimits;
-  readonly clock: Clock;
-  readonly receiveBudget: MemoryBudget;
-  readonly compression: CompressionQueue;
-  readonly onError: (error: unknown, path: string) => void;
 }
 
 export class H2HttpExchange implements StreamOwner {

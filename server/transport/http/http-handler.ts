@@ -99,3 +99,18 @@ export async function respond(
 export function textResponse(status: number, text: string): HttpResponse {
   return { status, headers: { "content-type": "text/plain; charset=utf-8" }, body: `${text}\n` };
 }
+
+/** A response like that of Go's `http.Error`, but without an added newline. */
+export function plainText(
+  status: number,
+  body: string,
+  headers: { readonly [name: string]: string } = {},
+): HttpResponse {
+  return {
+    status,
+    headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff", ...headers },
+    body,
+  };
+}
+
+export const pageNotFound = plainText(404, "404 page not found\n");

@@ -39,14 +39,12 @@ export class PeerSettings {
         this.initialWindowBytes = value;
         break;
       case settingId.maxFrameSize:
+        // The value is only validated, because this server never sends frames larger than the default.
         if (value < frameBytesDefault || value > frameBytesLimit) {
           throw new ConnectionError(errorCode.protocolError, "SETTINGS_MAX_FRAME_SIZE out of range");
         }
-        // The value is only validated, because this server never sends frames larger than the default.
         break;
-      default:
-        // Ignored: MAX_CONCURRENT_STREAMS limits only push, MAX_HEADER_LIST_SIZE is advisory, and others are unknown.
-        break;
+      // The rest is ignored: MAX_CONCURRENT_STREAMS limits only push, and MAX_HEADER_LIST_SIZE is advisory.
     }
   }
 }

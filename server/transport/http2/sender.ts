@@ -49,10 +49,6 @@ export class Sender {
     this.coarseNowMs = options.nowMs;
   }
 
-  get hasWaiting(): boolean {
-    return this.#next < this.#queue.length;
-  }
-
   /** Returns whether the connection window and the socket allow sending `bytes` of DATA now. */
   canSend(bytes: number): boolean {
     return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < this.#maxBacklogBytes;

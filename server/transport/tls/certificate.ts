@@ -1,15 +1,11 @@
 // Extracts the names and serial number of an X.509 certificate, in the forms used for authentication and CRL lookups.
+
 import type { X509Certificate } from "node:crypto";
 import ipaddr from "ipaddr.js";
+import type { ClientCertificate } from "../call-context.ts";
 
-export interface CertificateNames {
-  /** The subject's last common name, as in etcd, or the empty string if there is none. */
-  readonly commonName: string;
-  readonly dnsNames: readonly string[];
-  readonly ipAddresses: readonly string[];
-}
-
-export function certificateNames(certificate: X509Certificate): CertificateNames {
+/** Returns the names in a certificate. As in etcd, the common name is the subject's last one, or the empty string. */
+export function certificateNames(certificate: X509Certificate): ClientCertificate {
   // Node.js JSON-quotes unusual values and escapes their commas, so a value cannot forge another entry.
   const entries = certificate.subjectAltName?.split(", ") ?? [];
   const valuesOf = (prefix: string): string[] =>

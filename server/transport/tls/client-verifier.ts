@@ -36,10 +36,10 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
   if (leaf === undefined) return rejected({ kind: "missing" });
   if (!socket.authorized) return rejected({ kind: "untrusted", code: String(socket.authorizationError) });
   try {
-    const { commonName, dnsNames, ipAddresses } = certificateNames(leaf);
-    const fault = rules.revocations?.check(chain) ?? checkAllowedNames(leaf, commonName, rules);
+    const certificate = certificateNames(leaf);
+    const fault = rules.revocations?.check(chain) ?? checkAllowedNames(leaf, certificate.commonName, rules);
     if (fault !== undefined) return rejected(fault);
-    return { kind: "accepted", certificate: { commonName, dnsNames, ipAddresses }, chain };
+    return { kind: "accepted", certificate, chain };
   } catch (error) {
     return rejected({ kind: "unreadable", message: error instanceof Error ? error.message : String(error) });
   }

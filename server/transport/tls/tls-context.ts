@@ -91,15 +91,13 @@ export class TlsContext {
 
   #watch(): void {
     this.#timer = this.#clock.setTimer(reloadIntervalMs, () => {
-      this.#reload().then(
-        () => {
+      void this.#reload()
+        .catch((error: unknown) =>
+          this.#logger.log("warn", "failed to reload TLS certificates; keeping the previous ones", { error }),
+        )
+        .then(() => {
           if (!this.#isClosed) this.#watch();
-        },
-        (error: unknown) => {
-          this.#logger.log("warn", "failed to reload TLS certificates; keeping the previous ones", { error });
-          if (!this.#isClosed) this.#watch();
-        },
-      );
+        });
     });
   }
 

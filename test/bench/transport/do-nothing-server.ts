@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { createServer } from "node:net";
 import { createServer as createNiceServer } from "nice-grpc";
 import { PutRequest, PutResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { createGrpcServer } from "../../../server/transport/grpc-server.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 
 const header = { clusterId: 1n, memberId: 2n, revision: 3n, raftTerm: 4n };
 const answer = PutResponse.encode(PutResponse.fromPartial({ header })).finish();
@@ -34,7 +34,7 @@ const mode = process.argv[2] ?? "transport";
 const port = Number(process.argv[3] ?? 0);
 
 if (mode === "transport") {
-  const server = createGrpcServer();
+  const server = new GrpcServer();
   // By default the handler returns a promise, like a real one.
   const isSync = process.argv[4] === "sync";
   server.add(definition, { put: isSync ? () => answer : async () => answer });

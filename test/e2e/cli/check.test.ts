@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { progressLine } from "../../../server/cli/client/progress-bar.ts";
-import { Latencies } from "../../../server/cli/load/latencies.ts";
+import { Latencies } from "../../../server/cli/load/load-run.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { runInProcess } from "./run-program.ts";

@@ -9,8 +9,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
-import { createConnectionMux } from "../../../server/transport/connection-mux.ts";
-import { createGrpcServer } from "../../../server/transport/grpc-server.ts";
+import { ConnectionMux } from "../../../server/transport/connection-mux.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
 import { sleep } from "../../support/wait.ts";
 import { TestPki } from "./support/certificates.ts";
@@ -178,9 +178,9 @@ test("HTTP/1.1: oversized or incomplete headers and missing bodies close the con
 });
 
 test("HTTP/1.1: connections support keep-alive and Upgrade", async () => {
-  const grpc = createGrpcServer({ limits: { incompleteFrameTimeoutMs: 100 } });
+  const grpc = new GrpcServer({ limits: { incompleteFrameTimeoutMs: 100 } });
   const upgraded: string[] = [];
-  await using mux = createConnectionMux({
+  await using mux = new ConnectionMux({
     grpc,
     http: ({ target }) => ({ status: 200, body: target }),
     onUpgrade: (request, socket) => {

@@ -23,7 +23,7 @@ import {
 import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.ts";
 import { EncodedMessage } from "../../../server/transport/grpc/encoded-message.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
-import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../server/transport/grpc-server.ts";
+import { GrpcServer, type GrpcServerOptions } from "../../../server/transport/grpc-server.ts";
 import { sleep } from "../../support/wait.ts";
 import { http2 } from "./support/clients.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
@@ -38,7 +38,7 @@ async function withServer(
   use: (client: ReturnType<typeof createClient<typeof EchoDefinition>>, url: string) => Promise<void>,
   options: GrpcServerOptions = {},
 ): Promise<void> {
-  const server = createGrpcServer({ onError: () => undefined, ...options });
+  const server = new GrpcServer({ onError: () => undefined, ...options });
   add(server);
   await using served = await listen(server);
   const channel = createChannel(served.address);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
-import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { clientPreface, errorCode, frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import { BareSocket, http1, http2 } from "./support/clients.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoJournal } from "./support/echo-service.ts";
@@ -125,7 +125,7 @@ test("an incomplete preface, frame or header block times out and closes the conn
   }
   for (const bytes of [Buffer.alloc(0), clientPreface.subarray(0, 10), clientPreface]) {
     const clock = new ManualClock();
-    const link = new MemoryLink(createGrpcServer({ clock, limits }), clock);
+    const link = new MemoryLink(new GrpcServer({ clock, limits }), clock);
     link.send(bytes);
     link.advance(14_000);
     assert.equal(link.socket.isDestroyed, true);
@@ -383,7 +383,7 @@ test("a client disconnect aborts its calls with the reason", async () => {
 
 test("the preface and all responses of one iteration each take one write", async () => {
   const clock = new ManualClock();
-  const server = createGrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary: () => ({ text: "x" }) });
+  const server = new GrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary: () => ({ text: "x" }) });
   const link = new MemoryLink(server, clock);
   link.send(preface);
   const before = link.socket.writeCount;

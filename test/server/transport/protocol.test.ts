@@ -1,7 +1,7 @@
 // Table-driven tests of the server's response to each RFC 9113 violation.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import {
   clientPreface,
   errorCode,
@@ -238,7 +238,7 @@ for (const [name, sent, expected] of table) {
 test("protocol: the first frame must be SETTINGS", () => {
   for (const first of [frame(frameType.ping, 0, 0, Buffer.alloc(8)), frame(frameType.settings, ack, 0)]) {
     const clock = new ManualClock();
-    const link = new MemoryLink(createGrpcServer({ clock }), clock);
+    const link = new MemoryLink(new GrpcServer({ clock }), clock);
     link.send(clientPreface, first);
     assert.equal(link.goawayCode, protocolError);
   }
@@ -246,7 +246,7 @@ test("protocol: the first frame must be SETTINGS", () => {
 
 test("protocol: the preface advertises the server's limits, and SETTINGS are acknowledged", () => {
   const clock = new ManualClock();
-  const link = new MemoryLink(createGrpcServer({ clock, limits: { maxStreams: 77 } }), clock);
+  const link = new MemoryLink(new GrpcServer({ clock, limits: { maxStreams: 77 } }), clock);
   link.send(preface);
   const [ours, ...others] = link.of(frameType.settings);
   assert.equal(ours!.payload.readUInt16BE(0), settingId.maxConcurrentStreams);

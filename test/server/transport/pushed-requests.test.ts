@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient, ServerError, Status } from "nice-grpc";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
-import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { errorCode, frameType } from "../../../server/transport/http2-constants.ts";
 import { sleep } from "../../support/wait.ts";
 import { BareSocket } from "./support/clients.ts";
@@ -15,7 +15,7 @@ async function withServer(
   add: (server: GrpcServer) => unknown,
   use: (client: ReturnType<typeof createClient<typeof EchoDefinition>>, url: string) => Promise<void>,
 ): Promise<void> {
-  const server = createGrpcServer({ onError: () => undefined });
+  const server = new GrpcServer({ onError: () => undefined });
   add(server);
   await using served = await listen(server);
   const channel = createChannel(served.address);

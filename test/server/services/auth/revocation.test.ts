@@ -1,4 +1,5 @@
 // No event committed after a revocation is delivered on a stream that was already open.
+
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,9 +8,9 @@ import { type CallContext, Metadata } from "nice-grpc-common";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { Access } from "../../../../server/services/auth/access.ts";
 import { AuthenticatedUser } from "../../../../server/services/auth/caller.ts";
-import { noTokens } from "../../../../server/services/auth/no-tokens.ts";
+import { noTokens } from "../../../../server/services/auth/token-settings.ts";
 import { Interceptor } from "../../../../server/services/grpc/interceptor.ts";
-import { createSnapshotCall } from "../../../../server/services/grpc/snapshot-call.ts";
+import { streamSnapshot } from "../../../../server/services/grpc/maintenance-service.ts";
 import { WatchAuthorizer } from "../../../../server/services/grpc/watch-authorizer.ts";
 import { applyAuth } from "../../../../server/state/auth/apply-auth.ts";
 import { WatchHub } from "../../../../server/watch/watch-hub.ts";
@@ -147,8 +148,8 @@ test("no progress notification covers events that were dropped, and the watch ID
 test("a snapshot download ends when its user loses the root role", async () => {
   const { alice, revoke } = createAccounts();
   const snapshot = { sizeBytes: 2, chunks: () => [key, key], close: async () => undefined };
-  const download = createSnapshotCall({ snapshots: { take: async () => snapshot } as never, apiVersion: "" });
-  const chunks = download({}, {} as CallContext, alice)[Symbol.asyncIterator]();
+  const options = { snapshots: { take: async () => snapshot } as never, apiVersion: "" };
+  const chunks = streamSnapshot(options, {} as CallContext, alice)[Symbol.asyncIterator]();
   assert.equal((await chunks.next()).done, false);
   revoke();
   await assert.rejects(chunks.next(), { code: "permission-denied" });

@@ -3,8 +3,8 @@
 
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
-import { createConnectionMux } from "../../../../server/transport/connection-mux.ts";
-import { createGrpcServer } from "../../../../server/transport/grpc-server.ts";
+import { ConnectionMux } from "../../../../server/transport/connection-mux.ts";
+import { GrpcServer } from "../../../../server/transport/grpc-server.ts";
 import { type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";
 import { TlsContext } from "../../../../server/transport/tls/tls-context.ts";
 import { createEchoService, createJournal, EchoDefinition } from "../support/echo-service.ts";
@@ -19,11 +19,11 @@ const http: HttpHandler = async (request) => {
     body: `${request.method} ${request.target}\n${body.toString()}`,
   };
 };
-const grpc = createGrpcServer({ http }).add(EchoDefinition, createEchoService(createJournal()));
+const grpc = new GrpcServer({ http }).add(EchoDefinition, createEchoService(createJournal()));
 const tls =
   certFile === undefined || keyFile === undefined
     ? {}
     : { tls: await TlsContext.open({ certFile, keyFile }, systemClock, silentLogger) };
-const mux = createConnectionMux({ grpc, http, ...tls });
+const mux = new ConnectionMux({ grpc, http, ...tls });
 process.on("SIGTERM", () => mux.drain(5_000).then(() => process.exit(0)));
 console.log((await mux.listen(url)).url);

@@ -2,13 +2,12 @@
 import type { LogFields, Logger, LogLevel } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
 import {
-  type ConnectionMux,
-  createConnectionMux,
+  ConnectionMux,
   type Listener,
   type RejectionKind,
   type ServedProtocols,
 } from "../../../../server/transport/connection-mux.ts";
-import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
+import { GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
 import { HttpError, type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";
 import { TlsContext, type TlsOptions } from "../../../../server/transport/tls/tls-context.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoJournal } from "./echo-service.ts";
@@ -119,10 +118,10 @@ export async function createTestMux(
     errors.push(error);
   };
   const http = createTestHandler(journal);
-  const grpc = createGrpcServer({ http, onError, ...options }).add(EchoDefinition, createEchoService(journal));
+  const grpc = new GrpcServer({ http, onError, ...options }).add(EchoDefinition, createEchoService(journal));
   const tls =
     options.tlsOptions === undefined ? undefined : await TlsContext.open(options.tlsOptions, systemClock, logger);
-  const mux = createConnectionMux({ grpc, http, logger, onError, onRejected, ...(tls === undefined ? {} : { tls }) });
+  const mux = new ConnectionMux({ grpc, http, logger, onError, onRejected, ...(tls === undefined ? {} : { tls }) });
   return {
     mux,
     grpc,

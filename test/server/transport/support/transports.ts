@@ -3,7 +3,7 @@
 import type { AddressInfo, Socket } from "node:net";
 import { createServer } from "node:net";
 import { type CompatServiceDefinition, createServer as createNiceServer, type ServiceImplementation } from "nice-grpc";
-import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
+import { GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
 
 export interface Transport {
   readonly name: "transport" | "nice-grpc";
@@ -49,7 +49,7 @@ export function ownTransport(options: GrpcServerOptions = {}): Transport {
   return {
     name: "transport",
     serve: (definition, implementation) =>
-      listen(createGrpcServer({ onError: () => undefined, ...options }).add(definition, implementation)),
+      listen(new GrpcServer({ onError: () => undefined, ...options }).add(definition, implementation)),
   };
 }
 
