@@ -4,6 +4,7 @@
 // - `quorate:ownership`: a lock or leadership was acquired, released or lost, {@link OwnershipDiagnostics}.
 // - `quorate:registration`: a registration changed state, {@link RegistrationDiagnostics}.
 // - `quorate:resolution`: a resolver's list changed or a picked endpoint failed, {@link ResolutionDiagnostics}.
+// - `quorate:request`: an HTTP request or gRPC call by service name ended, {@link RequestDiagnostics}.
 // - `quorate:config`: a configuration was applied or rejected, or a fallback was used, {@link ConfigDiagnostics}.
 import { channel } from "node:diagnostics_channel";
 import type { OwnershipKind } from "./errors.ts";
@@ -36,14 +37,38 @@ export interface RegistrationDiagnostics {
 /** A message on the diagnostics channel `quorate:resolution`. */
 export interface ResolutionDiagnostics {
   /**
-   * `change`: the list changed. `failure`: a picked endpoint failed. `last-good`: the list was loaded from `cacheDir`.
+   * `change`: the list changed. `failure`: a picked endpoint failed. `ejection`: that failure ejected it.
+   * `last-good`: the list was loaded from `cacheDir`.
    */
-  readonly event: "change" | "failure" | "last-good";
+  readonly event: "change" | "failure" | "ejection" | "last-good";
   /** The service name. */
   readonly service: string;
   readonly endpoints: number;
   /** The store revision that this reflects. */
   readonly revision: bigint;
+}
+
+/**
+ * A message on the diagnostics channel `quorate:request`, published when a call by service name ends, after all its
+ * attempts. An HTTP request ends with its response headers, and each redirect is a request of its own.
+ */
+export interface RequestDiagnostics {
+  /** `http` includes HTTPS. */
+  readonly protocol: "http" | "grpc";
+  /** The service name. */
+  readonly service: string;
+  /** The HTTP method, or the path of the gRPC method. URLs are never published. */
+  readonly method: string;
+  /** The address of the last attempt; `undefined` if there was none. */
+  readonly address: string | undefined;
+  /** Number of attempts. */
+  readonly attempts: number;
+  /** Milliseconds for all attempts. */
+  readonly durationMs: number;
+  /** The HTTP status or gRPC status code; `undefined` if an HTTP request got no response. */
+  readonly status: number | undefined;
+  /** Why an HTTP request got no response. */
+  readonly error: unknown;
 }
 
 /** A message on the diagnostics channel `quorate:config`. */
@@ -58,4 +83,5 @@ export interface ConfigDiagnostics {
 export const ownershipChannel = channel("quorate:ownership");
 export const registrationChannel = channel("quorate:registration");
 export const resolutionChannel = channel("quorate:resolution");
+export const requestChannel = channel("quorate:request");
 export const configChannel = channel("quorate:config");

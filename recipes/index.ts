@@ -30,6 +30,7 @@ export type {
   ConfigDiagnostics,
   OwnershipDiagnostics,
   RegistrationDiagnostics,
+  RequestDiagnostics,
   ResolutionDiagnostics,
 } from "./diagnostics.ts";
 export {
@@ -53,6 +54,7 @@ export {
   UnconfirmedError,
   WaitTimeoutError,
 } from "./errors.ts";
+export { ServiceFetchError, type ServiceFetchErrorCode } from "./fetch/fetch-error.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
@@ -100,14 +102,15 @@ export {
   type ShutdownHandle,
   type ShutdownOptions,
 } from "./registry/graceful-shutdown.ts";
+export type { GrpcChannelModule, GrpcChannelOptions } from "./registry/grpc-channel.ts";
 export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
 export type { HealthCheck } from "./registry/health-probe.ts";
 export type { InstanceInspection } from "./registry/inspection.ts";
 export type { ServiceDelta } from "./registry/instances-by-service.ts";
 export type { Locality } from "./registry/locality.ts";
+export type { FailureBackoff } from "./registry/outlier-detection.ts";
 export {
   type Candidate,
-  type FailureBackoff,
   leastPending,
   type PickStrategy,
   random,
@@ -129,8 +132,11 @@ export {
   type ResolveOptions,
   Resolver,
   type ResolverEvents,
+  type RunOptions,
   type WhenEmpty,
 } from "./registry/resolver.ts";
+export type { RetryBudget, ServiceCallOptions } from "./registry/service-caller.ts";
+export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/service-fetch.ts";
 export {
   ServiceList,
   type ServiceListEvents,

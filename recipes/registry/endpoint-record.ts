@@ -5,7 +5,7 @@
 //           "Instance":{"id":"...","epoch":1,"version":1,"weight":1,"place":"10.0.0.7:8443",
 //                       "since":"2030-01-31T12:00:00.000Z"}}
 //
-// The only metadata field that is interpreted is `zone`, regardless of which client wrote it.
+// The only metadata fields that are interpreted are `zone` and `ports`, regardless of which client wrote them.
 //
 // Service names can nest: the instances of `user/admin` are also under `user/`. In our records, `place` is the part of
 // the key after the service name. In records without it, that part may contain a slash only if it equals the address.
@@ -43,6 +43,8 @@ export interface EndpointRecord<M = unknown> {
   readonly metadata: M;
   /** `metadata.zone`, even if the metadata schema strips it. */
   readonly zone: string | undefined;
+  /** `metadata.ports`, likewise. */
+  readonly ports: ReadonlyMap<string, number>;
   readonly instance: Instance | undefined;
   /** The raw stored value. */
   readonly text: string;
@@ -115,6 +117,14 @@ export function metadataWithZone(metadata: unknown, zone: string | undefined): u
   );
 }
 
+const noPorts: ReadonlyMap<string, number> = new Map();
+
+function portsOf(metadata: unknown): ReadonlyMap<string, number> {
+  const ports = (metadata as { readonly ports?: unknown } | null | undefined)?.ports;
+  if (typeof ports !== "object" || ports === null || Array.isArray(ports)) return noPorts;
+  return new Map(Object.entries(ports).filter(([, port]) => Number.isInteger(port) && port > 0 && port <= 65_535));
+}
+
 function zoneOf(metadata: unknown): string | undefined {
   const zone = typeof metadata === "object" && metadata !== null && "zone" in metadata ? metadata.zone : undefined;
   return typeof zone === "string" && zone !== "" ? zone : undefined;
@@ -169,7 +179,14 @@ export function parseEndpoint(text: string): EndpointRecord {
   const { Addr, Metadata, Instance } = fieldsOf(parsed, "endpoint record");
   if (typeof Addr !== "string" || Addr === "") throw new TypeError("invalid Addr: expected a non-empty string");
   const instance = parseInstance(Instance);
-  return { address: Addr, metadata: Metadata ?? undefined, zone: zoneOf(Metadata), instance, text };
+  return {
+    address: Addr,
+    metadata: Metadata ?? undefined,
+    zone: zoneOf(Metadata),
+    ports: portsOf(Metadata),
+    instance,
+    text,
+  };
 }
 
 function parseInstance(value: unknown): Instance | undefined {

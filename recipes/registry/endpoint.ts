@@ -15,6 +15,8 @@ export interface Endpoint<M = unknown> {
   readonly host: string;
   /** The port of `address`; `undefined` if it has none. */
   readonly port: number | undefined;
+  /** Named ports, from `metadata.ports`: `{ grpc: 50051 }`. Entries that are not port numbers are omitted. */
+  readonly ports: ReadonlyMap<string, number>;
   /** The registered metadata. For a shared address, that of the oldest process. */
   readonly metadata: M;
   /** The value of `metadata.zone`. */
@@ -55,12 +57,13 @@ function toEndpoint<M>(service: string, key: string, members: readonly StoredIns
 function madeEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
-  const { address, metadata, zone, instance } = oldest.value;
+  const { address, metadata, zone, ports, instance } = oldest.value;
   return {
     key,
     id: key.slice(servicePrefix(service).length),
     address,
     ...splitAddress(address),
+    ports,
     metadata,
     zone,
     weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),

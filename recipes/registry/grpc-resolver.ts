@@ -5,9 +5,14 @@
 // and is now a function that takes a result or an error. Both forms are supported.
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { connectionError } from "../internal/waiting.ts";
+import { destinationOf } from "./destination.ts";
 import type { Endpoint } from "./endpoint.ts";
+import { authorityOf } from "./grpc-channel.ts";
+import type { GrpcStatus } from "./grpc-pool.ts";
+import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
-import { byLocality, type Locality } from "./locality.ts";
+import { byLocality } from "./locality.ts";
+import { grpcStatus } from "./outlier-detection.ts";
 import type { Registry } from "./registry.ts";
 import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts";
 
@@ -15,12 +20,6 @@ import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts"
 type GrpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 interface GrpcEndpoint {
   readonly addresses: GrpcAddress[];
-}
-
-interface GrpcStatus {
-  readonly code: number;
-  readonly details: string;
-  readonly metadata: unknown;
 }
 
 type StatusOr<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: GrpcStatus };
@@ -45,6 +44,10 @@ type ListenerFunction = (
   resolutionNote: string,
 ) => boolean;
 
+interface ChannelOptions {
+  readonly "grpc.service_config"?: string;
+}
+
 interface GrpcTarget {
   readonly authority?: string;
   readonly path: string;
@@ -66,25 +69,33 @@ export interface GrpcResolverOptions extends ResolveOptions {
   readonly scheme?: string;
   /** URI authority of the targets, to select one of several registries: `quorate://east/billing`. Default: none. */
   readonly authority?: string;
-  /** gRPC service config for the channels. Default: the `round_robin` load-balancing policy. */
+  /**
+   * gRPC service config for the channels, in its JSON form. Unless it names a load-balancing policy, `round_robin` is
+   * used. Default: the channel option `grpc.service_config`, if set.
+   */
   readonly serviceConfig?: object;
+  /**
+   * Connect to this entry of `metadata.ports`, and skip instances without it. Default: `grpc` if the instance has that
+   * entry, and otherwise its registered port.
+   */
+  readonly portName?: string;
 }
 
-const unavailable = 14;
-const roundRobinConfig = { loadBalancingConfig: [{ round_robin: {} }], methodConfig: [] };
-
-interface Home {
+interface Binding {
   readonly registry: Registry;
   readonly options: GrpcResolverOptions;
 }
 
 /** Registries by grpc-js copy, scheme and authority. */
-const homes = new WeakMap<GrpcModule["experimental"], Map<string, Map<string, Home>>>();
+const bindings = new WeakMap<GrpcModule["experimental"], Map<string, Map<string, Binding>>>();
 
 /**
  * Registers `quorate:///SERVICE` as a grpc-js target. Channels track the service's instances and keep the last list
  * while the cluster is unreachable. With the `round_robin` policy, weights are honored to within 10%, provided that
  * every instance has at least 1% of the total weight. The `strategy` and `backoff` options do not apply.
+ *
+ * Such a channel has no attempt timeout and does not eject a frozen instance. Prefer {@link Registry.createGrpcChannel},
+ * unless a library accepts only a target string.
  *
  * With `near`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
  * failures, so the channel leaves a zone only when its instances are deregistered. With the `pick_first` policy, the
@@ -108,6 +119,7 @@ export function registerGrpcResolver(
       "scheme",
       "authority",
       "serviceConfig",
+      "portName",
       "metadata",
       "whenEmpty",
       "nested",
@@ -121,10 +133,10 @@ export function registerGrpcResolver(
   );
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
-  let schemes = homes.get(experimental);
+  let schemes = bindings.get(experimental);
   if (schemes === undefined) {
     schemes = new Map();
-    homes.set(experimental, schemes);
+    bindings.set(experimental, schemes);
   }
   let authorities = schemes.get(scheme);
   if (authorities === undefined) {
@@ -132,40 +144,37 @@ export function registerGrpcResolver(
     schemes.set(scheme, authorities);
     experimental.registerResolver(scheme, createResolverClass(grpc, authorities) as never);
   }
-  const home: Home = { registry, options };
-  authorities.set(authority, home);
+  const binding: Binding = { registry, options };
+  authorities.set(authority, binding);
   const known = authorities;
   return () => {
-    if (known.get(authority) === home) known.delete(authority);
+    if (known.get(authority) === binding) known.delete(authority);
   };
 }
 
-function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, Home>) {
+function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, Binding>) {
   return class QuorateGrpcResolver {
-    readonly #following: Following;
+    readonly #resolution: ChannelResolution;
 
-    constructor(target: GrpcTarget, listener: ListenerObject | ListenerFunction) {
-      this.#following = new Following(
+    constructor(target: GrpcTarget, listener: ListenerObject | ListenerFunction, channelOptions: ChannelOptions = {}) {
+      this.#resolution = new ChannelResolution(
         () => authorities.get(target.authority ?? ""),
         serviceOf(target),
         new Listener(listener, () => new grpc.Metadata()),
+        channelOptions["grpc.service_config"],
       );
     }
 
     updateResolution(): void {
-      this.#following.start();
+      this.#resolution.start();
     }
 
     destroy(): void {
-      this.#following.stop();
+      this.#resolution.stop();
     }
 
-    /**
-     * grpc-js uses this in a URL and a header, so characters that are invalid in a host name, such as `/`, are
-     * replaced.
-     */
     static getDefaultAuthority(target: GrpcTarget): string {
-      return serviceOf(target).replace(/[^A-Za-z0-9._-]/g, "-");
+      return authorityOf(serviceOf(target));
     }
   };
 }
@@ -189,7 +198,7 @@ class Listener {
   }
 
   fail(details: string, serviceConfig: object): void {
-    const error: GrpcStatus = { code: unavailable, details, metadata: this.#createMetadata() };
+    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata: this.#createMetadata() };
     if (typeof this.#listener === "function") {
       this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
     } else this.#listener.onError(error);
@@ -197,17 +206,25 @@ class Listener {
 }
 
 /** Resolves one service for one channel. */
-class Following {
-  readonly #home: () => Home | undefined;
+class ChannelResolution {
+  readonly #binding: () => Binding | undefined;
   readonly #service: string;
   readonly #listener: Listener;
+  /** The service config of the channel, as JSON. grpc-js ignores it once a resolver supplies one. */
+  readonly #channelConfig: string | undefined;
   #resolver: Resolver | undefined;
   /** The last list passed to the channel, as JSON. */
-  #told: string | undefined;
+  #lastSent: string | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(home: () => Home | undefined, service: string, listener: Listener) {
-    this.#home = home;
+  constructor(
+    binding: () => Binding | undefined,
+    service: string,
+    listener: Listener,
+    channelConfig: string | undefined,
+  ) {
+    this.#channelConfig = channelConfig;
+    this.#binding = binding;
     this.#service = service;
     this.#listener = listener;
   }
@@ -218,13 +235,13 @@ class Following {
    */
   start(): void {
     if (this.#resolver !== undefined) return;
-    const home = this.#home();
-    if (home === undefined) {
-      process.nextTick(() => this.#listener.fail("no registry is registered for this target", roundRobinConfig));
+    const binding = this.#binding();
+    if (binding === undefined) {
+      process.nextTick(() => this.#listener.fail("no registry is registered for this target", toServiceConfig({})));
       return;
     }
-    const { registry, options } = home;
-    const { serviceConfig = roundRobinConfig } = options;
+    const { registry, options } = binding;
+    const serviceConfig = toServiceConfig(options.serviceConfig ?? JSON.parse(this.#channelConfig ?? "{}"));
     let resolver: Resolver;
     try {
       resolver = registry.createResolver(this.#service, options);
@@ -237,7 +254,7 @@ class Following {
     const show = (): void => {
       if (this.#resolver !== resolver) return;
       clearTimeout(this.#timer);
-      this.#show(resolver, serviceConfig, options.near);
+      this.#show(resolver, serviceConfig, options);
     };
     // Report the initial list, even if it is empty, and then every change.
     resolver.whenReady(
@@ -264,33 +281,28 @@ class Following {
     clearTimeout(this.#timer);
     const resolver = this.#resolver;
     this.#resolver = undefined;
-    this.#told = undefined;
+    this.#lastSent = undefined;
     void resolver?.close();
   }
 
-  #show(resolver: Resolver, serviceConfig: object, near: Locality | undefined): void {
-    const groups = byLocality(resolver.list.flatMap(toGrpcEndpoint), near);
+  #show(resolver: Resolver, serviceConfig: object, { near, portName }: GrpcResolverOptions): void {
+    const groups = byLocality(
+      resolver.list.flatMap((endpoint) => toGrpcEndpoint(endpoint, portName)),
+      near,
+    );
     const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
     const text = JSON.stringify(endpoints);
     // grpc-js restarts its round robin on every update, so unchanged lists are not sent.
-    const isChanged = text !== this.#told;
-    const hadSome = this.#told !== undefined && this.#told !== nobody;
-    this.#told = text;
-    if (isChanged && (text !== nobody || hadSome)) this.#listener.show([...endpoints], serviceConfig);
+    const isChanged = text !== this.#lastSent;
+    const hadSome = this.#lastSent !== undefined && this.#lastSent !== emptyList;
+    this.#lastSent = text;
+    if (isChanged && (text !== emptyList || hadSome)) this.#listener.show([...endpoints], serviceConfig);
     // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
-    if (text === nobody) this.#listener.fail(`${this.#service} has no instances`, serviceConfig);
+    if (text === emptyList) this.#listener.fail(`${this.#service} has no instances`, serviceConfig);
   }
 }
 
-const nobody = "[]";
-
-/** Returns whether the service config selects the `pick_first` policy. */
-function isPickFirst(serviceConfig: object): boolean {
-  const { loadBalancingConfig } = serviceConfig as { readonly loadBalancingConfig?: unknown };
-  const [policy] = Array.isArray(loadBalancingConfig) ? (loadBalancingConfig as readonly unknown[]) : [];
-  // `pick_first` is the default of grpc-js.
-  return policy === undefined || (typeof policy === "object" && policy !== null && "pick_first" in policy);
-}
+const emptyList = "[]";
 
 interface LocatedEntry {
   readonly entry: GrpcEndpoint;
@@ -299,8 +311,9 @@ interface LocatedEntry {
 }
 
 /** Converts an endpoint. TCP addresses without a port are unusable and omitted. */
-function toGrpcEndpoint({ address, host, port, weight, zone }: Endpoint): LocatedEntry[] {
-  const weighted = (of: GrpcAddress) => [{ entry: { addresses: [of] }, weight, zone }];
-  if (address.startsWith("unix:")) return weighted({ path: address.replace(/^unix:(\/\/)?/, "") });
-  return port === undefined ? [] : weighted({ host, port });
+function toGrpcEndpoint(endpoint: Endpoint, portName: string | undefined): LocatedEntry[] {
+  if (portName !== undefined && !endpoint.ports.has(portName)) return [];
+  const destination = destinationOf(endpoint, portName ?? "grpc");
+  if ("port" in destination && destination.port === undefined) return [];
+  return [{ entry: { addresses: [destination as GrpcAddress] }, weight: endpoint.weight, zone: endpoint.zone }];
 }

@@ -1,8 +1,6 @@
 // Client-side load-balancing strategies. Strategies do not handle failures: they only see endpoints that are usable.
 
 import { createHash } from "node:crypto";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
 
 /** The properties of an endpoint that a {@link PickStrategy} can use. */
 export interface Candidate {
@@ -20,14 +18,14 @@ export interface PickStrategy {
   pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined): C;
 }
 
-/** Picks the endpoints in turn, ignoring weights. */
+/** Picks the endpoints in turn, ignoring differences between positive weights. */
 export function roundRobin(): PickStrategy {
   // Start at a random offset, so that clients that start together do not all pick the same instance.
   let turn = Math.floor(Math.random() * 2 ** 20);
   return { pick: (candidates) => candidates[turn++ % candidates.length]! };
 }
 
-/** Picks an endpoint uniformly at random, ignoring weights. */
+/** Picks an endpoint uniformly at random, ignoring differences between positive weights. */
 export function random(): PickStrategy {
   return { pick: (candidates) => candidates[Math.floor(Math.random() * candidates.length)]! };
 }
@@ -54,16 +52,24 @@ export function leastPending(): PickStrategy {
 export function weighted(): PickStrategy {
   // On each pick, every candidate's credit grows by its weight. The highest wins and is reduced by the total weight.
   const credits = new Map<string, number>();
+  // Ties are broken from a random offset, so that clients that start together do not all pick the same instance.
+  const offset = Math.floor(Math.random() * 2 ** 20);
   return {
     pick: (candidates) => {
       const total = candidates.reduce((sum, { weight }) => sum + weight, 0);
       const weightOf = ({ weight }: Candidate): number => (total === 0 ? 1 : weight);
       let best = candidates[0]!;
-      for (const candidate of candidates) {
-        credits.set(candidate.key, (credits.get(candidate.key) ?? 0) + weightOf(candidate));
-        if (credits.get(candidate.key)! > credits.get(best.key)!) best = candidate;
+      let bestCredit = Number.NEGATIVE_INFINITY;
+      for (let index = 0; index < candidates.length; index++) {
+        const candidate = candidates[(offset + index) % candidates.length]!;
+        const credit = (credits.get(candidate.key) ?? 0) + weightOf(candidate);
+        credits.set(candidate.key, credit);
+        if (credit > bestCredit) {
+          best = candidate;
+          bestCredit = credit;
+        }
       }
-      credits.set(best.key, credits.get(best.key)! - (total === 0 ? candidates.length : total));
+      credits.set(best.key, bestCredit - (total === 0 ? candidates.length : total));
       if (credits.size > 2 * candidates.length + 16) forgetOthers(credits, candidates);
       return best;
     },
@@ -101,62 +107,4 @@ export function sticky(): PickStrategy {
       return best;
     },
   };
-}
-
-/** How long a resolver skips an endpoint after failed calls. */
-export interface FailureBackoff {
-  /**
-   * Milliseconds for which an endpoint is skipped after its first failure. Doubles with each consecutive failure, with
-   * 20% jitter. Default: 500.
-   */
-  readonly initialMs?: number;
-  /** Upper bound of that time before jitter, in milliseconds. Default: 30000. */
-  readonly maxMs?: number;
-}
-
-/** Passive outlier detection: tracks endpoints whose calls failed recently. */
-export class FailureTracker {
-  readonly #initialMs: number;
-  readonly #maxMs: number;
-  readonly #failures = new Map<string, { count: number; untilMs: number }>();
-
-  constructor(backoff: FailureBackoff = {}) {
-    checkOptions(backoff, ["initialMs", "maxMs"], "backoff");
-    const { initialMs = 500, maxMs = 30_000 } = backoff;
-    this.#initialMs = initialMs;
-    this.#maxMs = maxMs;
-  }
-
-  failed(incarnation: string, nowMs: number): void {
-    const count = (this.#failures.get(incarnation)?.count ?? 0) + 1;
-    const skipMs =
-      backoffMs({ initialMs: this.#initialMs, maxMs: this.#maxMs }, count, () => 1) * (0.8 + Math.random() * 0.4);
-    this.#failures.set(incarnation, { count, untilMs: nowMs + skipMs });
-  }
-
-  succeeded(incarnation: string): void {
-    this.#failures.delete(incarnation);
-  }
-
-  /** Returns the time until which the endpoint is skipped; 0 if it has no recorded failure. */
-  untilMs(incarnation: string): number {
-    return this.#failures.get(incarnation)?.untilMs ?? 0;
-  }
-
-  /** Drops the state of all other incarnations, so that a restarted instance has no failure history. */
-  keepOnly(incarnations: ReadonlySet<string>): void {
-    for (const incarnation of this.#failures.keys()) {
-      if (!incarnations.has(incarnation)) this.#failures.delete(incarnation);
-    }
-  }
-
-  /**
-   * Returns the candidates that are not backing off. If all are, returns the one whose backoff ends first, because
-   * picking none would turn a brief failure into an outage.
-   */
-  usable<C extends { readonly incarnation: string }>(candidates: readonly C[], nowMs: number): readonly C[] {
-    const free = candidates.filter(({ incarnation }) => this.untilMs(incarnation) <= nowMs);
-    if (free.length > 0 || candidates.length === 0) return free;
-    return [candidates.reduce((a, b) => (this.untilMs(a.incarnation) <= this.untilMs(b.incarnation) ? a : b))];
-  }
 }

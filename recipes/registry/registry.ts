@@ -7,9 +7,11 @@ import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog.ts";
 import { type DrainResult, type InstanceRef, requestDrain, requestResume } from "./drain.ts";
+import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./grpc-channel.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
+import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./service-fetch.ts";
 import { ServiceList } from "./service-list.ts";
 
 /** Options of {@link Registry}. */
@@ -89,11 +91,63 @@ export class Registry {
   async resolve(service: string, options: ResolveOptions & WaitOptions = {}): Promise<Resolver> {
     checkOptions(
       options,
-      ["metadata", "whenEmpty", "nested", "filter", "near", "maxStale", "strategy", "backoff", "signal", "timeout"],
+      [
+        "metadata",
+        "whenEmpty",
+        "nested",
+        "filter",
+        "near",
+        "maxStale",
+        "strategy",
+        "backoff",
+        "isFailure",
+        "signal",
+        "timeout",
+      ],
       "resolve",
     );
     const { signal, timeout, ...rest } = options;
     return started(this.createResolver(service, rest), { signal, timeout });
+  }
+
+  /**
+   * Returns a `fetch` function that calls services by name. A host name without a dot or port is a service name; other
+   * hosts are rejected unless they are in `services` or `externalHosts`.
+   *
+   * A request is retried on another instance if it was not sent, or if it is idempotent and its attempt timed out, lost
+   * its connection or got the status 502, 503 or 504. A POST or PATCH that may have been sent is never retried. Failing
+   * instances are ejected. Requires read permission on `<service>/`.
+   *
+   * @throws {InvalidArgumentError} An option is invalid.
+   *
+   * @example
+   * await using fetch = registry.createFetch();
+   * const response = await fetch("http://billing/invoices");
+   */
+  createFetch(options: FetchOptions = {}): ServiceFetch {
+    return createServiceFetch(this.createResolver.bind(this), options);
+  }
+
+  /**
+   * Returns a grpc-js channel to a service, for the `channelOverride` option of a grpc-js client or for nice-grpc.
+   * Close it with `close()`.
+   *
+   * A call is retried on another instance if it was not sent, or if its method is idempotent and its attempt timed out
+   * or ended with UNAVAILABLE. Streams have no attempt timeout, and are not retried once the response has begun. A
+   * method that is not idempotent is limited by the call's deadline instead of `attemptTimeout`, if it has one. Failing
+   * instances are ejected. Requires read permission on `<service>/`.
+   *
+   * @param grpc The `@grpc/grpc-js` module.
+   * @throws {InvalidArgumentError} The service name or an option is invalid.
+   *
+   * @example
+   * import * as grpc from "@grpc/grpc-js";
+   * declare const definition: grpc.ServiceDefinition;
+   * const channel = registry.createGrpcChannel(grpc, "billing", { definition });
+   * const billing = new grpc.Client("billing", grpc.credentials.createInsecure(), { channelOverride: channel });
+   */
+  createGrpcChannel<C>(grpc: GrpcChannelModule<C>, service: string, options: GrpcChannelOptions): C {
+    return createBalancedChannel(grpc, service, this.createResolver.bind(this), options);
   }
 
   /** Returns each registered process of a service with its lease, sorted by key. Intended for operators and tools. */

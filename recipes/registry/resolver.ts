@@ -5,6 +5,7 @@ import { EventEmitter } from "node:events";
 import {
   type Client,
   type ClientError,
+  ClosedError,
   type Codec,
   type Duration,
   type SchemaOutput,
@@ -12,18 +13,21 @@ import {
   toMs,
 } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { maxTimerMs } from "../../sdk/internal/sleep.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LiveValue } from "../internal/live-value.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { connectionError, type WaitOptions } from "../internal/waiting.ts";
+import { connectionError, keepProcessAlive, raceAbort, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { type ActivePick, Balancer } from "./balancer.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "./endpoint-record.ts";
 import { InstanceList, type InstanceState } from "./instance-list.ts";
-import { type Locality, nearest } from "./locality.ts";
-import { type Candidate, type FailureBackoff, FailureTracker, type PickStrategy, roundRobin } from "./pick.ts";
+import type { Locality } from "./locality.ts";
+import { errorVerdict, type FailureBackoff, type Verdict } from "./outlier-detection.ts";
+import type { PickStrategy } from "./pick.ts";
 
 /**
  * What a resolver does when the last instances disappear without deregistering. They may have crashed, or a cluster
@@ -52,16 +56,33 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
   filter?(endpoint: Endpoint<SchemaOutput<S>>): boolean;
   /**
    * The caller's zone, such as `{ zone: "eu-1" }`. `pick` prefers endpoints in that zone as long as one has a positive
-   * weight and is not backing off. Several zones are tried in order, and then all endpoints. `endpoints` is not
+   * weight and is not ejected. Several zones are tried in order, and then all endpoints. `endpoints` is not
    * affected.
    */
   readonly near?: Locality | undefined;
   /** `pick` throws `STALE` once {@link Resolver.staleForMs} exceeds this. Default: no limit. */
   readonly maxStale?: Duration;
-  /** The load-balancing strategy of `pick`. Default: {@link roundRobin}. */
-  readonly strategy?: PickStrategy;
-  /** How long `pick` skips endpoints after a failure. */
+  /**
+   * The load-balancing strategy of `pick`. With any strategy, endpoints of weight 0 are picked only if all have weight
+   * 0. Default: {@link weighted}.
+   */
+  readonly strategy?: PickStrategy | undefined;
+  /** How long, and how many, endpoints are ejected after failed calls. */
   readonly backoff?: FailureBackoff;
+  /**
+   * Returns whether an error thrown in {@link Resolver.run} is the instance's fault, which ejects it.
+   *
+   * By default, errors that carry an HTTP status (`status`, `statusCode` or `response.status`) or a gRPC status are
+   * classified by it: 502 to 504, UNAVAILABLE and DEADLINE_EXCEEDED eject the instance, as do five internal errors in a
+   * row, and others such as 404 do not. An `AbortError` does not count. Any other error ejects the instance.
+   */
+  isFailure?(error: unknown): boolean;
+}
+
+/** Options of {@link Resolver.run}. */
+export interface RunOptions extends WaitOptions {
+  /** With the {@link sticky} strategy, calls with the same affinity go to the same endpoint. */
+  readonly affinity?: string | undefined;
 }
 
 /** A change of a resolver's endpoints. */
@@ -94,49 +115,10 @@ export interface ResolverEvents<M> {
  */
 export interface PickResult<M = unknown> extends Disposable {
   readonly endpoint: Endpoint<M>;
-  /** Reports success and resets the endpoint's backoff. */
+  /** Reports success, which ends the endpoint's ejection. */
   succeed(): void;
-  /** Reports a failure caused by the endpoint, which is then skipped with exponential backoff. */
+  /** Reports a failure caused by the endpoint, which is then ejected with exponential backoff. */
   fail(): void;
-}
-
-/** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
-class Tracked<M> implements Candidate {
-  readonly endpoint: Endpoint<M>;
-  readonly #calls: { pending: number };
-
-  constructor(endpoint: Endpoint<M>, before: Tracked<M> | undefined) {
-    this.endpoint = endpoint;
-    this.#calls = before?.incarnation === endpoint.incarnation ? before.#calls : { pending: 0 };
-  }
-
-  get key(): string {
-    return this.endpoint.key;
-  }
-
-  get incarnation(): string {
-    return this.endpoint.incarnation;
-  }
-
-  get zone(): string | undefined {
-    return this.endpoint.zone;
-  }
-
-  get weight(): number {
-    return this.endpoint.weight;
-  }
-
-  get pending(): number {
-    return this.#calls.pending;
-  }
-
-  begin(): void {
-    this.#calls.pending += 1;
-  }
-
-  end(): void {
-    this.#calls.pending -= 1;
-  }
 }
 
 /** The revision alone is not enough: it may stay the same when one of several processes at an address leaves. */
@@ -164,15 +146,13 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   readonly #keepLastMs: number;
   readonly #isEmptyAnError: boolean;
   readonly #maxStaleMs: number;
-  readonly #strategy: PickStrategy;
-  readonly #near: Locality | undefined;
+  readonly #balancer: Balancer<M>;
+  readonly #classify: (error: unknown) => Verdict | undefined;
   readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
-  readonly #ledger: FailureTracker;
   readonly #list = new LiveValue<readonly Endpoint<M>[]>([]);
-  #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #revision = 0n;
   /** Number of endpoints excluded by `filter`. */
-  #refused = 0;
+  #excluded = 0;
   readonly #file: EndpointCache<M> | undefined;
   /** The last state received from the cluster. */
   #stored: InstanceState<M> | undefined;
@@ -191,10 +171,10 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
     this.#isEmptyAnError = whenEmpty === "error";
     this.#maxStaleMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
-    this.#strategy = options.strategy ?? roundRobin();
-    this.#near = options.near;
+    this.#balancer = new Balancer(options, (event) => this.#publish(event));
+    const isFailure = options.isFailure?.bind(options);
+    this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
     this.#filter = options.filter?.bind(options);
-    this.#ledger = new FailureTracker(options.backoff);
     const codec = (options.metadata === undefined ? endpointCodec() : endpointCodec(options.metadata)) as Codec<
       EndpointRecord<M>,
       never
@@ -261,7 +241,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * @throws {RecipeError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
    */
   get endpoints(): readonly Endpoint<M>[] {
-    if (this.#isEmptyAnError && this.list.length === 0) throw this.#nobody();
+    if (this.#isEmptyAnError && this.list.length === 0) throw this.#noEndpointsError();
     return this.list;
   }
 
@@ -308,45 +288,74 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * else pick.fail();
    */
   pick(options: { readonly affinity?: string } = {}): PickResult<M> {
-    const staleMs = this.staleForMs();
+    const { endpoint, end } = this.begin(options.affinity, []);
+    return { endpoint, succeed: () => end("success"), fail: () => end("failure"), [Symbol.dispose]: () => end() };
+  }
+
+  /** @internal Like {@link pick}. The endpoint keys in `tried` are used only if there is no other. */
+  begin(affinity: string | undefined, tried: readonly string[]): ActivePick<M> {
+    const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
     if (staleMs > this.#maxStaleMs) {
       const cause = connectionError(this.#client);
       const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
       throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
-    const nowMs = monotonicMs();
-    const usable = this.#ledger.usable([...this.#tracked.values()], nowMs);
-    if (usable.length === 0) throw this.#nobody();
-    const chosen = this.#strategy.pick(nearest(usable, this.#near), options.affinity);
-    chosen.begin();
-    let isOver = false;
-    const end = (verdict: () => void) => (): void => {
-      if (isOver) return;
-      isOver = true;
-      chosen.end();
-      verdict();
-    };
-    return {
-      endpoint: chosen.endpoint,
-      succeed: end(() => this.#ledger.succeeded(chosen.incarnation)),
-      fail: end(() => this.#onFailure(chosen)),
-      [Symbol.dispose]: end(() => undefined),
-    };
+    const pick = this.#balancer.pick(affinity, tried);
+    if (pick === undefined) throw this.#noEndpointsError();
+    return pick;
   }
 
   /**
-   * Picks an endpoint, runs `call` with it and records the outcome. A failed call is not retried, because only the
-   * caller knows whether it is idempotent. Throws like {@link pick}.
+   * Picks an endpoint, runs `call` with it and records the outcome; see {@link ResolveOptions.isFailure}. A failed call
+   * is not retried, because only the caller knows whether it is idempotent. For HTTP and gRPC, use
+   * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do. Throws like {@link pick}.
+   *
+   * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
+   * @throws {WaitTimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
    */
-  async run<T>(call: (endpoint: Endpoint<M>) => Promise<T>, options: { readonly affinity?: string } = {}): Promise<T> {
-    const pick = this.pick(options);
+  async run<T>(
+    call: (endpoint: Endpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
+    options: RunOptions = {},
+  ): Promise<T> {
+    checkOptions(options, ["affinity", "signal", "timeout"], "run");
+    const { affinity, signal, timeout } = options;
+    const isLimited = signal !== undefined || timeout !== undefined;
+    const deadline = isLimited ? new WaitDeadline(`a call of ${this.service}`, { signal, timeout }) : undefined;
+    let pick: ActivePick<M> | undefined;
     try {
-      const result = await call(pick.endpoint);
-      pick.succeed();
+      deadline?.signal.throwIfAborted();
+      pick = this.begin(affinity, []);
+      const result = await raceAbort(call(pick.endpoint, deadline?.signal), deadline?.signal);
+      pick.end("success");
       return result;
     } catch (error) {
-      pick.fail();
+      pick?.end(deadline?.signal.aborted ? errorVerdict(deadline.error) : this.#classify(error));
       throw error;
+    } finally {
+      pick?.end();
+      deadline?.dispose();
+    }
+  }
+
+  /**
+   * Waits until the service has an instance, for example when it is deployed together with its caller.
+   *
+   * @returns The endpoints.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {ClosedError} The resolver was closed.
+   */
+  async waitForEndpoints(options: WaitOptions = {}): Promise<readonly Endpoint<M>[]> {
+    const deadline = new WaitDeadline(`an instance of ${this.service}`, options, () => connectionError(this.#client));
+    const lists = this.changes();
+    try {
+      for (;;) {
+        const { done, value } = await keepProcessAlive(raceAbort(lists.next(), deadline.signal));
+        if (done) throw new ClosedError("resolver is closed");
+        if (value.length > 0) return value;
+      }
+    } finally {
+      deadline.dispose();
+      await lists.return?.();
     }
   }
 
@@ -368,14 +377,9 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     await this.close();
   }
 
-  #nobody(): RecipeError {
-    const others = this.#refused === 0 ? "" : ` that match \`filter\` (${this.#refused} excluded)`;
+  #noEndpointsError(): RecipeError {
+    const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
     return new RecipeError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
-  }
-
-  #onFailure({ incarnation }: Tracked<M>): void {
-    this.#ledger.failed(incarnation, monotonicMs());
-    this.#publish("failure");
   }
 
   // --- list updates ---
@@ -387,8 +391,8 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       this.#saved = undefined;
     } else this.#saved = { at: savedAt, sinceMs: monotonicMs() - Math.max(0, Date.now() - savedAt.getTime()) };
     const all = toEndpoints(this.service, instances);
-    const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#isWanted(endpoint));
-    this.#refused = all.length - endpoints.length;
+    const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
+    this.#excluded = all.length - endpoints.length;
     this.#revision = revision;
     if (endpoints.length === 0) {
       if (this.#keptSinceMs !== undefined) return;
@@ -411,12 +415,12 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     if (this.#stored !== undefined) this.#file?.save(this.#stored.instances, this.#stored.revision);
   }
 
-  #isWanted(endpoint: Endpoint<M>): boolean {
-    let isWanted = false;
+  #passesFilter(endpoint: Endpoint<M>): boolean {
+    let passes = false;
     safeEmit(() => {
-      isWanted = this.#filter!(endpoint);
+      passes = this.#filter!(endpoint);
     });
-    return isWanted;
+    return passes;
   }
 
   /** Starts the `keepLast` period, after which the list is emptied. */
@@ -434,22 +438,17 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   #show(endpoints: readonly Endpoint<M>[]): void {
-    const before = this.#tracked;
-    const tracked = new Map<string, Tracked<M>>();
+    const previous = new Map(this.list.map((endpoint) => [endpoint.key, endpoint]));
     const added: Endpoint<M>[] = [];
     const updated: Endpoint<M>[] = [];
     for (const endpoint of endpoints) {
-      const old = before.get(endpoint.key);
-      if (old !== undefined && isSame(old.endpoint, endpoint)) {
-        tracked.set(endpoint.key, old);
-        continue;
-      }
-      (old === undefined ? added : updated).push(endpoint);
-      tracked.set(endpoint.key, new Tracked(endpoint, old));
+      const old = previous.get(endpoint.key);
+      previous.delete(endpoint.key);
+      if (old === undefined) added.push(endpoint);
+      else if (!isSame(old, endpoint)) updated.push(endpoint);
     }
-    const removed = [...before.values()].map(({ endpoint }) => endpoint).filter(({ key }) => !tracked.has(key));
-    this.#tracked = tracked;
-    this.#ledger.keepOnly(new Set(endpoints.map(({ incarnation }) => incarnation)));
+    const removed = [...previous.values()];
+    this.#balancer.update(endpoints);
     const isChanged = added.length + updated.length + removed.length > 0;
     this.#list.show(endpoints, isChanged);
     if (!isChanged) return;

@@ -5,6 +5,7 @@ import type {
   ConfigDiagnostics,
   OwnershipDiagnostics,
   RegistrationDiagnostics,
+  RequestDiagnostics,
   ResolutionDiagnostics,
 } from "../diagnostics.ts";
 
@@ -16,6 +17,7 @@ export interface Listeners {
   readonly ownership?: (message: OwnershipDiagnostics) => void;
   readonly registration?: (message: RegistrationDiagnostics) => void;
   readonly resolution?: (message: ResolutionDiagnostics) => void;
+  readonly request?: (message: RequestDiagnostics) => void;
   readonly config?: (message: ConfigDiagnostics) => void;
 }
 

@@ -4,6 +4,7 @@
 import type { LeaseLostReason } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { listen } from "./listen.ts";
+import { requestCode } from "./status-names.ts";
 
 interface Labels {
   readonly [name: string]: string;
@@ -46,8 +47,8 @@ export interface MetricsOptions {
   /** The prom-client registry to use. Default: its global registry. */
   readonly registry?: Registry;
   /**
-   * Maps a lock or service name to the value of a `name` label on the lock, registration and resolution metrics. Every
-   * distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
+   * Maps a lock or service name to the value of a `name` label on the lock, registration, resolution and service
+   * request metrics. Every distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
    * `orders`. Default: no `name` label.
    */
   readonly groupOf?: (name: string) => string;
@@ -155,9 +156,27 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
   );
   const onResolution = counter(
     "resolution_events_total",
-    "Total number of resolver list changes, cache fallbacks and failed picks",
+    "Total number of resolver list changes, cache fallbacks, failed picks and ejections",
     "event",
     ...grouped,
+  );
+  const requestLabels = ["protocol", ...grouped];
+  const onRequest = counter(
+    "service_requests_total",
+    "Total number of calls by service name, by HTTP status, gRPC status or error code",
+    "code",
+    ...requestLabels,
+  );
+  const onRequestEnd = histogram(
+    "service_request_duration_seconds",
+    "Latency of calls by service name in seconds, including retries",
+    [...callSeconds, 30],
+    ...requestLabels,
+  );
+  const onRequestRetry = counter(
+    "service_request_retries_total",
+    "Total number of retries of calls by service name",
+    ...requestLabels,
   );
   const onConfig = counter(
     "config_events_total",
@@ -222,6 +241,12 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
     resolution: ({ service, event, endpoints }) => {
       const isEmptied = event === "change" && endpoints === 0;
       onResolution({ event: isEmptied ? "empty" : event, ...groupLabel(service) });
+    },
+    request: (request) => {
+      const labels = { protocol: request.protocol, ...groupLabel(request.service) };
+      onRequest({ ...labels, code: requestCode(request) });
+      onRequestEnd(labels, request.durationMs);
+      onRequestRetry(labels, Math.max(0, request.attempts - 1));
     },
     config: ({ event }) => onConfig({ event }),
   });

@@ -3,8 +3,9 @@
 
 import type { CallDiagnostics } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { OwnershipDiagnostics } from "../diagnostics.ts";
+import type { OwnershipDiagnostics, RequestDiagnostics } from "../diagnostics.ts";
 import { listen } from "./listen.ts";
+import { errorType, requestCode, statusNames } from "./status-names.ts";
 
 interface Attributes {
   [name: string]: string | number;
@@ -42,15 +43,9 @@ export interface TracingOptions {
   readonly requireParentSpan?: boolean;
 }
 
-/** gRPC status names, indexed by code. */
-const statusNames = [
-  ...["OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS"],
-  ...["PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED"],
-  ...["INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED"],
-];
-
 /**
- * Creates spans for calls, for waiting on locks and for holding them. Spans contain lock names, but no keys or values.
+ * Creates spans for calls to the cluster and to services, for waiting on locks and for holding them. Spans contain lock
+ * and service names, but no keys, values or URLs.
  *
  * @param openTelemetry The `@opentelemetry/api` module, version 1.
  * @returns A function that stops tracing and ends the spans of locks that are still held.
@@ -84,6 +79,20 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
     span?.end(endMs);
   };
 
+  const onRequest = (request: RequestDiagnostics): void => {
+    const { protocol, service, method, durationMs, status } = request;
+    const endMs = Date.now();
+    const name = protocol === "grpc" ? method.slice(1) : `${method} ${service}`;
+    const span = start(name, SpanKind.CLIENT, endMs - durationMs, requestAttributesOf(request));
+    const isError = status === undefined || (protocol === "grpc" ? status !== 0 : status >= 400);
+    // The message of an error is omitted, because it contains the URL.
+    if (isError) {
+      span?.setAttribute("error.type", requestCode(request));
+      span?.setStatus({ code: SpanStatusCode.ERROR });
+    }
+    span?.end(endMs);
+  };
+
   const onOwnership = ({ kind, event, name, token, ms, error }: OwnershipDiagnostics): void => {
     const nowMs = Date.now();
     const attributes = { "quorate.kind": kind, "quorate.name": name, "quorate.token": String(token) };
@@ -104,7 +113,7 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
     }
   };
 
-  const stop = listen({ call: onCall, ownership: onOwnership });
+  const stop = listen({ call: onCall, request: onRequest, ownership: onOwnership });
   return () => {
     stop();
     for (const span of held.values()) span.end();
@@ -126,8 +135,18 @@ function attributesOf({ method, endpoint, attempts, error }: CallDiagnostics): A
   return attributes;
 }
 
-/** Returns a low-cardinality error type: the error's code, or else its name. */
-function errorType(error: unknown): string {
-  const { code, name } = error as { readonly code?: unknown; readonly name?: unknown };
-  return typeof code === "string" ? code : String(name ?? "Error");
+function requestAttributesOf(request: RequestDiagnostics): Attributes {
+  const { protocol, service, method, address, attempts, status } = request;
+  const attributes: Attributes = { "server.address": service };
+  if (protocol === "grpc") {
+    attributes["rpc.system.name"] = "grpc";
+    attributes["rpc.method"] = method.slice(1);
+    attributes["rpc.response.status_code"] = requestCode(request);
+  } else {
+    attributes["http.request.method"] = method;
+    if (status !== undefined) attributes["http.response.status_code"] = status;
+  }
+  if (address !== undefined) attributes["quorate.instance"] = address;
+  if (attempts > 1) attributes["quorate.attempts"] = attempts;
+  return attributes;
 }

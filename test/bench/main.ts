@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
 import { type ComparedRow, compare, comparisonNotes, comparisonToJson, formatComparison } from "./compare.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
+import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { hasH2load } from "./h2load.ts";
 import { benchOpen, formatOpen } from "./in-process/open-store.ts";
@@ -23,6 +24,7 @@ import { type BenchTarget, etcdTarget, quorateTarget } from "./target.ts";
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "neighbours") return runNeighbours(args.slice(1));
   if (args[0] === "leases") return runLeases(args.slice(1));
+  if (args[0] === "fetch") return runFetch(args.slice(1));
   if (args[0] === "locks") return runLocks(args.slice(1));
   if (args[0] === "discovery") return runDiscovery(args.slice(1));
   if (args[0] === "growth") return runGrowth(args.slice(1));
@@ -118,6 +120,7 @@ async function runComparison(options: BenchOptions, machine: MachineFacts): Prom
 const usages: { readonly [bench: string]: string } = {
   neighbours: neighboursUsage,
   leases: leasesUsage,
+  fetch: fetchUsage,
   locks: locksUsage,
   discovery: discoveryUsage,
   growth: growthUsage,

@@ -40,6 +40,7 @@ export type InProcessPart = (typeof inProcessParts)[number];
 export const usage = `Usage: npm run bench -- [options]
        npm run bench -- neighbours [options]    effect of a large request on other clients
        npm run bench -- leases [options]        client cost of keeping many leases alive
+       npm run bench -- fetch [options]         fetch by service name against the global fetch
        npm run bench -- locks [options]         lock handoff latency
        npm run bench -- growth [options]        cost of a store with millions of keys
 Each subcommand has its own --help.

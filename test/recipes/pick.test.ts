@@ -1,4 +1,4 @@
-// Unit tests of the load-balancing strategies and FailureTracker.
+// Unit tests of the load-balancing strategies and of outlier detection.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -10,7 +10,7 @@ import {
   sticky,
   weighted,
 } from "../../recipes/index.ts";
-import { FailureTracker } from "../../recipes/registry/pick.ts";
+import { OutlierDetector, type Verdict } from "../../recipes/registry/outlier-detection.ts";
 
 const candidate = (key: string, weight = 1, pending = 0): Candidate => ({ key, weight, pending });
 
@@ -48,7 +48,7 @@ test("weighted: in exact proportion, evenly spread, and nothing for weight 0", (
   const strategy = weighted();
   const three = [candidate("a", 5), candidate("b", 1), candidate("c", 1)];
   const order = Array.from({ length: 7 }, () => strategy.pick(three, undefined).key).join("");
-  assert.equal(order, "aabacaa");
+  assert.match(order, /^aa(bac|cab)aa$/);
   assert.deepEqual(tally(strategy, three, 70), { a: 50, b: 10, c: 10 });
   assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
   assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });
@@ -78,29 +78,65 @@ test("sticky is stable per affinity, remaps minimally and honors weights", () =>
   for (let index = 0; index < 10; index++) assert.equal(strategy.pick(list, undefined).key, own);
 });
 
-test("FailureTracker backs off exponentially, resets on success and never excludes all endpoints", () => {
-  const ledger = new FailureTracker({ initialMs: 100, maxMs: 1000 });
-  const list = ["a", "b"].map((incarnation) => ({ incarnation }));
+function createDetector(names: string) {
+  const detector = new OutlierDetector({ initialMs: 100, maxMs: 1000 });
+  const list = [...names].map((incarnation) => ({ incarnation }));
   const usable = (nowMs: number): string =>
-    ledger
+    detector
       .usable(list, nowMs)
       .map(({ incarnation }) => incarnation)
       .join("");
-  assert.equal(usable(0), "ab");
-  ledger.failed("a", 0);
-  assert.equal(usable(79), "b");
-  assert.equal(usable(121), "ab");
-  ledger.failed("a", 0);
-  assert.equal(usable(159), "b");
-  for (let index = 0; index < 50; index++) ledger.failed("a", 0);
-  assert.equal(usable(799), "b");
-  assert.equal(usable(1201), "ab");
-  // All have failed, so the one whose backoff ends first is used.
-  ledger.failed("b", 0);
-  assert.equal(usable(10), "b");
-  ledger.succeeded("a");
-  assert.equal(usable(10), "a");
-  ledger.keepOnly(new Set(["a"]));
-  assert.equal(usable(10), "ab");
-  assert.deepEqual(ledger.usable([], 0), []);
+  const call = (name: string, verdict: Verdict, startMs: number, endMs = startMs): void => {
+    detector.begin(name, startMs);
+    detector.end(name, verdict, startMs, endMs);
+  };
+  return { detector, usable, call };
+}
+
+test("calls that fail together advance the backoff by one step, and each failed probe by another", () => {
+  const { usable, call } = createDetector("ab");
+  for (let index = 0; index < 24; index++) call("a", "failure", 0, 10);
+  assert.deepEqual([usable(89), usable(131)], ["b", "ab"]);
+  call("a", "failure", 5, 500);
+  assert.equal(usable(500), "ab", "a late failure of the same incident");
+  call("a", "failure", 1000);
+  assert.deepEqual([usable(1159), usable(1241)], ["b", "ab"]);
+  for (let round = 1; round <= 10; round++) call("a", "failure", round * 10_000);
+  assert.deepEqual([usable(100_799), usable(101_201)], ["b", "ab"]);
+});
+
+test("an ejected instance gets one probe at a time, and only a later call's success restores it", () => {
+  const { detector, usable, call } = createDetector("ab");
+  call("a", "failure", 5, 10);
+  call("a", "success", 0, 20);
+  assert.equal(usable(20), "b");
+  detector.begin("a", 200);
+  assert.deepEqual([usable(201), usable(1201)], ["b", "ab"], "a probe that never ends is given up");
+  detector.end("a", undefined, 200, 300);
+  assert.equal(usable(300), "ab");
+  call("a", "success", 400);
+  detector.begin("a", 401);
+  assert.equal(usable(402), "ab");
+});
+
+test("only five internal errors in a row eject an instance", () => {
+  const { usable, call } = createDetector("ab");
+  for (const verdict of ["error", "error", "error", "error", "success"] as const) call("a", verdict, 0);
+  for (let index = 0; index < 4; index++) call("a", "error", 0);
+  assert.equal(usable(1), "ab");
+  call("a", "error", 0);
+  assert.equal(usable(1), "b");
+});
+
+test("the ejection cap does not apply to unreachable instances, and some instance is always usable", () => {
+  const { detector, usable, call } = createDetector("abcd");
+  for (const [index, name] of [..."abcd"].entries()) call(name, "failure", index);
+  assert.equal(usable(10), "cd");
+  for (const name of "bcd") call(name, "unreachable", 10);
+  assert.equal(usable(11), "a");
+  call("a", "unreachable", 11);
+  assert.equal(usable(12), "abcd");
+  detector.keepOnly(new Set("abc"));
+  assert.equal(usable(12), "d");
+  assert.deepEqual(detector.usable([], 0), []);
 });

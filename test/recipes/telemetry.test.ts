@@ -4,6 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import * as grpc from "@grpc/grpc-js";
 import * as openTelemetry from "@opentelemetry/api";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 import * as prometheus from "prom-client";
@@ -13,6 +14,7 @@ import { ClientError, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
+import { callUnary, deadAddress, inOrder, ledgerDefinition, registerAll, startGrpc, startHttp } from "./backends.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 /** Follows asynchronous work, as the context managers of OpenTelemetry for Node do. */
@@ -195,6 +197,51 @@ eachTarget(
       const msOf = ([seconds, nanoseconds]: openTelemetry.HrTime): number => seconds * 1000 + nanoseconds / 1e6;
       assert(msOf(waiting.endTime) <= msOf(holding!.startTime));
       assert(msOf(holding!.startTime) <= msOf(put.endTime) && msOf(put.endTime) <= msOf(holding!.endTime));
+    });
+
+    test("calls by service name have metrics, and spans under the caller's span", async () => {
+      const registry = new Registry(await world.connect());
+      const prefix = world.prefix();
+      using http = await startHttp((_, response) => response.writeHead(404).end());
+      using server = await startGrpc((_, reply) => reply(null, "ok"));
+      await registerAll(registry, `${prefix}web`, deadAddress(), http.address);
+      await registerAll(registry, `${prefix}ledger`, server.address);
+      await using fetch = registry.createFetch({ prefix, strategy: inOrder });
+      const channel = registry.createGrpcChannel(grpc, `${prefix}ledger`, { definition: ledgerDefinition });
+      const ledger = new grpc.Client("ledger", grpc.credentials.createInsecure(), { channelOverride: channel });
+      const metrics = new prometheus.Registry();
+      const stops = [collectMetrics(prometheus, { registry: metrics }), traceSpans(openTelemetry)];
+      exporter.reset();
+      const parent = openTelemetry.trace.getTracer("test").startSpan("parent");
+      await openTelemetry.context.with(openTelemetry.trace.setSpan(openTelemetry.ROOT_CONTEXT, parent), async () => {
+        await fetch("http://web/secret");
+        await rejection(fetch("http://missing/secret"));
+        await callUnary(ledger, "get");
+      });
+      const page = await metrics.metrics();
+      for (const stop of stops) stop();
+      channel.close();
+      for (const line of [
+        'quorate_service_requests_total{protocol="http",code="404"} 1',
+        'quorate_service_requests_total{protocol="http",code="NO_ENDPOINTS"} 1',
+        'quorate_service_requests_total{protocol="grpc",code="OK"} 1',
+        'quorate_service_request_duration_seconds_count{protocol="http"} 2',
+        'quorate_service_request_retries_total{protocol="http"} 1',
+        'quorate_resolution_events_total{event="ejection"} 1',
+      ]) {
+        assert(page.includes(line), line);
+      }
+      const spans = exporter.getFinishedSpans().filter(({ name }) => !name.startsWith("etcdserverpb"));
+      assert.deepEqual(
+        spans.map(({ name, attributes }) => [name, attributes["error.type"], attributes["quorate.instance"]]),
+        [
+          [`GET ${prefix}web`, "404", http.address],
+          [`GET ${prefix}missing`, "NO_ENDPOINTS", undefined],
+          ["test.Ledger/Get", undefined, server.address],
+        ],
+      );
+      for (const span of spans) assert.equal(span.parentSpanContext?.spanId, parent.spanContext().spanId);
+      assert.doesNotMatch(JSON.stringify(spans.map(({ attributes, status }) => [attributes, status])), /secret/);
     });
   },
   { isAlone: true },

@@ -132,7 +132,7 @@ eachTarget((world) => {
       register("c:1", "eu-2"),
       register("d:1", "us-1"),
     ]);
-    const backoff = { initialMs: 1e7, maxMs: 1e7 };
+    const backoff = { initialMs: 1e7, maxMs: 1e7, maxEjectionPercent: 100 };
     await using resolver = await registry.resolve(service, { near: { zone: ["eu-1", "eu-2"] }, backoff });
     await using stranger = await registry.resolve(service, { near: { zone: "asia-1" } });
     assert.equal(resolver.endpoints.length, 4);
@@ -155,7 +155,7 @@ eachTarget((world) => {
     await b.resume();
     await waitFor("the zone is served again", () => picked(resolver) === "b:1");
     await b.update({ weight: 0 });
-    await waitFor("it wants no calls", () => picked(resolver) === "b:1 d:1");
+    await waitFor("weight 0 gets no calls", () => picked(resolver) === "d:1");
     await Promise.all([a, b, c, d].map((registration) => registration.close()));
   });
 

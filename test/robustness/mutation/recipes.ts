@@ -165,5 +165,29 @@ export const recipeMutants: readonly RecipeMutant[] = [
     broken: "",
     killedBy: ["drain", "a remotely drained instance"],
   },
+  {
+    name: "recipes/sent-post-is-retried",
+    description: "A request that is not idempotent is retried after it may have been executed.",
+    file: "recipes/registry/service-caller.ts",
+    line: "if (!call.isRepeatable) return false;",
+    broken: "",
+    killedBy: ["fetch", "a POST that may have been sent is never retried"],
+  },
+  {
+    name: "recipes/reused-connection-counts-as-unsent",
+    description: "A reset of a keep-alive connection is taken for a request that was not sent, so a POST runs twice.",
+    file: "recipes/fetch/transport.ts",
+    line: "isSent: !isConnecting && !isRefused",
+    broken: "isSent: !isConnecting && !isRefused && !request.reusedSocket",
+    killedBy: ["fetch", "a POST that may have been sent is never retried"],
+  },
+  {
+    name: "recipes/every-grpc-method-is-idempotent",
+    description: "A gRPC call is retried after it may have been executed, although its method is not idempotent.",
+    file: "recipes/registry/grpc-call.ts",
+    line: "isRepeatable: isIdempotent && !requestStream",
+    broken: "isRepeatable: !requestStream",
+    killedBy: ["grpc-channel", "a call that may have been sent is retried only if"],
+  },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above

@@ -1,0 +1,131 @@
+// Converts a node:http response to a `Response`, and derives the next request from a redirect, as the Fetch Standard
+// specifies.
+import type { IncomingMessage } from "node:http";
+import { pipeline, type Readable, type Transform } from "node:stream";
+import zlib from "node:zlib";
+import { ServiceFetchError } from "./fetch-error.ts";
+import { StreamedBody } from "./request-body.ts";
+import type { OutgoingRequest } from "./transport.ts";
+
+const nullBodyStatuses = [204, 205, 304];
+const redirectStatuses = [301, 302, 303, 307, 308];
+/** A body up to this size is received even if it is never read, which frees its connection. */
+const bodyBufferBytes = 64 * 1024;
+const maxContentEncodings = 5;
+
+/** Tolerates a missing trailer or an empty body, as the global fetch does. */
+const createUnzip = (): Transform => zlib.createUnzip({ finishFlush: zlib.constants.Z_SYNC_FLUSH });
+const decoders = new Map<string, () => Transform>([
+  ["gzip", createUnzip],
+  ["x-gzip", createUnzip],
+  ["deflate", createUnzip],
+  ["br", () => zlib.createBrotliDecompress({ finishFlush: zlib.constants.BROTLI_OPERATION_FLUSH })],
+]);
+
+export function toResponse(message: IncomingMessage, request: OutgoingRequest, isRedirected: boolean): Response {
+  const { statusCode: status = 0, statusMessage: statusText = "", rawHeaders } = message;
+  try {
+    const hasBody = request.method !== "HEAD" && !nullBodyStatuses.includes(status);
+    if (!hasBody) message.resume();
+    const response = new Response(hasBody ? toWebStream(decoded(message), request) : null, { status, statusText });
+    const { headers } = response;
+    for (let index = 0; index < rawHeaders.length; index += 2)
+      headers.append(rawHeaders[index]!, rawHeaders[index + 1]!);
+    return located(response, request.url.origin + request.url.pathname + request.url.search, isRedirected);
+  } catch (error) {
+    message.destroy();
+    throw new ServiceFetchError(
+      "CONNECTION_FAILED",
+      request.url,
+      `invalid response with status ${status}`,
+      true,
+      error,
+    );
+  }
+}
+
+/** Sets the properties that the constructor of `Response` cannot. */
+export function located(response: Response, url: string, redirected: boolean): Response {
+  const clone = (): Response => located(Response.prototype.clone.call(response), url, redirected);
+  return Object.defineProperties(response, {
+    url: { value: url },
+    redirected: { value: redirected },
+    clone: { value: clone },
+  });
+}
+
+/** Releases a response that is not returned to the caller. */
+export function discard(message: IncomingMessage): void {
+  if (message.complete) message.resume();
+  else message.destroy();
+}
+
+/** Undoes the content encodings. With an unknown one, the body is returned as it is. */
+function decoded(message: IncomingMessage): Readable {
+  const names = message.headers["content-encoding"]?.toLowerCase().split(",") ?? [];
+  const steps = names.reverse().map((name) => decoders.get(name.trim()));
+  if (steps.length > maxContentEncodings || steps.includes(undefined)) return message;
+  // An error destroys the last stream, whose reader reports it.
+  return steps.reduce<Readable>((source, create) => pipeline(source, create!(), () => undefined), message);
+}
+
+function toWebStream(source: Readable, { url, signal }: OutgoingRequest): ReadableStream<Uint8Array> {
+  let isCanceled = false;
+  return new ReadableStream(
+    {
+      type: "bytes",
+      start(controller) {
+        const onError = (error: Error): void => {
+          const reason = `the response body is incomplete: ${error.message}`;
+          controller.error(
+            signal?.aborted ? signal.reason : new ServiceFetchError("CONNECTION_FAILED", url, reason, true, error),
+          );
+        };
+        if (source.errored) return onError(source.errored);
+        source.on("error", onError);
+        source.on("data", (chunk: Buffer) => {
+          if (isCanceled) return;
+          // A byte stream takes over the chunk's memory, which Node.js may share with other data, so it gets a copy.
+          controller.enqueue(new Uint8Array(chunk));
+          if (controller.desiredSize! <= 0) source.pause();
+        });
+        source.on("end", () => {
+          if (isCanceled) return;
+          controller.close();
+          (controller.byobRequest as { respond(bytes: number): void } | null | undefined)?.respond(0);
+        });
+      },
+      pull: () => void source.resume(),
+      cancel() {
+        isCanceled = true;
+        source.destroy();
+      },
+    },
+    { highWaterMark: bodyBufferBytes },
+  );
+}
+
+export const isRedirect = ({ statusCode = 0, headers }: IncomingMessage): boolean =>
+  redirectStatuses.includes(statusCode) && headers.location !== undefined;
+
+const bodyHeaders = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
+const credentialHeaders = ["authorization", "cookie", "proxy-authorization"];
+
+/** Returns the request that follows a redirect. */
+export function redirected(request: OutgoingRequest, { statusCode, headers }: IncomingMessage): OutgoingRequest {
+  const reject = (reason: string): never => {
+    throw new ServiceFetchError("REDIRECT_FAILED", request.url, reason, true);
+  };
+  // Node.js decodes headers as Latin-1, but servers send unescaped locations in UTF-8.
+  const location = Buffer.from(headers.location!, "latin1").toString();
+  const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : reject("invalid Location");
+  if (!/^https?:$/.test(url.protocol) || url.username + url.password !== "") {
+    reject("the redirect leads to a URL that is not HTTP or has credentials");
+  }
+  const { method } = request;
+  const isGet = statusCode === 303 ? method !== "GET" && method !== "HEAD" : statusCode! <= 302 && method === "POST";
+  if (!isGet && request.body instanceof StreamedBody) reject("a streamed request body cannot be sent again");
+  const dropped = [...(isGet ? bodyHeaders : []), ...(url.origin === request.url.origin ? [] : credentialHeaders)];
+  const kept = Object.fromEntries(Object.entries(request.headers).filter(([name]) => !dropped.includes(name)));
+  return { ...request, url, headers: kept, ...(isGet ? { method: "GET", body: undefined } : {}) };
+}

@@ -1,0 +1,116 @@
+// Calls a service by name with default options and RBAC while one of its three processes is stopped, killed or frozen.
+// No idempotent call may fail, and no other call may be executed twice.
+import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { type TestContext, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import * as grpc from "@grpc/grpc-js";
+import { Registry, type RequestDiagnostics } from "../../recipes/index.ts";
+import type { Client } from "../../sdk/index.ts";
+import type { World } from "../sdk/harness.ts";
+import { isLongRun, iterations } from "../support/iterations.ts";
+import { launchNode } from "../support/process.ts";
+import { callUnary, ledgerDefinition } from "./backends.ts";
+import { eachTarget } from "./support.ts";
+
+const program = fileURLToPath(new URL("./ledger-service.js", import.meta.url));
+/** For each of the four kinds of call. */
+const callCount = iterations(150, 5000);
+const concurrency = 8;
+
+/** Enables auth and returns a client that may only read the services. */
+async function connectCaller(world: World): Promise<Client> {
+  const { auth } = await world.connect();
+  for (const [name, permission] of [["root"], ["instance", "readwrite"], ["caller", "read"]] as const) {
+    await auth.users.add(name, "secret");
+    if (permission !== undefined) {
+      await auth.roles.add(name);
+      await auth.roles.grantPermission(name, permission, { prefix: "app/" });
+    }
+    await auth.users.grantRole(name, name);
+  }
+  await auth.enable();
+  return world.connect({ credentials: { username: "caller", password: "secret" } });
+}
+
+async function runLoad(t: TestContext, world: World, client: Client, signal: NodeJS.Signals): Promise<void> {
+  const host = signal.toLowerCase();
+  const service = `app/${host}`;
+  const instances = [0, 1, 2].map(() => launchNode([program, world.server.endpoint, service, "instance", "secret"]));
+  t.after(() => Promise.all(instances.map((instance) => instance.kill())));
+  await Promise.all(instances.map((instance) => instance.waitForOutput("ready", 120_000)));
+  const victim = instances[0]!;
+
+  const registry = new Registry(client);
+  await using fetch = registry.createFetch({ prefix: "app/" });
+  const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition });
+  t.after(() => channel.close());
+  const ledger = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });
+  const kinds = {
+    GET: async (id: string) => (await fetch(`http://${host}/${id}`)).text(),
+    POST: async (id: string) => (await fetch(`http://${host}/`, { method: "POST", body: id })).text(),
+    Get: (id: string) => callUnary(ledger, "get", id),
+    Charge: (id: string) => callUnary(ledger, "charge", id),
+  };
+  const retries = { http: 0, grpc: 0 };
+  const onRequest = (message: unknown): void => {
+    const request = message as RequestDiagnostics;
+    if (request.service === service) retries[request.protocol] += request.attempts - 1;
+  };
+  subscribe("quorate:request", onRequest);
+  t.after(() => unsubscribe("quorate:request", onRequest));
+
+  const stats = Object.entries(kinds).map(([kind, call]) => ({ kind, call, started: 0, failures: [] as string[] }));
+  const succeeded: string[] = [];
+  // The signal arrives when every kind of call has warm connections and most of its calls still ahead.
+  const warmUpCount = callCount / 5;
+  let remaining: number[] | undefined;
+  const hasMore = (index: number): boolean => {
+    if (remaining === undefined && stats.every(({ started }) => started >= warmUpCount)) {
+      victim.signal(signal);
+      remaining = stats.map(() => callCount - warmUpCount);
+    }
+    if (remaining === undefined || remaining[index]!-- > 0) return true;
+    // A short run does not wait for the timeout of the last probe.
+    if (!isLongRun && remaining.every((count) => count <= 0)) victim.resume();
+    return signal === "SIGTERM" && victim.isRunning;
+  };
+  const work = async (index: number): Promise<void> => {
+    const own = stats[index]!;
+    while (hasMore(index)) {
+      const id = `${own.kind}-${own.started++}`;
+      const reply = await own.call(id).catch((error: Error) => error.message);
+      if (reply === id) succeeded.push(id);
+      else own.failures.push(reply);
+    }
+  };
+  await Promise.all(stats.flatMap((_, index) => Array.from({ length: concurrency }, () => work(index))));
+
+  // A frozen instance executes the requests in its socket buffers when it resumes.
+  await Promise.all(instances.map((instance) => instance.stop()));
+  await Promise.all(instances.map((instance) => instance.closed));
+  const executed = instances.flatMap(({ stdout }) => [...stdout.matchAll(/^executed (.*)$/gm)].map(([, id]) => id));
+  const unique = new Set(executed);
+  const counts = stats.map(({ kind, started, failures }) => `${kind}: ${failures.length} of ${started} failed`);
+  t.diagnostic(`${signal}: ${counts.join(", ")}; retries: ${JSON.stringify(retries)}`);
+  assert.equal(executed.length - unique.size, 0, "calls that were executed twice");
+  assert.deepEqual(
+    succeeded.filter((id) => /^(POST|Charge)/.test(id) && !unique.has(id)),
+    [],
+    "the checker sees every execution",
+  );
+  const [gets, posts, grpcGets, charges] = stats.map(({ failures }) => failures);
+  assert.deepEqual([...gets!, ...grpcGets!], []);
+  if (signal === "SIGTERM") assert.deepEqual(await victim.exited, [0, null]);
+  else assert(retries.http + posts!.length > 0 && retries.grpc + charges!.length > 0, "the fault hit both protocols");
+}
+
+eachTarget((world) => {
+  let caller: Promise<Client> | undefined;
+  for (const signal of ["SIGTERM", "SIGKILL", "SIGSTOP"] as const) {
+    test(`no idempotent call fails and no other runs twice while an instance gets ${signal}`, async (t) => {
+      caller ??= connectCaller(world);
+      await runLoad(t, world, await caller, signal);
+    });
+  }
+});
