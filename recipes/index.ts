@@ -88,6 +88,7 @@ export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/con
 export type { DeadLetter, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
 export { QueueItem } from "./queue/item.ts";
 export { type AddOptions, Queue, type QueueInspection, type QueueOptions } from "./queue/queue.ts";
+export { ProbeAllowList } from "./registry/allow-list.ts";
 export {
   Catalog,
   type CatalogChange,
@@ -95,6 +96,7 @@ export {
   type CatalogOptions,
   type ServicesOptions,
 } from "./registry/catalog.ts";
+export type { CheckOptions, CheckStatus } from "./registry/check-options.ts";
 export type { DrainResult, InstanceRef } from "./registry/drain.ts";
 export type { Endpoint } from "./registry/endpoint.ts";
 export {
@@ -104,11 +106,24 @@ export {
 } from "./registry/graceful-shutdown.ts";
 export type { GrpcChannelModule, GrpcChannelOptions } from "./registry/grpc-channel.ts";
 export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
+export {
+  type CheckChange,
+  HealthChecker,
+  type HealthCheckerEvents,
+  type HealthCheckerOptions,
+} from "./registry/health-checker.ts";
 export type { HealthCheck } from "./registry/health-probe.ts";
 export type { InstanceInspection } from "./registry/inspection.ts";
 export type { ServiceDelta } from "./registry/instances-by-service.ts";
 export type { Locality } from "./registry/locality.ts";
 export type { FailureBackoff } from "./registry/outlier-detection.ts";
+export {
+  type HeartbeatOptions,
+  type PersistentInstanceChange,
+  type PersistentInstanceOptions,
+  PersistentInstances,
+} from "./registry/persistent-instances.ts";
+export type { PersistentRef } from "./registry/persistent-store.ts";
 export {
   type Candidate,
   leastPending,
@@ -137,6 +152,7 @@ export {
 } from "./registry/resolver.ts";
 export type { RetryBudget, ServiceCallOptions } from "./registry/service-caller.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/service-fetch.ts";
+export type { CheckState, InstanceHealth, ServiceInstance } from "./registry/service-instance.ts";
 export {
   ServiceList,
   type ServiceListEvents,

@@ -169,7 +169,6 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/index.ts", "node:"] },
-  { prefix: "server/cli/service/grpc-health.ts", may: ["proto/gen/health/", "package:nice-grpc"] },
   {
     prefix: "server/cli/",
     may: [

@@ -117,9 +117,9 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal));
   }
 
-  /** Leaves the group. Resolves once the cluster confirms the removal, or after 3 s. Never rejects. Idempotent. */
-  async leave(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<RemovalResult> {
-    return this.#presence.close(options.signal);
+  /** Leaves the group. Resolves once the cluster confirms the removal, or after `timeout` (default: 3 s). Never rejects. Idempotent. */
+  async leave(options: WaitOptions = {}): Promise<RemovalResult> {
+    return this.#presence.close(options);
   }
 
   /** Calls `leave()` at the end of an `await using` block. */

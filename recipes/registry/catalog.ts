@@ -1,12 +1,13 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 import { EventEmitter } from "node:events";
-import type { Client, ClientError, WatchBatch } from "../../sdk/index.ts";
+import { bytes, type Client, type ClientError, type WatchBatch } from "../../sdk/index.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
-import { type EndpointRecord, mayBeEndpoint, maybeEndpoint } from "./endpoint-record.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
+import { mayBeEntry, type PersistentEntry } from "./registry-entry.ts";
+import { membersOf, type ServiceInstance, toServiceInstances } from "./service-instance.ts";
 
 /** Options of {@link Registry.services}. */
 export interface ServicesOptions {
@@ -56,10 +57,11 @@ export interface CatalogEvents {
 export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
   /** The service name prefix; empty for all services. */
   readonly prefix: string;
-  readonly #range: ListWatch<EndpointRecord | undefined>;
+  readonly #range: ListWatch<Uint8Array>;
   readonly #instances: InstancesByService;
   /** Cache of endpoints by service, filled on demand. */
   readonly #endpoints = new Map<string, readonly Endpoint[]>();
+  readonly #serviceInstances = new Map<string, readonly ServiceInstance[]>();
   #revision = 0n;
   #isClosed = false;
 
@@ -72,27 +74,41 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     );
     this.#range = new ListWatch(client, {
       range: { prefix },
-      codec: maybeEndpoint,
-      select: mayBeEndpoint,
+      codec: bytes,
+      select: mayBeEntry,
       onBatch: (batch) => this.#apply(batch),
       onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }
 
-  /** Names of the services that have instances, sorted. */
+  /** Names of the services that have instances, sorted. Includes services whose instances are all unhealthy or drained. */
   get services(): readonly string[] {
-    return [...this.#instances.names].sort();
+    return this.#instances.names.sort();
   }
 
-  /** Returns the endpoints of a service, sorted by key. Empty for an unknown service. */
+  /** Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
   endpoints(service: string): readonly Endpoint[] {
     const known = this.#endpoints.get(service);
     if (known !== undefined) return known;
-    const stored = this.#instances.of(service);
+    const stored = this.#instances.endpointsOf(service);
     const endpoints = toEndpoints(service, stored);
     if (stored.length > 0) this.#endpoints.set(service, endpoints);
     return endpoints;
+  }
+
+  /** Returns all instances of a service with their health, sorted by key. Empty for an unknown service. */
+  instances(service: string): readonly ServiceInstance[] {
+    const known = this.#serviceInstances.get(service);
+    if (known !== undefined) return known;
+    const instances = toServiceInstances(service, membersOf(service, this.#instances.entriesOf(service)));
+    if (instances.length > 0) this.#serviceInstances.set(service, instances);
+    return instances;
+  }
+
+  /** @internal Returns the records of the persistent instances of a service. */
+  persistent(service: string): readonly PersistentEntry[] {
+    return this.#instances.entriesOf(service).filter((entry) => entry.type === "instances");
   }
 
   /** The store revision that the catalog reflects; `0n` before the initial list has loaded. */
@@ -124,9 +140,12 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     await this.#range.untilFirst(`the service list ${this.prefix}`.trim(), options);
   }
 
-  #apply(batch: WatchBatch<EndpointRecord | undefined>): void {
+  #apply(batch: WatchBatch<Uint8Array>): void {
     const services = this.#instances.apply(batch);
-    for (const service of services.keys()) this.#endpoints.delete(service);
+    for (const service of services.keys()) {
+      this.#endpoints.delete(service);
+      this.#serviceInstances.delete(service);
+    }
     const isFirst = this.#revision === 0n;
     this.#revision = batch.revision;
     if (services.size === 0 && !isFirst) return;

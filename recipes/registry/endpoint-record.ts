@@ -32,10 +32,15 @@ export interface Instance {
   readonly ask?: DrainRequest;
   /** Registration time according to the instance's clock. */
   readonly since: Date | undefined;
+  /** Set if the record is derived from a persistent instance and has no owning process. */
+  readonly isPersistent?: true;
 }
 
-/** A request to an instance to deregister or to register again. */
-export type DrainRequest = "drain" | "resume";
+/** A request to an instance to deregister, to register again, or to adopt the weight in the record. */
+export type DrainRequest = "drain" | "resume" | "weight";
+
+export const isDrainRequest = (value: unknown): value is DrainRequest =>
+  value === "drain" || value === "resume" || value === "weight";
 
 /** A stored endpoint. */
 export interface EndpointRecord<M = unknown> {
@@ -52,6 +57,9 @@ export interface EndpointRecord<M = unknown> {
 
 export const servicePrefix = (service: string): string => `${service}/`;
 
+/** The path segment below a service that holds its health and its persistent instances; see `state-record.ts`. */
+export const stateSegment = ".registry";
+
 /** Validates a service name. */
 export function checkedService(service: string): string {
   const found = JSON.stringify(service);
@@ -60,12 +68,22 @@ export function checkedService(service: string): string {
   }
   if (service.endsWith("/"))
     throw new InvalidArgumentError(`invalid service: expected no trailing slash, got ${found}`);
+  if (service.split("/").includes(stateSegment))
+    throw new InvalidArgumentError(`invalid service: the path segment ${stateSegment} is reserved, got ${found}`);
   return service;
+}
+
+/** Validates a load-balancing weight. */
+export function checkedWeight(weight = 1): number {
+  if (!(weight >= 0 && Number.isFinite(weight))) {
+    throw new RangeError(`invalid weight: expected a finite number of at least 0, got ${weight}`);
+  }
+  return weight;
 }
 
 /** Validates an instance ID. A slash would make it look like an instance of a nested service. */
 export function checkedId(id: string): string {
-  if (id !== "" && !id.includes("/")) return id;
+  if (typeof id === "string" && id !== "" && !id.includes("/")) return id;
   const found = JSON.stringify(id);
   throw new InvalidArgumentError(`invalid id: expected a non-empty string without slashes, got ${found}`);
 }
@@ -191,7 +209,7 @@ export function parseEndpoint(text: string): EndpointRecord {
 
 function parseInstance(value: unknown): Instance | undefined {
   if (value === undefined || value === null) return undefined;
-  const { id, epoch, version, weight, place, state, since, ask } = fieldsOf(value, "Instance");
+  const { id, epoch, version, weight, place, state, since, ask, isPersistent } = fieldsOf(value, "Instance");
   if (typeof id !== "string" || typeof epoch !== "number")
     throw new TypeError("invalid Instance: expected an id and an epoch");
   return {
@@ -202,7 +220,8 @@ function parseInstance(value: unknown): Instance | undefined {
     place: typeof place === "string" ? place : undefined,
     state: state === "leaving" ? state : "listed",
     since: typeof since === "string" && !Number.isNaN(Date.parse(since)) ? new Date(since) : undefined,
-    ...(ask === "drain" || ask === "resume" ? { ask } : {}),
+    ...(isDrainRequest(ask) ? { ask } : {}),
+    ...(isPersistent === true ? { isPersistent } : {}),
   };
 }
 
@@ -219,16 +238,3 @@ export function readEndpoint(stored: Uint8Array): EndpointRecord | undefined {
     return undefined;
   }
 }
-
-const addressField = Buffer.from('"Addr"');
-
-/** A cheap prefilter that rules out most values that are not endpoints without parsing them. */
-export const mayBeEndpoint = (stored: Uint8Array): boolean =>
-  Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).includes(addressField);
-
-/** Decodes values that are not endpoints as `undefined`, for ranges that mostly hold other data. */
-export const maybeEndpoint: Codec<EndpointRecord | undefined, never> = {
-  name: "endpoint",
-  encode: rejectEncode,
-  decode: readEndpoint,
-};

@@ -1,9 +1,10 @@
-// Runs an instance's health check periodically and reports transitions between healthy and unhealthy.
+// Runs an instance's health check periodically and decides whether the instance is healthy.
 
 import { type Duration, toMs } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { anySignal } from "../internal/waiting.ts";
+import { checkFailureThreshold } from "./check-options.ts";
 
 /** A periodic health check; see {@link RegisterOptions.check}. */
 export interface HealthCheck {
@@ -13,25 +14,36 @@ export interface HealthCheck {
   readonly interval?: Duration;
   /** Time after which a running check counts as failed. Default: `"2s"`. */
   readonly timeout?: Duration;
-  /** Number of consecutive failures after which the instance is deregistered. Default: 2. */
+  /** Number of consecutive failures after which the instance is unhealthy. Default: 2. */
   readonly failureThreshold?: number;
 }
 
-/** Runs a check until closed. `onChange` is called on the first success and on every later transition. */
+export interface HealthProbeOptions {
+  /** The status before the first check. Default: `false`. */
+  readonly isHealthy?: boolean;
+  /** Delays a check until it may run. The delay does not count towards its timeout. */
+  readonly limit?: (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
+}
+
+/** Runs a check until closed. `onResult` is called after each run. */
 export class HealthProbe {
   readonly #check: HealthCheck;
-  readonly #onChange: (isHealthy: boolean) => void;
+  readonly #onResult: (isHealthy: boolean) => void;
+  readonly #limit: NonNullable<HealthProbeOptions["limit"]>;
   readonly #ending = new AbortController();
   readonly #intervalMs: number;
   readonly #timeoutMs: number;
   readonly #failureThreshold: number;
-  #isHealthy = false;
+  #isHealthy: boolean;
   #failure: unknown;
 
-  constructor(check: HealthCheck, onChange: (isHealthy: boolean) => void) {
+  constructor(check: HealthCheck, onResult: (isHealthy: boolean) => void, options: HealthProbeOptions = {}) {
     checkOptions(check, ["run", "interval", "timeout", "failureThreshold"], "check");
     this.#check = check;
-    this.#onChange = onChange;
+    checkFailureThreshold(check.failureThreshold);
+    this.#onResult = onResult;
+    this.#isHealthy = options.isHealthy ?? false;
+    this.#limit = options.limit ?? ((work) => work());
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
     this.#timeoutMs = toMs(check.timeout ?? "2s", "check.timeout");
     this.#failureThreshold = check.failureThreshold ?? 2;
@@ -53,21 +65,20 @@ export class HealthProbe {
   async #run(): Promise<void> {
     const { signal } = this.#ending;
     for (let failures = 0; !signal.aborted; ) {
-      this.#failure = await this.#ask();
+      await this.#limit(async () => {
+        this.#failure = await this.#runOnce();
+      }, signal);
       const isPassed = this.#failure === undefined;
       if (signal.aborted) return;
       failures = isPassed ? 0 : failures + 1;
-      const isHealthy = isPassed || (this.#isHealthy && failures < this.#failureThreshold);
-      if (isHealthy !== this.#isHealthy) {
-        this.#isHealthy = isHealthy;
-        this.#onChange(isHealthy);
-      }
+      this.#isHealthy = isPassed || (this.#isHealthy && failures < this.#failureThreshold);
+      this.#onResult(this.#isHealthy);
       await sleep(this.#intervalMs, signal, { ref: false });
     }
   }
 
   /** Runs the check once. Returns its error, or `undefined` if it passed. */
-  async #ask(): Promise<unknown> {
+  async #runOnce(): Promise<unknown> {
     const late = new AbortController();
     const timer = setTimeout(
       () => late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
@@ -75,18 +86,18 @@ export class HealthProbe {
     );
     timer.unref();
     const scope = anySignal(late.signal, this.#ending.signal);
-    const over = new Promise<unknown>((resolve) =>
+    const aborted = new Promise<unknown>((resolve) =>
       scope.signal.addEventListener("abort", () => resolve(scope.signal.reason), { once: true }),
     );
-    const asked = (async () => {
+    const running = (async () => {
       if ((await this.#check.run({ signal: scope.signal })) === false) throw new Error("health check returned false");
     })();
     try {
-      return await Promise.race([asked, over]);
+      return await Promise.race([running, aborted]);
     } catch (error) {
       return error ?? new Error("health check failed without an error");
     } finally {
-      asked.catch(() => undefined);
+      running.catch(() => undefined);
       clearTimeout(timer);
       scope.stop();
     }

@@ -1,23 +1,26 @@
 // A one-time read of a service's stored instances and their leases.
-import type { Client, LeaseInfo, ListResult } from "../../sdk/index.ts";
-import { keepProcessAlive, retryRead, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
-import { checkedService, type EndpointRecord, isInstanceOf, maybeEndpoint, servicePrefix } from "./endpoint-record.ts";
+import { bytes, type Client, type LeaseInfo } from "../../sdk/index.ts";
+import { readFromCluster, type WaitOptions } from "../internal/waiting.ts";
+import { checkedService, placeKeyOf, servicePrefix } from "./endpoint-record.ts";
+import { type RegistryEntry, toEntry } from "./registry-entry.ts";
+import { type InstanceHealth, membersOf } from "./service-instance.ts";
 
-/** A registered process. Resolvers merge processes that share an address into one endpoint. */
-export interface InstanceInspection {
-  /** The key in the store. */
+/** A registered process or a persistent instance. Resolvers merge processes that share an address into one endpoint. */
+export interface InstanceInspection extends InstanceHealth {
+  /** The registered ID, or the address if no ID was given. Processes that share an address have the same ID. */
+  readonly id: string;
+  /** The endpoint key, which exists unless the instance is unhealthy or drained. */
   readonly key: string;
   /** See {@link Registration.instanceId}; `undefined` if another client library registered the instance. */
   readonly instanceId: string | undefined;
   /** The advertised address: `host:port`, `host` or `unix:PATH`. */
   readonly address: string;
+  /** The value of `metadata.zone`. */
   readonly zone: string | undefined;
   /** The registered metadata. */
   readonly metadata: unknown;
   /** Relative load-balancing weight. */
   readonly weight: number;
-  /** `leaving` if the instance is deregistering or has been asked to drain. */
-  readonly state: "listed" | "leaving";
   /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly since: Date | undefined;
   /** The lease that the key is attached to; `0n` for none. */
@@ -37,37 +40,27 @@ export async function inspectInstances(
   options: WaitOptions,
 ): Promise<readonly InstanceInspection[]> {
   const prefix = servicePrefix(checkedService(service));
-  const deadline = new WaitDeadline(`the instances of ${service}`, options);
-  const look = async (signal: AbortSignal): Promise<readonly InstanceInspection[]> => {
-    const { items } = await client.kv.list({ prefix }, { codec: maybeEndpoint, signal });
-    const instances = items
-      .filter(isEndpoint)
-      .filter(({ key, value }) => isInstanceOf(key.slice(prefix.length), value));
-    const leases = await leasesOf(client, new Set(instances.map(({ leaseId }) => leaseId)), signal);
-    return instances.flatMap(({ key, value, leaseId, modRevision: revision }) => {
+  return readFromCluster(client, `the instances of ${service}`, options, async (signal) => {
+    const { items } = await client.kv.list({ prefix }, { codec: bytes, signal });
+    const entries = items.map(toEntry).filter((entry): entry is RegistryEntry => entry?.service === service);
+    const members = membersOf(service, entries);
+    const leases = await leasesOf(client, new Set(members.map(({ stored }) => stored.leaseId)), signal);
+    return members.flatMap(({ stored: { key, value, leaseId, modRevision: revision }, health }) => {
       const lease = leases.get(leaseId);
-      // The lease expired after the keys were read.
-      if (leaseId !== 0n && lease === undefined) return [];
+      // The lease expired after the keys were read, which ends any registration but a persistent one.
+      if (leaseId !== 0n && lease === undefined && health.kind !== "persistent") return [];
       const { address, zone, metadata, instance } = value;
-      const { weight = 1, state = "listed", since, id: instanceId } = instance ?? {};
+      const { weight = 1, since, id: instanceId } = instance ?? {};
+      const id = placeKeyOf(key, value).slice(prefix.length);
       const [remainingMs, ttlMs] = [lease?.remainingMs, lease?.grantedTtlMs];
-      const told = { address, zone, metadata, weight, state, since };
-      return [{ key, instanceId, ...told, leaseId, remainingMs, ttlMs, revision }];
+      const fields = { key, id, instanceId, address, zone, metadata, weight, since };
+      return [{ ...fields, ...health, leaseId, remainingMs, ttlMs, revision }];
     });
-  };
-  try {
-    return await keepProcessAlive(retryRead(deadline, look));
-  } finally {
-    deadline.dispose();
-  }
+  });
 }
 
 /** Maximum number of concurrent lease lookups. */
 const maxCalls = 32;
-
-type Item<T> = ListResult<T>["items"][number];
-
-const isEndpoint = (item: Item<EndpointRecord | undefined>): item is Item<EndpointRecord> => item.value !== undefined;
 
 async function leasesOf(
   client: Client,
@@ -76,12 +69,12 @@ async function leasesOf(
 ): Promise<ReadonlyMap<bigint, LeaseInfo>> {
   const found = new Map<bigint, LeaseInfo>();
   const open = [...leaseIds].filter((id) => id !== 0n);
-  const ask = async (): Promise<void> => {
+  const lookUp = async (): Promise<void> => {
     for (let id = open.pop(); id !== undefined; id = open.pop()) {
       const lease = await client.lease.timeToLive(id, { signal });
       if (lease !== undefined) found.set(id, lease);
     }
   };
-  await Promise.all(Array.from({ length: maxCalls }, ask));
+  await Promise.all(Array.from({ length: maxCalls }, lookUp));
   return found;
 }

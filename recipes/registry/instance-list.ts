@@ -1,8 +1,16 @@
 // Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
 // resolver.
-import type { Client, ClientError, Codec, InvalidEvent, KeyValue, WatchBatch } from "../../sdk/index.ts";
+import type { Client, ClientError, Codec, InvalidEvent, KeyValue, WatchBatch, WatchEvent } from "../../sdk/index.ts";
 import { ListWatch } from "../internal/list-watch.ts";
-import { type EndpointRecord, isInstanceOf, placeKeyOf, readEndpoint, servicePrefix } from "./endpoint-record.ts";
+import {
+  type EndpointRecord,
+  isInstanceOf,
+  placeKeyOf,
+  readEndpoint,
+  servicePrefix,
+  stateSegment,
+} from "./endpoint-record.ts";
+import { readGoZero } from "./go-zero.ts";
 
 export type StoredInstance<M> = Pick<
   KeyValue<EndpointRecord<M>>,
@@ -58,7 +66,8 @@ export class InstanceList<M> {
     this.range = new ListWatch(client, {
       range: { prefix: this.#prefix },
       codec,
-      onBatch: (batch) => this.#apply(batch),
+      onBatch: (batch) =>
+        batch.events.some(({ type }) => type === "invalid") ? this.#applyMixed(batch) : this.#apply(batch),
       onError,
       onEnd,
     });
@@ -77,6 +86,28 @@ export class InstanceList<M> {
     return true;
   }
 
+  /** Decodes the registrations of go-zero first. The codec rejects them, because only their keys identify them. */
+  async #applyMixed(batch: WatchBatch<EndpointRecord<M>>): Promise<void> {
+    const events = batch.events.map(async (event): Promise<WatchEvent<EndpointRecord<M>>> => {
+      const record = event.type === "invalid" ? readGoZero(event.kv) : undefined;
+      if (event.type !== "invalid" || record === undefined) return event;
+      try {
+        const value = await this.#options.codec.decode(Buffer.from(record.text));
+        return {
+          ...event,
+          type: "put",
+          kv: { ...event.kv, value },
+          previous: undefined,
+          isCreate: event.kv.version === 1n,
+        };
+      } catch {
+        // The metadata schema rejects it, so it is reported as invalid.
+        return event;
+      }
+    });
+    this.#apply({ ...batch, events: await Promise.all(events) });
+  }
+
   #apply(batch: WatchBatch<EndpointRecord<M>>): void {
     this.#hasAnswer = true;
     const vanished = new Set<string>();
@@ -90,12 +121,12 @@ export class InstanceList<M> {
       const kept = new Set(batch.events.map(({ key }) => key));
       for (const key of [...this.#instances.keys()]) if (!kept.has(key)) vanish(key);
     }
-    const refused: InvalidEvent[] = [];
+    const rejected: InvalidEvent[] = [];
     for (const event of batch.events) {
       const { key } = event;
       if (event.type === "delete") vanish(key);
       else if (event.type === "invalid") {
-        if (this.#concerns(event)) refused.push(event);
+        if (this.#concerns(event)) rejected.push(event);
       } else if (this.#isOurs(key, event.kv.value) && event.kv.value.instance?.state !== "leaving") {
         this.#instances.set(key, event.kv);
       } else {
@@ -105,7 +136,7 @@ export class InstanceList<M> {
     }
     const instances = [...this.#instances.values()];
     this.#options.onChange({ instances, revision: batch.revision, vanished, savedAt: undefined });
-    for (const { key, error } of refused) this.#options.onInvalid(key, error);
+    for (const { key, error } of rejected) this.#options.onInvalid(key, error);
   }
 
   #isOurs(key: string, record: EndpointRecord): boolean {
@@ -116,6 +147,7 @@ export class InstanceList<M> {
   #concerns({ key, kv }: InvalidEvent): boolean {
     // Skip the directory markers that key browsers create.
     if (kv.value.length === 0 && key.endsWith("/")) return false;
+    if (key.includes(`/${stateSegment}/`)) return false;
     const record = readEndpoint(kv.value);
     return record === undefined
       ? this.#options.nested || !key.slice(this.#prefix.length).includes("/")

@@ -1,8 +1,7 @@
-// Groups stored instances by service. The store has no index of services, so they are derived from the endpoint
-// records.
+// Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
 import type { WatchBatch } from "../../sdk/index.ts";
-import { type EndpointRecord, placeKeyOf, serviceOf } from "./endpoint-record.ts";
-import type { StoredInstance } from "./instance-list.ts";
+import { placeKeyOf } from "./endpoint-record.ts";
+import { type EndpointEntry, type RegistryEntry, toEntry } from "./registry-entry.ts";
 
 /** How a change affected one service. */
 export interface ServiceDelta {
@@ -20,7 +19,7 @@ interface Touching {
   readonly removed: Set<string>;
 }
 
-type Instances = Map<string, StoredInstance<unknown>>;
+type Instances = Map<string, RegistryEntry>;
 
 export class InstancesByService {
   readonly #isIncluded: (service: string) => boolean;
@@ -32,17 +31,25 @@ export class InstancesByService {
     this.#isIncluded = isIncluded;
   }
 
-  /** Names of the services that have instances, unsorted. */
-  get names(): IterableIterator<string> {
-    return this.#services.keys();
+  /** Names of the services that have instances in any state, unsorted. */
+  get names(): string[] {
+    const hasInstance = (entries: Instances): boolean => {
+      for (const { type } of entries.values()) if (type !== "checkers" && type !== "heartbeats") return true;
+      return false;
+    };
+    return [...this.#services].filter(([, entries]) => hasInstance(entries)).map(([name]) => name);
   }
 
-  of(service: string): readonly StoredInstance<unknown>[] {
+  entriesOf(service: string): readonly RegistryEntry[] {
     return [...(this.#services.get(service)?.values() ?? [])];
   }
 
+  endpointsOf(service: string): readonly EndpointEntry[] {
+    return this.entriesOf(service).filter((entry) => entry.type === "endpoint");
+  }
+
   /** Applies a watch batch and returns the affected services. */
-  apply(batch: WatchBatch<EndpointRecord | undefined>): ReadonlyMap<string, ServiceDelta> {
+  apply(batch: WatchBatch<Uint8Array>): ReadonlyMap<string, ServiceDelta> {
     const touched = new Map<string, Touching>();
     const touch = (service: string, revision: bigint): Touching => {
       const touching = touched.get(service) ?? { revision: 0n, vanished: new Set(), removed: new Set() };
@@ -55,13 +62,15 @@ export class InstancesByService {
       if (service === undefined) return;
       const instances = this.#services.get(service)!;
       const { vanished, removed } = touch(service, revision);
-      const { value, leaseId } = instances.get(key)!;
-      const place = placeKeyOf(key, value);
-      // A key that is missing from a full snapshot may have been lost by the store rather than deleted.
-      if (leaseId === 0n && !batch.isFullState) removed.add(place);
-      else removed.delete(place);
-      if (isGraceful) vanished.delete(place);
-      else vanished.add(place);
+      const entry = instances.get(key)!;
+      if (entry.type === "endpoint") {
+        const place = placeKeyOf(key, entry.value);
+        // A key that is missing from a full snapshot may have been lost by the store rather than deleted.
+        if (entry.leaseId === 0n && !batch.isFullState) removed.add(place);
+        else removed.delete(place);
+        if (isGraceful) vanished.delete(place);
+        else vanished.add(place);
+      }
       this.#serviceByKey.delete(key);
       instances.delete(key);
       if (instances.size === 0) this.#services.delete(service);
@@ -74,17 +83,18 @@ export class InstancesByService {
       const { key } = event;
       // A restore can lower the revision of a key; the service still changed at the revision of the resync.
       const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
-      const record = event.type === "put" ? event.kv.value : undefined;
-      const service = record === undefined || record.instance?.state === "leaving" ? undefined : serviceOf(key, record);
-      if (event.type !== "put" || record === undefined || service === undefined || !this.#isIncluded(service)) {
+      const entry = event.type === "put" ? toEntry(event.kv) : undefined;
+      const isLeaving = entry?.type === "endpoint" && entry.value.instance?.state === "leaving";
+      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service)) {
         remove(key, modRevision, event.type === "put");
         continue;
       }
+      const { service } = entry;
       if (this.#serviceByKey.get(key) !== service) remove(key, modRevision, true);
       touch(service, modRevision);
       this.#serviceByKey.set(key, service);
       const instances: Instances = this.#services.get(service) ?? new Map();
-      instances.set(key, { ...event.kv, value: record });
+      instances.set(key, entry);
       this.#services.set(service, instances);
     }
     for (const [service, { vanished, removed }] of touched) {
@@ -95,7 +105,6 @@ export class InstancesByService {
   }
 
   #placesOf(service: string): ReadonlySet<string> {
-    const instances = this.#services.get(service)?.values() ?? [];
-    return new Set([...instances].map(({ key, value }) => placeKeyOf(key, value)));
+    return new Set(this.endpointsOf(service).map(({ key, value }) => placeKeyOf(key, value)));
   }
 }

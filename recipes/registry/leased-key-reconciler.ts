@@ -37,9 +37,9 @@ export interface ReconcilerOptions<C> {
   readonly value: (content: C, epoch: number, version: number) => string;
   /**
    * Encodes the value written just before the delete, which marks a graceful removal. It omits the content, which may
-   * already be at the request size limit.
+   * already be at the request size limit. Without it, the key is deleted directly.
    */
-  readonly tombstone: (epoch: number, version: number) => string;
+  readonly tombstone: ((epoch: number, version: number) => string) | undefined;
   readonly authorOf: (value: Uint8Array, epoch: number, version: number) => Authorship;
   /** Called after each successful write. */
   readonly onWritten: (session: Session, revision: bigint) => void;
@@ -382,6 +382,7 @@ export class LeasedKeyReconciler<C> {
   /** Returns the key's new revision, or `undefined` if it is gone or belongs to another process. */
   async #writeTombstone(session: Session, known: bigint | undefined): Promise<bigint | undefined> {
     const { key, tombstone } = this.#options;
+    if (tombstone === undefined) return known;
     try {
       const text = tombstone(this.#epoch, this.#desired.version);
       return await this.#ifOwn(session, known, op.put(key, text, { leaseId: session.id }));

@@ -1,8 +1,8 @@
 // The part shared by registrations and group memberships: combines a leased key with the state of its session, and
 // reports whether the key is present.
-import type { Client } from "../../sdk/index.ts";
+import { type Client, toMs } from "../../sdk/index.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
-import { anySignal, cleanupTimeoutMs, connectionError, timeoutSignal } from "../internal/waiting.ts";
+import { anySignal, cleanupTimeoutMs, connectionError, timeoutSignal, type WaitOptions } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
 
@@ -104,14 +104,17 @@ export class Presence<C> {
   }
 
   /** Deletes the key and stops. Never rejects, so that shutdown works while the cluster is unavailable. */
-  async close(given: AbortSignal | undefined): Promise<RemovalResult> {
+  async close(options: WaitOptions): Promise<RemovalResult> {
     this.finish("closed", undefined);
-    return this.remove(given, (signal) => this.reconciler.close(signal));
+    return this.remove(options, (signal) => this.reconciler.close(signal));
   }
 
-  /** Waits at most 3 s for `work`, which deletes the key. */
-  async remove(given: AbortSignal | undefined, work: (signal: AbortSignal) => Promise<void>): Promise<RemovalResult> {
-    const limit = timeoutSignal(cleanupTimeoutMs);
+  /** Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s). */
+  async remove(
+    { signal: given, timeout = cleanupTimeoutMs }: WaitOptions,
+    work: (signal: AbortSignal) => Promise<void>,
+  ): Promise<RemovalResult> {
+    const limit = timeoutSignal(toMs(timeout, "timeout"));
     const deadline = anySignal(limit.signal, given);
     try {
       await work(deadline.signal);

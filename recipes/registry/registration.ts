@@ -3,19 +3,20 @@
 import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { type Client, type Duration, toMs } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { registrationChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { defaultTimeoutMs, raceAbort, type WaitOptions, waitForOthers } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { advertisedAddress } from "./address.ts";
 import {
   checkedId,
   checkedService,
-  type DrainRequest,
+  checkedWeight,
   encodeEndpoint,
   type Instance,
   metadataWithZone,
@@ -26,6 +27,8 @@ import {
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import type { Authorship, LeasedKeyReconciler } from "./leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "./presence.ts";
+import { outputIntervalMs, statusKey, truncateOutput } from "./state-record.ts";
+import { type Status, StatusKey } from "./status-key.ts";
 
 /** Options of {@link Registry.register}. */
 export interface RegisterOptions {
@@ -58,7 +61,10 @@ export interface RegisterOptions {
    * immediately.
    */
   readonly id?: string;
-  /** A periodic health check. The instance is registered only while it is healthy. Default: none. */
+  /**
+   * A periodic health check. While it fails, the instance receives no traffic, and the CLI, the console and
+   * {@link Catalog.instances} show it as unhealthy with the message of the error. Default: none.
+   */
   readonly check?: HealthCheck;
 }
 
@@ -67,8 +73,8 @@ export interface RegisterOptions {
  * - `registering`: not yet registered, or registering again after an outage.
  * - `registered`: visible to resolvers.
  * - `suspended`: registered, but keepalives are failing. The registration expires if this continues.
- * - `unhealthy`: deregistered because the health check failed.
- * - `drained`: deregistered by {@link Registration.drain} or {@link Registry.drain}.
+ * - `unhealthy`: hidden from resolvers because the health check failed.
+ * - `drained`: hidden from resolvers by {@link Registration.drain} or {@link Registry.drain}.
  * - `replaced`: another process registered the same ID. Final.
  * - `failed`: a permanent error occurred, such as permission denied. Final.
  * - `closed`: {@link Registration.close} was called. Final.
@@ -90,6 +96,9 @@ export interface RegistrationEvents {
   /** An operation failed and is being retried, or an update was rejected. */
   warning: [error: unknown];
 }
+
+/** How long the removal of the endpoint key waits for the status key. A store that is out of space rejects only the latter. */
+const statusWaitMs = 500;
 
 /** The mutable fields of a registration. */
 interface Content {
@@ -124,7 +133,13 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   #since: Date | undefined;
   readonly #zone: string | undefined;
   #isHealthy: boolean;
-  #isDrained = false;
+  readonly #statusKey: StatusKey;
+  /** When the status key was last written. */
+  #statusAtMs = 0;
+  /** The failure that the status key shows. */
+  #failure: string | undefined;
+  /** Only an operator's drain is shown, and only it can be reverted remotely: a process drains itself to shut down. */
+  #drainedBy: "self" | "operator" | undefined;
   #reported: RegistrationState = "registering";
 
   /** @internal Use {@link Registry.register}. */
@@ -152,8 +167,14 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       value: (content, epoch, version) => this.#encode(content, epoch, version, "listed"),
       tombstone: (epoch, version) => this.#encode({ metadata: undefined, weight: 0 }, epoch, version, "leaving"),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
-      onExternalWrite: (value) => this.#follow(readEndpoint(value)?.instance?.ask),
+      onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
       onChange: (error) => this.#report(error),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
+    });
+    this.#statusKey = new StatusKey({
+      sessions,
+      key: statusKey(this.service, this.instanceId),
+      onRequest: (request) => this.#onRequest(request),
       onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
     this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
@@ -163,7 +184,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   get state(): RegistrationState {
     const { end, state } = this.#presence;
     if (end !== undefined) return end;
-    if (this.#isDrained) return "drained";
+    if (this.#drainedBy !== undefined) return "drained";
     if (!this.#isHealthy) return state !== "absent" || this.#reconciler.hasBeenOurs ? "unhealthy" : "registering";
     return states[state];
   }
@@ -202,26 +223,32 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * immediately if the instance is drained or unhealthy. If the server rejects the change, the previous values are
    * kept.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. The change is still applied later.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. The change is still applied later.
    * @throws {ClosedError} The registration is closed.
    */
   async update(
     change: { readonly metadata?: unknown; readonly weight?: number },
     options: WaitOptions = {},
   ): Promise<void> {
+    checkOptions(change, ["metadata", "weight"], "update");
     const changed: Partial<Content> = {
       ...(change.weight === undefined ? {} : { weight: checkedWeight(change.weight) }),
       ...("metadata" in change ? { metadata: metadataWithZone(change.metadata, this.#zone) } : {}),
     };
-    await this.#waitFor(options, (signal) =>
-      this.#reconciler.setValue((content) => ({ ...content, ...changed }), signal),
+    const updating = this.#reconciler.setValue((content) => ({ ...content, ...changed }));
+    // The status key follows the change even if the caller stops waiting.
+    updating.then(
+      () => this.#showStatus(),
+      () => undefined,
     );
+    await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(updating, signal));
   }
 
   /**
-   * Deregisters the instance while it keeps serving, so that it receives no new requests. Waits up to 3 s for the
-   * cluster to confirm, and then for `drainDelay` (default: 0), which gives clients time to notice and requests time to
-   * finish. Cluster errors are returned rather than thrown, so that shutdown works during an outage.
+   * Deregisters the instance while it keeps serving, so that it receives no new requests. Waits up to `timeout`
+   * (default: 3 s) for the cluster to confirm, and then for `drainDelay` (default: 0), which gives clients time to
+   * notice and requests time to finish. Cluster errors are returned rather than thrown, so that shutdown works during
+   * an outage. Only {@link resume} reverts this; an operator cannot.
    *
    * See {@link gracefulShutdown} for the complete shutdown sequence.
    *
@@ -229,38 +256,44 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
    * const { removed } = await registration.drain({ drainDelay: "2s" });
    * if (!removed) console.warn("deregistration was not confirmed");
    */
-  async drain(
-    options: { readonly drainDelay?: Duration | undefined; readonly signal?: AbortSignal | undefined } = {},
-  ): Promise<RemovalResult> {
-    checkOptions(options, ["drainDelay", "signal"], "drain");
-    const waitMs = toMs(options.drainDelay ?? 0, "drainDelay");
-    this.#isDrained = true;
+  async drain(options: { readonly drainDelay?: Duration | undefined } & WaitOptions = {}): Promise<RemovalResult> {
+    checkOptions(options, ["drainDelay", "signal", "timeout"], "drain");
+    const delayMs = toMs(options.drainDelay ?? 0, "drainDelay");
+    this.#drainedBy = "self";
     this.#presence.hide();
+    this.#statusKey.hide();
     this.#report(undefined);
-    const result = await this.#presence.remove(options.signal, (signal) => this.#reconciler.unpublish(signal));
-    await sleep(waitMs, options.signal);
+    const result = await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
+    await sleep(delayMs, options.signal);
     return result;
   }
 
   /**
    * Registers a drained instance again. An unhealthy instance is registered once its health check passes.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    * @throws {ClosedError} The registration is closed.
    */
   async resume(options: WaitOptions = {}): Promise<void> {
-    this.#isDrained = false;
+    checkOptions(options, ["signal", "timeout"], "resume");
+    this.#drainedBy = undefined;
     this.#report(undefined);
-    if (this.#isHealthy) await this.#waitFor(options, (signal) => this.#reconciler.publish(signal));
+    const applying = this.#apply();
+    if (this.#isHealthy) await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(applying, signal));
+    else applying.catch(() => undefined);
   }
 
   /**
    * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
-   * the removal, or after 3 s. Never rejects. Idempotent.
+   * the removal, or after `timeout` (default: 3 s). Cluster errors are returned rather than thrown. Idempotent.
    */
-  async close(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<RemovalResult> {
+  async close(options: WaitOptions = {}): Promise<RemovalResult> {
+    checkOptions(options, ["signal", "timeout"], "close");
     this.#probe?.close();
-    return this.#presence.close(options.signal);
+    this.#presence.finish("closed", undefined);
+    return this.#presence.remove(options, async (signal) => {
+      await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]);
+    });
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -273,7 +306,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     this.#probe?.start();
     try {
       // With a health check, `#onHealth` publishes the key after the first success.
-      await this.#waitFor(options, (signal) =>
+      const timeoutMs = this.#probe === undefined ? defaultTimeoutMs : Number.POSITIVE_INFINITY;
+      await this.#waitFor(options, timeoutMs, (signal) =>
         this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
     } catch (error) {
@@ -282,12 +316,13 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     }
   }
 
-  async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+  async #waitFor(options: WaitOptions, defaultMs: number, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const timeout = options.timeout ?? defaultMs;
     const subject = `the registration of ${this.service} at ${this.address}`;
     try {
-      await waitForCluster(
+      await waitForOthers(
         subject,
-        options,
+        { ...options, timeout },
         () => this.#obstacle(),
         ({ signal }) => work(signal),
       );
@@ -295,7 +330,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
       throw new WaitTimeoutError(
         `the health check of ${this.service} at ${this.address}`,
-        toMs(options.timeout!, "timeout"),
+        toMs(timeout, "timeout"),
         this.#probe?.failure,
       );
     }
@@ -303,7 +338,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
 
   /** Returns why the instance is not registered yet. */
   #obstacle(): unknown {
-    if (!this.#isHealthy) return new Error(`health check has not passed: ${reasonOf(this.#probe?.failure)}`);
+    if (!this.#isHealthy) return new Error(`health check has not passed: ${this.#failure ?? "it is still running"}`);
     return this.#presence.lastError ?? new Error("no response from the cluster");
   }
 
@@ -320,20 +355,62 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     return instance.epoch === epoch && instance.version === version ? "this" : "earlier";
   }
 
-  /** Handles a drain or resume request from another process; see `drain.ts`. The outcome is visible in `state`. */
-  #follow(order: DrainRequest | undefined): void {
-    if (order === undefined || this.#presence.end !== undefined) return;
-    if (order === "drain") void this.drain();
-    else this.resume().catch(() => undefined);
+  /** Handles a request from another process; see `drain.ts`. The outcome is visible in `state`. */
+  #onRequest(request: { readonly ask?: Instance["ask"] | undefined; readonly weight: number } | undefined): void {
+    if (request?.ask === undefined || this.#presence.end !== undefined || this.#drainedBy === "self") return;
+    if (request.ask === "weight") {
+      // A rejected update is reported as a warning.
+      this.update({ weight: request.weight }).catch(() => undefined);
+      return;
+    }
+    this.#drainedBy = request.ask === "drain" ? "operator" : undefined;
+    this.#applyInBackground();
   }
 
   #onHealth(isHealthy: boolean): void {
+    const failure = isHealthy ? undefined : truncateOutput(reasonOf(this.#probe?.failure));
+    const isTransition = isHealthy !== this.#isHealthy || (failure === undefined) !== (this.#failure === undefined);
+    const isNewReason = failure !== this.#failure && monotonicMs() - this.#statusAtMs >= outputIntervalMs;
+    if (!isTransition && !isNewReason) return;
     this.#isHealthy = isHealthy;
-    if (this.#presence.end !== undefined || this.#isDrained) return;
-    if (!isHealthy) this.#presence.hide();
+    this.#failure = failure;
+    if (this.#presence.end === undefined && this.#drainedBy !== "self") this.#applyInBackground();
+  }
+
+  get #isRoutable(): boolean {
+    return this.#isHealthy && this.#drainedBy === undefined;
+  }
+
+  #applyInBackground(): void {
+    if (!this.#isRoutable) this.#presence.hide();
     this.#report(undefined);
     // The outcome is visible in `state`, and the reconciler keeps retrying.
-    (isHealthy ? this.#reconciler.publish() : this.#reconciler.unpublish()).catch(() => undefined);
+    this.#apply().catch(() => undefined);
+  }
+
+  /** Switches between the endpoint key and the status key. They overlap, so that operators never lose the instance. */
+  async #apply(): Promise<void> {
+    if (this.#isRoutable) {
+      await this.#reconciler.publish();
+      if (this.#isRoutable) this.#statusKey.hide();
+      return;
+    }
+    await this.#showStatus();
+    if (!this.#isRoutable) await this.#reconciler.unpublish();
+  }
+
+  /** Writes the status key if the instance needs one. */
+  async #showStatus(): Promise<void> {
+    if (this.#isRoutable || this.#drainedBy === "self" || this.#presence.end !== undefined) return;
+    this.#since ??= new Date();
+    this.#statusAtMs = monotonicMs();
+    const { instanceId, address, metadata, weight } = this;
+    const status: Status = {
+      ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
+      ...{ name: this.key.slice(servicePrefix(this.service).length), place: this.#place },
+      ...{ isDrained: this.#drainedBy === "operator", failure: this.#failure },
+    };
+    await this.#statusKey.show(status, AbortSignal.timeout(statusWaitMs));
   }
 
   #report(error: unknown): void {
@@ -341,6 +418,10 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     const previous = this.#reported;
     if (state === previous) return;
     this.#reported = state;
+    if (state === "replaced" || state === "failed") {
+      this.#probe?.close();
+      void this.#statusKey.close();
+    }
     if (registrationChannel.hasSubscribers) {
       const { service, key, epoch } = this;
       registrationChannel.publish({ service, key, state, epoch, error });
@@ -350,10 +431,3 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
 }
 
 const states = { absent: "registering", present: "registered", suspended: "suspended" } as const;
-
-function checkedWeight(weight = 1): number {
-  if (!(weight >= 0 && Number.isFinite(weight))) {
-    throw new RangeError(`invalid weight: expected a finite number of at least 0, got ${weight}`);
-  }
-  return weight;
-}

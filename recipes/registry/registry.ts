@@ -6,9 +6,12 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog.ts";
-import { type DrainResult, type InstanceRef, requestDrain, requestResume } from "./drain.ts";
+import { type DrainResult, type InstanceRef, sendRequest } from "./drain.ts";
+import { checkedWeight } from "./endpoint-record.ts";
 import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./grpc-channel.ts";
+import { HealthChecker, type HealthCheckerOptions } from "./health-checker.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
+import { PersistentInstances } from "./persistent-instances.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./service-fetch.ts";
@@ -43,6 +46,9 @@ export interface RegistryOptions {
 export class Registry {
   /** The client that sends the requests. */
   readonly client: Client;
+  /** Instances that stay registered without a process of their own, such as a database. */
+  readonly persistent: PersistentInstances;
+  readonly #session: SessionInit | undefined;
   readonly #sessions: Sessions;
   readonly #cacheDir: string | undefined;
 
@@ -50,6 +56,8 @@ export class Registry {
     checkOptions(options, ["session", "cacheDir"], "Registry");
     this.client = client;
     this.#sessions = sessionsOf(client, options.session);
+    this.#session = options.session;
+    this.persistent = new PersistentInstances(client);
     this.#cacheDir = options.cacheDir;
   }
 
@@ -62,8 +70,8 @@ export class Registry {
    * Registers an instance, replacing any earlier registration with the same ID. Resolves once it is stored, which with
    * a `check` is after the first successful health check.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed; the instance is not left registered. By default the call waits
-   *   indefinitely.
+   * @throws {WaitTimeoutError} `timeout` elapsed; the instance is not left registered. Default: 30 s, or no limit
+   *   with a `check`.
    * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
   async register(options: RegisterOptions & WaitOptions): Promise<Registration> {
@@ -81,7 +89,7 @@ export class Registry {
   /**
    * Returns a live list of a service's instances once it has loaded, even if it is empty.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async resolve<S extends StandardSchema>(
     service: string,
@@ -150,16 +158,21 @@ export class Registry {
     return createBalancedChannel(grpc, service, this.createResolver.bind(this), options);
   }
 
-  /** Returns each registered process of a service with its lease, sorted by key. Intended for operators and tools. */
+  /**
+   * Returns each process and persistent instance of a service with its health and lease, sorted by key. Includes
+   * unhealthy and drained instances. Intended for operators and tools.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   */
   async inspect(service: string, options: WaitOptions = {}): Promise<readonly InstanceInspection[]> {
     return inspectInstances(this.client, service, options);
   }
 
   /**
-   * Asks an instance in another process to deregister while it keeps serving. `instance` comes from {@link inspect}.
-   * Waits up to `timeout` (default: 3 s) for that process to confirm.
+   * Stops traffic to an instance while it keeps serving. `instance` comes from {@link inspect}. Waits up to `timeout`
+   * for its process to confirm; by default 3 s, and 30 s for the cluster.
    *
-   * The instance stays deregistered until {@link resume} is called or it registers again, for example after a restart.
+   * The instance stays drained until {@link resume} is called. A process that restarts is a new instance.
    *
    * @example
    * const [first] = await registry.inspect("billing");
@@ -167,19 +180,46 @@ export class Registry {
    */
   async drain(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
     checkOptions(options, ["signal", "timeout"], "drain");
-    return requestDrain(this.client, instance, options);
+    return sendRequest(this.client, instance, { ask: "drain" }, options);
   }
 
-  /** Asks an instance that was drained with {@link drain} to register again. Waits up to `timeout` (default: 3 s). */
+  /** Reverts {@link drain}, and waits like it. An unhealthy instance receives traffic once its checks pass. */
   async resume(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
-    return requestResume(this.client, instance, options);
+    checkOptions(options, ["signal", "timeout"], "resume");
+    return sendRequest(this.client, instance, { ask: "resume" }, options);
+  }
+
+  /**
+   * Changes the load-balancing weight of an instance, and waits like {@link drain}. A process keeps the weight until it
+   * sets another or restarts.
+   *
+   * @throws {RangeError} The weight is negative or not finite.
+   */
+  async setWeight(instance: InstanceRef, weight: number, options: WaitOptions = {}): Promise<DrainResult> {
+    checkOptions(options, ["signal", "timeout"], "setWeight");
+    return sendRequest(this.client, instance, { ask: "weight", weight: checkedWeight(weight ?? Number.NaN) }, options);
+  }
+
+  /**
+   * Starts a checker for the probes of persistent instances, and returns it once it has loaded them. Run several for
+   * availability. Requires read and write permission on `prefix`.
+   *
+   * @throws {InvalidArgumentError} An option, such as a rule of `allow`, is invalid.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @example
+   * await using checker = await registry.checker({ allow: ["10.0.0.0/8:5432"] });
+   * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
+   */
+  async checker(options: HealthCheckerOptions & WaitOptions): Promise<HealthChecker> {
+    checkOptions(options, ["allow", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"], "checker");
+    return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
   }
 
   /**
    * Returns a live list of the services that have instances once it has loaded, even if it is empty. Requires read
    * permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async services(options: ServicesOptions & WaitOptions = {}): Promise<ServiceList> {
     checkOptions(options, ["prefix", "signal", "timeout"], "services");
@@ -189,7 +229,7 @@ export class Registry {
    * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
    * services. Requires read permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
    */
   async catalog(options: CatalogOptions & WaitOptions = {}): Promise<Catalog> {
     checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "catalog");

@@ -8,9 +8,16 @@ import { Catalog, type CatalogChange, type ServicesOptions } from "./catalog.ts"
 
 /** A service that has instances. */
 export interface ServiceSummary {
+  /** The service name. */
   readonly name: string;
-  /** Number of endpoints. Processes that share an address count as one. */
+  /** Number of instances that receive traffic. Processes that share an address count as one. */
   readonly instances: number;
+  /** Number of further instances that are unhealthy. */
+  readonly unhealthy: number;
+  /** Number of further instances that are drained. */
+  readonly drained: number;
+  /** `true` if an instance has probes but no {@link HealthChecker} runs for the service. */
+  readonly isCheckerMissing: boolean;
   /** Revision of the last change to its instances. Deletions before the list was opened are not reflected. */
   readonly revision: bigint;
 }
@@ -104,13 +111,17 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
     const [added, removed, updated]: [ServiceSummary[], ServiceSummary[], ServiceSummary[]] = [[], [], []];
     for (const [name, { revision }] of touched) {
       const before = this.#summaries.get(name);
-      const instances = this.#catalog.endpoints(name).length;
-      if (instances === 0) {
+      const all = this.#catalog.instances(name);
+      if (all.length === 0) {
         summaries.delete(name);
         if (before !== undefined) removed.push(before);
         continue;
       }
-      const now = { name, instances, revision };
+      const count = (wanted: string): number => all.filter(({ state }) => state === wanted).length;
+      const now = {
+        ...{ name, instances: count("listed"), unhealthy: count("unhealthy"), drained: count("drained"), revision },
+        isCheckerMissing: all.some(({ isCheckerMissing }) => isCheckerMissing),
+      };
       summaries.set(name, now);
       (before === undefined ? added : updated).push(now);
     }

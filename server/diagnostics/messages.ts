@@ -52,6 +52,10 @@ export const texts = {
     "{address} has been registered for {listedSeconds}. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
   "service.permanent": "{address} is registered without a lease, so it remains listed if it crashes.",
   "service.leaving": "{address} is deregistering.",
+  "service.unhealthy": "{address} is unhealthy and receives no traffic: {reason}",
+  "service.drained": "{address} is drained and receives no traffic until it is resumed.",
+  "service.persistent": "{address} is a persistent instance and receives traffic.",
+  "service.noChecker": "No health checker is running for service {name}, so its instances keep their last status.",
   "service.more": "{count} more instances are registered.",
   "service.left": "{address} deregistered gracefully at revision {revision}.",
   "service.lost":

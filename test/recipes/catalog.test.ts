@@ -129,6 +129,15 @@ eachTarget((world) => {
     assert(ours !== undefined && others !== undefined && more.length === 0);
     const { since, remainingMs, revision, ...rest } = ours;
     assert.deepEqual(rest, {
+      ...{
+        service,
+        id: "one",
+        kind: "process",
+        reason: undefined,
+        checks: [],
+        isCheckerMissing: false,
+        annotations: {},
+      },
       key: `${service}/one`,
       instanceId: one.instanceId,
       address: "a:1",

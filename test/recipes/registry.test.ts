@@ -257,26 +257,26 @@ eachTarget((world) => {
   test("the health check controls whether the instance is registered", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
-    let answer: () => unknown = () => false;
-    const check = { run: () => answer(), interval: 10, timeout: 50, failureThreshold: 2 };
+    let result: () => unknown = () => false;
+    const check = { run: () => result(), interval: 10, timeout: 50, failureThreshold: 2 };
     const registering = new Registry(client).register({ service, address: "a:1", check });
     registering.catch(() => undefined);
-    await sleep(100);
-    assert.deepEqual(await keysBelow(client, `${service}/`), []);
-    answer = () => true;
+    const stateOf = async () => (await new Registry(client).inspect(service))[0]?.state;
+    await waitFor("it is shown as unhealthy", async () => (await stateOf()) === "unhealthy");
+    result = () => true;
     const registration = await registering;
     const states = statesOf(registration);
     for (const failing of [() => Promise.reject(new Error("sick")), () => new Promise(() => undefined)]) {
-      answer = failing;
+      result = failing;
       await waitFor("it is off the list", async () => (await client.kv.get(registration.key)) === undefined);
       assert.equal(registration.state, "unhealthy");
-      answer = () => undefined;
+      result = () => undefined;
       await waitFor("it is back", async () => (await client.kv.get(registration.key)) !== undefined);
       await waitFor("it knows", () => registration.state === "registered");
     }
     assert.deepEqual(states, ["unhealthy", "registering", "registered", "unhealthy", "registering", "registered"]);
     await registration.close();
-    answer = () => false;
+    result = () => false;
     const sick = new Registry(client).register({ service, address: "b:1", check, timeout: 100 });
     assert((await rejection(sick)) instanceof WaitTimeoutError);
     assert.deepEqual(await keysBelow(client, `${service}/`), []);

@@ -1,9 +1,9 @@
-// `service list|show|register|run`: queries the service registry and registers instances.
+// `service list|show|register|run`: queries the service registry and registers instances. The commands for operators are
+// in `service/manage.ts`.
 
-import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
-import { advertisedAddress } from "../../../recipes/registry/address.ts";
-import { checkedId, checkedService } from "../../../recipes/registry/endpoint-record.ts";
-import { type Client, ClientError } from "../../../sdk/index.ts";
+import { type RegisterOptions, type Registration, Registry, type WaitOptions } from "../../../recipes/index.ts";
+import { checkedService } from "../../../recipes/registry/endpoint-record.ts";
+import type { Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
@@ -11,23 +11,17 @@ import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
-import { readCheck } from "../service/checks.ts";
+import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
+import { probeFlags, readCheck } from "../service/checks.ts";
+import { manageCommands, noCheckerWarning } from "../service/manage.ts";
 import { startProgram } from "../service/program.ts";
 import { SignalForwarder } from "../service/signals.ts";
 
 const registerFlags = [
-  flag.string("address", "Address to advertise: host:port or unix:PATH"),
-  flag.string("id", "Stable instance ID; a later registration with the same ID replaces this one"),
-  flag.string("zone", "Availability zone, for zone-aware load balancing"),
-  flag.string("weight", "Relative load balancing weight", "1"),
-  flag.string("metadata", "Instance metadata as JSON"),
+  ...instanceFlags,
   flag.integer("ttl", "Lease TTL in seconds; the instance expires if keepalives stop for this long", "15"),
-  flag.string("check-http", "Health check: URL that must return a status from 200 to 399"),
-  flag.string("check-tcp", "Health check: host:port that must accept TCP connections"),
-  flag.string("check-grpc", "Health check: host:port[/SERVICE] that must report SERVING (grpc.health.v1)"),
+  ...probeFlags,
   flag.string("check-command", "Health check: shell command that must exit with status 0"),
-  flag.duration("check-interval", "Interval between health checks", "5s"),
-  flag.duration("check-timeout", "Timeout of each health check", "2s"),
 ];
 
 const list: Command = {
@@ -45,14 +39,16 @@ const list: Command = {
     const timeout = context.flags.durationMs("command-timeout");
     await using services = await registry.services({ prefix, timeout }).catch(advise("read", prefix));
     await print(context, { kind: "service-list", services: services.services });
+    const unchecked = services.services.filter(({ isCheckerMissing }) => isCheckerMissing).map(({ name }) => name);
+    if (unchecked.length > 0) context.warn(noCheckerWarning(unchecked));
   },
 };
 
 const show: Command = {
   name: "service show",
   usage: "<name>",
-  summary: "Shows the instances of a service",
-  details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses.",
+  summary: "Shows the instances of a service and their health",
+  details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses that receive traffic.",
   flags: [],
   async run(context) {
     const [name] = context.args;
@@ -67,25 +63,16 @@ const show: Command = {
       throw new CommandError(`service ${name} has no instances: run quorate service list to see all services`);
     }
     await print(context, { kind: "service-show", name, instances });
+    if (instances.some(({ isCheckerMissing }) => isCheckerMissing)) context.warn(noCheckerWarning([name]));
   },
 };
 
-/** Returns an error handler that adds the required `role grant-permission` command to a permission error. */
-const advise =
-  (permission: "read" | "readwrite", prefix: string) =>
-  (error: unknown): never => {
-    if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
-    const grant = `quorate role grant-permission ROLE ${permission} "${prefix}" --prefix`;
-    const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
-    throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
-  };
-
 /** Without --write-out, prints a table on a terminal and JSON otherwise. */
-async function print(context: CommandContext, answer: Printable): Promise<void> {
-  if (context.flags.isSet("write-out")) return context.print(answer);
+async function print(context: CommandContext, result: Printable): Promise<void> {
+  if (context.flags.isSet("write-out")) return context.print(result);
   const isTerminal = (context.io.output as Partial<NodeJS.WriteStream>).isTTY === true;
   const printer = await createPrinter(isTerminal ? "table" : "json", false);
-  await context.out.write(printer.print(answer));
+  await context.out.write(printer.print(result));
 }
 
 const register: Command = {
@@ -183,54 +170,11 @@ const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${Number(flags.integer("ttl"))}s` } });
 
 /** Validates all registration flags before anything is started. */
-function readRegistration({ args, flags }: CommandContext, command: "register" | "run"): RegisterOptions {
-  const [name] = args;
-  const address = flags.string("address");
-  if (name === undefined || address === "") {
-    const program = command === "run" ? " -- PROGRAM" : "";
-    throw badArguments(
-      `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT${program}`,
-    );
-  }
-  const weight = Number(flags.string("weight"));
-  if (!(weight >= 0 && Number.isFinite(weight))) {
-    throw badArguments(`invalid --weight: expected a non-negative number, got ${flags.string("weight")}`);
-  }
-  const [id, zone, check] = [flags.string("id"), flags.string("zone"), readCheck(flags)];
-  return {
-    service: checked(() => checkedService(name)),
-    address: checked(() => advertisedAddress(address, undefined)),
-    weight,
-    metadata: readMetadata(flags.string("metadata"), zone),
-    ...(id === "" ? {} : { id: checked(() => checkedId(id)) }),
-    ...(zone === "" ? {} : { zone }),
-    ...(check === undefined ? {} : { check }),
-  };
-}
-
-function readMetadata(text: string, zone: string): unknown {
-  if (text === "") return undefined;
-  let metadata: unknown;
-  try {
-    metadata = JSON.parse(text);
-  } catch {
-    throw badArguments(`invalid --metadata: expected JSON, such as '{"version":2}', got ${text}`);
-  }
-  if (zone !== "" && (typeof metadata !== "object" || metadata === null || Array.isArray(metadata))) {
-    throw badArguments(
-      `invalid --metadata: expected a JSON object, such as '{"version":2}', because --zone is stored in it`,
-    );
-  }
-  return metadata;
-}
-
-/** Converts a validation error from the recipes into a bad-arguments error. */
-function checked<T>(read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
-    throw badArguments((error as Error).message);
-  }
+function readRegistration(context: CommandContext, command: "register" | "run"): RegisterOptions & WaitOptions {
+  const instance = readInstance(context, command);
+  const check = readCheck(context.flags);
+  // These commands run until they are stopped, so they outlast an outage of any length.
+  return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
 }
 
 const endings: { readonly [state: string]: string } = {
@@ -245,7 +189,8 @@ function reportStates(context: CommandContext, registration: Registration): void
   const report = (text: string): void => context.warn(`${service} at ${address} ${text}`);
   registration.on("state", (state, previous) => {
     if (isFinal(state)) report(endings[state]!);
-    else if (state === "unhealthy") report(`is deregistered: ${textOf(registration.checkFailure)}`);
+    else if (state === "unhealthy") report(`is unhealthy: ${textOf(registration.checkFailure)}`);
+    else if (state === "drained") report("is drained");
     else if (state === "registered" && previous !== "suspended") report("is registered again");
     else if (state === "suspended") report("is registered, but the cluster is unavailable");
   });
@@ -260,4 +205,4 @@ async function leave(context: CommandContext, registration: Registration): Promi
   await registration.session?.close();
 }
 
-export const commands: readonly Command[] = [list, show, register, run];
+export const commands: readonly Command[] = [list, show, register, run, ...manageCommands];

@@ -206,13 +206,13 @@ export const jsonViews: Views = {
       }),
     ),
   "role-list": ({ response }) => line(compact({ header: header(response.header), roles: response.roles })),
-  "service-list": ({ services }) =>
-    line(services.map(({ name, instances, revision }) => ({ name, instances, revision }))),
+  "service-list": ({ services }) => line(services.map((service) => ({ ...service }))),
   "service-show": ({ name, instances }) =>
     line({
       name,
-      instances: instances.map(({ since, leaseId, remainingMs, ttlMs, metadata, ...rest }) => ({
+      instances: instances.map(({ since, leaseId, remainingMs, ttlMs, metadata, checks, service: _, ...rest }) => ({
         ...rest,
+        checks: checks.map((check) => ({ ...check })),
         metadata: metadata as GoJson | undefined,
         since: since?.toISOString(),
         lease: leaseId === 0n ? undefined : formatLeaseId(leaseId),

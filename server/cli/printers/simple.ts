@@ -74,7 +74,8 @@ export const snapshotCells = ({ hash, revision, rowCount, sizeBytes }: Printable
 
 export const simpleViews: Views = {
   "service-list": ({ services }) => join(services.map(({ name }) => `${name}\n`)),
-  "service-show": ({ instances }) => join(instances.map(({ address }) => `${address}\n`)),
+  "service-show": ({ instances }) =>
+    lines(instances.flatMap(({ address, state }) => (state === "listed" ? [address] : []))),
   get: ({ response, isValueOnly }, isHex) => rangeText(response, isHex, isValueOnly),
   put: ({ response }, isHex) => putText(response, isHex),
   del: ({ response }, isHex) => deleteText(response, isHex),

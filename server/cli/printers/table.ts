@@ -41,17 +41,23 @@ export const tableViews: Views = {
     ),
   "service-list": ({ services }) =>
     drawTable(
-      ["Service", "Instances", "Last Change"],
-      services.map(({ name, instances, revision }) => [name, String(instances), `revision ${revision}`]),
+      ["Service", "Instances", "Unhealthy", "Drained", "Last Change"],
+      services.map(({ name, instances, unhealthy, drained, revision }) => [
+        name,
+        ...[instances, unhealthy, drained].map(String),
+        `revision ${revision}`,
+      ]),
     ),
   "service-show": ({ instances }) =>
     drawTable(
-      ["Address", "Zone", "Weight", "State", "Since", "Expires In", "Metadata"],
-      instances.map(({ address, zone, weight, state, since, remainingMs, metadata }) => [
-        address,
+      ["Address", "Zone", "Weight", "State", "Reason", "Since", "Expires In", "Metadata"],
+      instances.map(({ address, id, kind, zone, weight, state, reason, since, remainingMs, metadata }) => [
+        kind === "persistent" && id !== address ? `${address} (${id})` : address,
         zone ?? "",
         String(weight),
-        state,
+        kind === "persistent" || kind === "go-zero" ? `${state} (${kind})` : state,
+        // The reason is the output of a check, and may contain line breaks or terminal escapes.
+        reason?.replace(/\p{Cc}+/gu, " ") ?? "",
         since?.toISOString().replace(/\.\d+/, "") ?? "",
         remainingMs === undefined ? "never" : goDuration(remainingMs * 1e6),
         metadata === undefined ? "" : JSON.stringify(metadata),

@@ -1,81 +1,56 @@
-// Health checks for `service register` and `service run`. A check resolves if the instance is healthy and rejects with
-// the reason otherwise.
+// The --check-* flags of `service register`, `service run` and `service add`.
 import { spawn } from "node:child_process";
-import { connect } from "node:net";
-import type { HealthCheck } from "../../../recipes/index.ts";
+import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
+import { checkedChecks } from "../../../recipes/registry/check-options.ts";
+import { createProbe } from "../../../recipes/registry/probes.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { FlagValues } from "../client/flag-values.ts";
-import { parseHostPort } from "../client/host-port.ts";
 
-type Run = (context: { readonly signal: AbortSignal }) => Promise<void>;
+export const probeFlags = [
+  flag.string("check-http", "Health check: URL that must return a status from 200 to 399"),
+  flag.string("check-tcp", "Health check: host:port that must accept TCP connections"),
+  flag.string("check-grpc", "Health check: host:port[/SERVICE] that must report SERVING (grpc.health.v1)"),
+  flag.duration("check-interval", "Interval between health checks", "5s"),
+  flag.duration("check-timeout", "Timeout of each health check", "2s"),
+];
 
-const kinds: { readonly [flag: string]: (target: string) => Run } = {
-  "check-http": checkHttp,
-  "check-tcp": checkTcp,
-  "check-grpc": checkGrpc,
-  "check-command": checkCommand,
-};
+const probeTypes = ["http", "tcp", "grpc"] as const;
 
-/** Returns the health check configured by the --check-* flags, or `undefined` if there is none. */
+const timingOf = (flags: FlagValues) => ({
+  interval: flags.durationMs("check-interval"),
+  timeout: flags.durationMs("check-timeout"),
+});
+
+/** Returns the probes that the flags configure. */
+export function readProbes(flags: FlagValues): readonly CheckOptions[] {
+  const given = probeTypes.filter((type) => flags.string(`check-${type}`) !== "");
+  try {
+    return checkedChecks(given.map((type) => ({ [type]: flags.string(`check-${type}`), ...timingOf(flags) })));
+  } catch (error) {
+    throw badArguments((error as Error).message.replace("invalid check.", "invalid --check-"));
+  }
+}
+
+/** Returns the health check that this process runs itself, or `undefined` if there is none. */
 export function readCheck(flags: FlagValues): HealthCheck | undefined {
-  const given = Object.keys(kinds).filter((flag) => flags.string(flag) !== "");
-  const [flag] = given;
-  if (flag === undefined) return undefined;
+  const given = [...probeTypes, "command"].filter((type) => flags.string(`check-${type}`) !== "");
+  if (given.length === 0) return undefined;
   if (given.length > 1) {
-    const names = given.map((name) => `--${name}`).join(" and ");
+    const names = given.map((type) => `--check-${type}`).join(" and ");
     throw badArguments(`${names} are mutually exclusive: use one, or combine them in a --check-command`);
   }
-  return {
-    run: kinds[flag]!(flags.string(flag)),
-    interval: flags.durationMs("check-interval"),
-    timeout: flags.durationMs("check-timeout"),
-  };
-}
-
-function checkHttp(text: string): Run {
-  const url = URL.canParse(text) ? new URL(text) : undefined;
-  if (url === undefined || !/^https?:$/.test(url.protocol)) {
-    throw badArguments(`invalid --check-http: expected a URL, such as http://127.0.0.1:8080/health, got ${text}`);
-  }
-  return async ({ signal }) => {
-    const response = await fetch(url, { signal, redirect: "manual" }).catch((error: Error) => {
-      throw error.cause instanceof Error ? error.cause : error;
-    });
-    await response.body?.cancel();
-    if (response.status < 200 || response.status >= 400)
-      throw new Error(`${text} returned HTTP status ${response.status}`);
-  };
-}
-
-function checkTcp(text: string): Run {
-  const target = parseHostPort(text, "--check-tcp");
-  return ({ signal }) =>
-    new Promise((resolve, reject) => {
-      const socket = connect({ ...target, signal });
-      socket.once("connect", () => {
-        socket.destroy();
-        resolve();
-      });
-      socket.once("error", reject);
-    });
-}
-
-function checkGrpc(text: string): Run {
-  const [, scheme = "http://", hostPort = "", service = ""] = /^(https?:\/\/)?([^/]*)\/?(.*)$/.exec(text)!;
-  const { host, port } = parseHostPort(hostPort, "--check-grpc");
-  const origin = `${scheme}${host.includes(":") ? `[${host}]` : host}:${port}`;
-  return async ({ signal }) => {
-    const { checkGrpcHealth } = await import("./grpc-health.ts");
-    await checkGrpcHealth(origin, service, signal);
-  };
+  const [probe] = readProbes(flags);
+  const run = probe === undefined ? checkCommand(flags.string("check-command")) : createProbe(probe, "any");
+  return { run, ...timingOf(flags) };
 }
 
 /** Number of trailing stderr characters kept for the failure message. */
-const reasonMax = 300;
+const maxReasonLength = 300;
 
-function checkCommand(command: string): Run {
+function checkCommand(command: string): HealthCheck["run"] {
   return ({ signal }) =>
-    new Promise((resolve, reject) => {
+    new Promise<void>((resolve, reject) => {
       // Use a new process group, so that a timeout also kills the command's children.
       const child = spawn("/bin/sh", ["-c", command], { stdio: ["ignore", "ignore", "pipe"], detached: true });
       const end = (): void => {
@@ -86,7 +61,7 @@ function checkCommand(command: string): Run {
       signal.addEventListener("abort", end, { once: true });
       let result = "";
       child.stderr.on("data", (chunk: Buffer) => {
-        result = (result + chunk.toString()).slice(-reasonMax);
+        result = (result + chunk.toString()).slice(-maxReasonLength);
       });
       child.once("error", reject);
       child.once("exit", (code, killedBy) => {

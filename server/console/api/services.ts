@@ -94,7 +94,7 @@ export const serviceRoutes: readonly Route[] = [
   drainRoute("/instances/resume", "resume"),
 ];
 
-/** Builds a drain or resume route. The result is recorded in the view that all requests of the same client share. */
+/** Builds a drain or resume route. */
 function drainRoute(path: string, work: "drain" | "resume"): Route {
   return {
     method: "POST",
@@ -103,7 +103,7 @@ function drainRoute(path: string, work: "drain" | "resume"): Route {
       const { service, key, address, instanceId } = validate(instanceSchema, body);
       const { shared: view, release } = await acquireViewOf(client, service, clock);
       try {
-        return { result: await view[work](service, { key, address, instanceId }) };
+        return { result: await view.request(work, { service, key, address, instanceId }) };
       } finally {
         release();
       }
@@ -126,8 +126,8 @@ async function* streamServiceList(
     const known = [...names].filter((name) => shown.has(name));
     return {
       isWhole,
-      services: known.filter((name) => catalog.endpoints(name).length > 0).map(row),
-      gone: known.filter((name) => catalog.endpoints(name).length === 0),
+      services: known.filter((name) => catalog.instances(name).length > 0).map(row),
+      gone: known.filter((name) => catalog.instances(name).length === 0),
       omitted: Math.max(0, catalog.services.length - shown.size),
       staleMs: catalog.staleForMs(),
     };
@@ -156,10 +156,14 @@ async function waitForChange(changes: ChangeSet, name: string, timeoutMs: number
 }
 
 function toServiceRow(view: ServiceView, name: string, clock: Clock): ServiceRow {
-  const endpoints = view.catalog.endpoints(name);
+  const endpoints = view.catalog.instances(name);
+  const count = (wanted: string): number => endpoints.filter(({ state }) => state === wanted).length;
   return {
     name,
-    instances: endpoints.length,
+    instances: count("listed"),
+    unhealthy: count("unhealthy"),
+    drained: count("drained"),
+    isCheckerMissing: endpoints.some(({ isCheckerMissing }) => isCheckerMissing),
     versions: sharesOf(endpoints.map(({ metadata }) => versionOf(metadata))),
     zones: sharesOf(endpoints.map(({ zone }) => truncate(zone))),
     ...changeOf(view, name, endpoints, clock),
@@ -182,14 +186,10 @@ async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Pro
   const instances = await view.inspect(name);
   const nowMs = clock.nowMs();
   return {
-    instances: instances.slice(0, maxInstances).map((instance) => toInstanceRow(name, instance, clock.wallMs())),
+    instances: shownInstances(instances).map((instance) => toInstanceRow(instance, clock.wallMs())),
     versions: sharesOf(instances.map(({ metadata }) => versionOf(metadata))),
     omitted: Math.max(0, instances.length - maxInstances),
-    drained: view
-      .drained(name)
-      .flatMap(({ instance: { key, address, instanceId }, atMs }) =>
-        instanceId === undefined ? [] : [{ key, address, instanceId, sinceMs: nowMs - atMs }],
-      ),
+    isCheckerMissing: instances.some(({ isCheckerMissing }) => isCheckerMissing),
     departures: departures.map(({ endpoint, isDeregistered, atMs, revision }): Departure => {
       const { address, id, metadata, zone } = endpoint;
       return {
@@ -207,16 +207,28 @@ async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Pro
   };
 }
 
-function toInstanceRow(service: string, instance: InstanceInspection, wallMs: number): InstanceRow {
+/** If the list must be truncated, instances that receive no traffic are kept, because they need attention. */
+function shownInstances(instances: readonly InstanceInspection[]): readonly InstanceInspection[] {
+  if (instances.length <= maxInstances) return instances;
+  const rank = ({ state }: InstanceInspection): number => (state === "listed" ? 1 : 0);
+  return [...instances].sort((a, b) => rank(a) - rank(b)).slice(0, maxInstances);
+}
+
+function toInstanceRow(instance: InstanceInspection, wallMs: number): InstanceRow {
   const { key, instanceId, address, metadata, zone, weight, since, leaseId, remainingMs, ttlMs, revision } = instance;
   const text = JSON.stringify(metadata ?? null);
   return {
     key,
     ...optional("instanceId", instanceId),
     address,
-    // Strip the suffix that distinguishes processes registered under the same address.
-    id: key.slice(service.length + 1).replace(/#[0-9a-f]{8}$/, ""),
+    id: instance.id,
+    kind: instance.kind,
     health: healthOf(instance),
+    ...optional("reason", instance.reason),
+    checks: instance.checks.map(({ id, name = id, target, status, output }) => ({
+      ...{ id, name, status, output },
+      ...optional("target", target),
+    })),
     ...optional("ageMs", since === undefined ? undefined : Math.max(0, wallMs - since.getTime())),
     ...optional("remainingMs", remainingMs),
     ...optional("ttlMs", ttlMs),
@@ -231,8 +243,9 @@ function toInstanceRow(service: string, instance: InstanceInspection, wallMs: nu
   };
 }
 
-function healthOf({ state, remainingMs, ttlMs }: InstanceInspection): InstanceRow["health"] {
-  if (state === "leaving") return "leaving";
+function healthOf({ state, kind, checks, remainingMs, ttlMs }: InstanceInspection): InstanceRow["health"] {
+  if (state !== "listed") return state;
+  if (kind === "persistent" && checks.length > 0) return "alive";
   if (remainingMs === undefined || ttlMs === undefined) return "unbound";
   return remainingMs < ttlMs / 2 ? "overdue" : "alive";
 }

@@ -25,13 +25,6 @@ export interface SeenDeparture {
   readonly revision: bigint;
 }
 
-/** An instance that was drained through this console. */
-export interface DrainedInstance {
-  readonly instance: InstanceRef;
-  readonly atMs: number;
-}
-
-const maxDrained = 500;
 const maxDepartures = 50;
 const maxDeparturesInAll = 5_000;
 /** How long the result of `inspect` is cached and shared between requests. */
@@ -56,15 +49,13 @@ export class ServiceView implements PooledView {
     string,
     { readonly atMs: number; readonly result: Promise<readonly InstanceInspection[]> }
   >();
-  /** By instance key. The store does not list drained instances; only each process knows its own state. */
-  readonly #drained = new Map<string, DrainedInstance & { readonly service: string }>();
 
   private constructor(registry: Registry, catalog: Catalog, clock: Clock) {
     this.#registry = registry;
     this.catalog = catalog;
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
-    for (const name of catalog.services) this.#before.set(name, catalog.endpoints(name));
+    for (const name of catalog.services) this.#before.set(name, catalog.instances(name));
     catalog.on("change", (change) => this.#onChange(change));
   }
 
@@ -97,40 +88,17 @@ export class ServiceView implements PooledView {
     if (known !== undefined && nowMs - known.atMs < freshMs) return known.result;
     // No abort signal is passed, because other requests share the result.
     const result = this.#registry.inspect(service, { timeout: requestTimeoutMs });
-    result.then(
-      // An instance that is registered again is no longer drained, whatever the reason.
-      (instances) => {
-        for (const { key } of instances) if ((this.#drained.get(key)?.atMs ?? 0) < nowMs) this.#drained.delete(key);
-      },
-      () => this.#inspections.delete(service),
-    );
+    result.catch(() => this.#inspections.delete(service));
     for (const [name, { atMs }] of this.#inspections) if (nowMs - atMs >= freshMs) this.#inspections.delete(name);
     this.#inspections.set(service, { atMs: nowMs, result });
     return result;
   }
 
-  /** Returns the instances that were drained through this console and have not resumed. */
-  drained(service: string): readonly DrainedInstance[] {
-    return [...this.#drained.values()].filter((one) => one.service === service);
-  }
-
-  /** Asks the instance's process to deregister it. */
-  async drain(service: string, instance: InstanceRef): Promise<DrainResult> {
-    const result = await this.#registry.drain(instance);
-    this.#inspections.delete(service);
-    if (result !== "done" || instance.instanceId === undefined) return result;
-    this.#drained.set(instance.key, { service, instance, atMs: this.#clock.nowMs() });
-    const [oldest] = this.#drained.keys();
-    if (this.#drained.size > maxDrained) this.#drained.delete(oldest!);
-    this.#notify([service]);
-    return result;
-  }
-
-  /** Asks a drained instance to register again. If it does not respond, it has exited or will register on restart. */
-  async resume(service: string, instance: InstanceRef): Promise<DrainResult> {
-    const result = await this.#registry.resume(instance);
-    this.#drained.delete(instance.key);
-    this.#notify([service]);
+  /** Drains or resumes an instance. */
+  async request(action: "drain" | "resume", instance: InstanceRef): Promise<DrainResult> {
+    const result = await this.#registry[action](instance);
+    this.#inspections.delete(instance.service);
+    this.#notify([instance.service]);
     return result;
   }
 
@@ -147,7 +115,8 @@ export class ServiceView implements PooledView {
     const nowMs = this.#clock.nowMs();
     for (const [name, { vanished, revision }] of services) {
       this.#inspections.delete(name);
-      const endpoints = this.catalog.endpoints(name);
+      // An instance that turns unhealthy or is drained has not left.
+      const endpoints = this.catalog.instances(name);
       const there = new Set(endpoints.map(({ key }) => key));
       const gone = (this.#before.get(name) ?? []).filter(({ key }) => !there.has(key));
       if (endpoints.length === 0) this.#before.delete(name);

@@ -10,8 +10,13 @@ export interface Share {
 /** A service with at least one instance. */
 export interface ServiceRow {
   readonly name: string;
-  /** Processes that share an address count as one instance. */
+  /** Instances that receive traffic. Processes that share an address count as one. */
   readonly instances: number;
+  /** Further instances, which receive no traffic. */
+  readonly unhealthy: number;
+  readonly drained: number;
+  /** An instance has probes, but no health checker runs for the service. */
+  readonly isCheckerMissing: boolean;
   /** The most common versions, in descending order of instance count. */
   readonly versions: readonly Share[];
   readonly zones: readonly Share[];
@@ -40,6 +45,15 @@ export interface ServiceListUpdate {
   readonly staleMs: number;
 }
 
+/** The result of a health check. */
+export interface CheckRow {
+  readonly id: string;
+  readonly name: string;
+  readonly target?: string;
+  readonly status: "passing" | "warning" | "critical";
+  readonly output: string;
+}
+
 /** A registered service instance. */
 export interface InstanceRow {
   readonly key: string;
@@ -48,13 +62,19 @@ export interface InstanceRow {
   readonly address: string;
   /** The ID that the instance registered with, which defaults to its address. */
   readonly id: string;
+  readonly kind: "process" | "persistent" | "external" | "go-zero";
   /**
-   * - `alive`: the lease is being renewed on time.
+   * - `alive`: the lease is being renewed on time, or the checks of a persistent instance pass.
    * - `overdue`: more than half of the TTL has elapsed since the last renewal.
    * - `unbound`: the instance has no lease, so it stays registered even if its process exits.
    * - `leaving`: the instance is deregistering or has been asked to drain.
+   * - `unhealthy`: a health check fails.
+   * - `drained`: an operator drained the instance.
    */
-  readonly health: "alive" | "overdue" | "unbound" | "leaving";
+  readonly health: "alive" | "overdue" | "unbound" | "leaving" | "unhealthy" | "drained";
+  /** Why the instance is unhealthy or drained. */
+  readonly reason?: string;
+  readonly checks: readonly CheckRow[];
   /**
    * Time since registration, based on the instance's own clock; absent for instances registered by other client
    * libraries.
@@ -77,14 +97,6 @@ export interface InstanceRow {
   readonly revision: string;
 }
 
-/** An instance that was drained through this console and can be resumed. */
-export interface Drained {
-  readonly key: string;
-  readonly address: string;
-  readonly instanceId: string;
-  readonly sinceMs: number;
-}
-
 /** Identifies the instance to drain or resume. */
 export type InstanceRequest = Pick<InstanceRow, "key" | "address" | "instanceId">;
 
@@ -93,9 +105,10 @@ export interface DrainResponse {
    * - `done`: the process confirmed the request.
    * - `unconfirmed`: the process did not respond. After a drain, clients skip it until it rewrites its key.
    * - `removed`: another client library had registered the instance, so its key was deleted.
+   * - `unsupported`: go-zero registered the instance, and would restore its key.
    * - `notFound`: the instance is no longer registered.
    */
-  readonly result: "done" | "unconfirmed" | "removed" | "notFound";
+  readonly result: "done" | "unconfirmed" | "removed" | "unsupported" | "notFound";
 }
 
 /** An instance that was removed from its service. */
@@ -117,7 +130,8 @@ export interface ServiceUpdate {
   readonly versions: readonly Share[];
   /** Number of instances omitted because of the list limit. */
   readonly omitted: number;
-  readonly drained: readonly Drained[];
+  /** An instance has probes, but no health checker runs for the service. */
+  readonly isCheckerMissing: boolean;
   /** Most recent first. */
   readonly departures: readonly Departure[];
   /** How long the console has been watching the service. */

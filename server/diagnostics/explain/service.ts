@@ -48,6 +48,9 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   const count = instances.length - maxListedInstances;
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
+    ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
+      ? [finding("warning", "service.noChecker", { name }, "quorate service checker --check-allow NETWORK:PORT")]
+      : []),
     ...instances.slice(0, maxListedInstances).map((instance) => instanceFinding(instance, nowMs)),
     ...(count > 0
       ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
@@ -59,8 +62,11 @@ export async function explainService(context: ExplainContext): Promise<Explanati
 }
 
 function instanceFinding(instance: InstanceInspection, nowMs: number): Finding {
-  const { address, leaseId, remainingMs, since, state } = instance;
+  const { address, leaseId, remainingMs, since, state, kind, reason = "" } = instance;
+  if (state === "unhealthy") return finding("problem", "service.unhealthy", { address, reason });
+  if (state === "drained") return finding("note", "service.drained", { address });
   if (state === "leaving") return finding("note", "service.leaving", { address });
+  if (kind === "persistent") return finding("good", "service.persistent", { address });
   if (remainingMs === undefined) return finding("warning", "service.permanent", { address });
   const lease = formatLeaseId(leaseId);
   const leftSeconds = remainingMs / 1000;

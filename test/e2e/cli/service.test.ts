@@ -104,6 +104,7 @@ function defineTests(target: Target): void {
       state: "listed",
       metadata: { zone: "eu-1" },
       instanceId: one.instanceId,
+      ...{ id: "10.0.0.1:80", kind: "process", checks: [], isCheckerMissing: false, annotations: {} },
       ttlSeconds: 15,
     });
     assert(!Number.isNaN(Date.parse(String(since))) && revision === Number(a!.revision) && key === one.key);
@@ -136,6 +137,11 @@ function defineTests(target: Target): void {
       [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /mutually exclusive/],
       [["run", "s/", "--address=a:1", ...program], /expected no trailing slash/],
       [["register", "s"], /run quorate service register NAME --address HOST:PORT\n/],
+      [["add", "s", "--address=a:1", "--check-tcp=a"], /--check-tcp: expected host:port/],
+      [["drain", "s"], /run quorate service drain <name> <instance>/],
+      [["weight", "s", "a:1", "heavy"], /invalid weight: expected a non-negative number/],
+      [["checker"], /requires --check-allow/],
+      [["checker", "--check-allow=10.0.0.0/8"], /invalid allow list rule/],
       [["show"], /run quorate service list/],
     ] as const) {
       const { status, stderr } = await run(...args);
@@ -148,6 +154,50 @@ function defineTests(target: Target): void {
       [missing.status, missing.stderr],
       [1, "Error: failed to run /no/such/program: spawn /no/such/program ENOENT\n"],
     );
+  });
+
+  on("an unhealthy instance is shown with its reason, and can be drained, resumed and given a weight", async () => {
+    let failure: string | undefined;
+    const check = { run: () => assert(failure === undefined, failure), interval: 10, timeout: "1m" } as const;
+    await using registration = await registry.register({ service: "ops", address: "a:1", check });
+    const output = async (...args: readonly string[]) => (await run(...args, "--command-timeout=1m")).stdout.toString();
+    assert.equal(await output("weight", "ops", "a:1", "2.5"), "ops at a:1 has weight 2.5\n");
+    assert.equal(await output("drain", "ops", "a:1"), "ops at a:1 is drained\n");
+    assert.deepEqual([registration.state, registration.weight], ["drained", 2.5]);
+    assert.match(await output("list", "ops", "-w=table"), /│ +ops │ +0 │ +0 │ +1 │/);
+    assert.equal(await output("resume", "ops", "a:1"), "ops at a:1 is resumed\n");
+    failure = "disk\n\u001b[2Jfull";
+    await waitFor("it is shown", async () =>
+      / unhealthy │ disk \[2Jfull │/.test(await output("show", "ops", "-w=table")),
+    );
+    assert.equal(await output("show", "ops", "-w=simple"), "");
+    assert.match((await run("drain", "ops", "b:1")).stderr, /ops has no instance b:1: run quorate service show ops/);
+    assert.match((await run("remove", "ops", "a:1")).stderr, /not a persistent instance/);
+
+    const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
+    await client.kv.put(`user.rpc/${leaseId}`, "10.0.0.7:8080", { leaseId });
+    assert.match(await output("show", "user.rpc", "-w=table"), /│ 10\.0\.0\.7:8080 │.* listed \(go-zero\) │/);
+    const { status, stderr } = await run("drain", "user.rpc", "10.0.0.7:8080");
+    assert.deepEqual([status, /does not support this/.test(stderr)], [1, true]);
+    await client.lease.revoke(leaseId);
+  });
+
+  on("a persistent instance is added, checked by service checker and removed", async () => {
+    const address = server.endpoint.replace("http://", "");
+    const added = await run("add", "db", `--address=${address}`, "--id=main", `--check-tcp=${address}`);
+    assert.equal(added.status, 0, added.stderr);
+    for (const args of [["list"], ["show", "db"]]) {
+      assert.match((await run(...args)).stderr, /no health checker is running for db.*quorate service checker/);
+    }
+    const checker = start("checker", "db/", `--check-allow=${address}`);
+    await waitFor("it is listed", async () => (await registry.inspect("db"))[0]?.state === "listed");
+    const shown = await run("show", "db", "-w=simple");
+    assert.deepEqual([shown.stdout.toString(), shown.stderr], [`${address}\n`, ""]);
+    checker.signal("SIGTERM");
+    await checker.exited;
+    assert.equal((await registry.inspect("db"))[0]?.isCheckerMissing, true, "the checker resigned");
+    assert.equal((await run("remove", "db", "main")).stdout.toString(), "instance main of db is removed\n");
+    assert.deepEqual(await registry.inspect("db"), []);
   });
 
   on("register keeps an instance registered until it is interrupted", async () => {
@@ -168,7 +218,7 @@ function defineTests(target: Target): void {
     running.setHealth(503);
     await waitFor("the instance is deregistered", () => !isListed(resolver));
     await waitFor("the failed check is logged", () =>
-      /web at .* is deregistered: health check failed: .* returned HTTP status 503/.test(running.stderr),
+      /web at .* is unhealthy: health check failed: .* returned HTTP status 503/.test(running.stderr),
     );
     running.setHealth(302);
     await waitFor("the instance is registered again", () => isListed(resolver));

@@ -269,7 +269,9 @@ test("the password prompt supports Ctrl-U and echoes nothing", async () => {
 });
 
 test("table columns are sized by display width", async () => {
-  const services = [{ name: "订单服务", instances: 1, revision: 2n }];
+  const services = [
+    { name: "订单服务", instances: 1, unhealthy: 0, drained: 0, isCheckerMissing: false, revision: 2n },
+  ];
   const table = String((await createPrinter("table", false)).print({ kind: "service-list", services }));
   assert.match(table, /^┌─{10}┬.*\n│ 订单服务 │/s);
 });

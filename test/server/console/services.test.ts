@@ -3,12 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import type {
-  Drained,
-  DrainResponse,
-  ServiceListUpdate,
-  ServiceUpdate,
-} from "../../../server/console/shared/services.ts";
+import type { DrainResponse, ServiceListUpdate, ServiceUpdate } from "../../../server/console/shared/services.ts";
 import type { ErrorResponse } from "../../../server/console/shared/session.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { callApi } from "./api-client.ts";
@@ -100,15 +95,15 @@ test("drains and resumes an instance; a read-only console rejects the request", 
 
   assert.equal((await callApi<DrainResponse>(server, "/instances/drain", { body: request })).body.result, "done");
   assert.equal(registration.state, "drained");
-  const { drained } = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.drained.length > 0);
-  const { sinceMs, ...instance }: Drained = drained[0]!;
-  assert.deepEqual(instance, { key, address, instanceId });
-  assert.equal((await callApi<DrainResponse>(server, "/instances/resume", { body: request })).body.result, "done");
-  await waitForLine<ServiceUpdate>(
-    server,
+  // A console that did not drain it shows it too.
+  const drained = await waitForLine<ServiceUpdate>(
+    looking,
     "/services/s",
-    (line) => line.drained.length === 0 && line.instances.length === 1,
+    (line) => line.instances[0]?.health === "drained",
   );
+  assert.deepEqual([drained.instances.map((instance) => instance.key), drained.departures], [[key], []]);
+  assert.equal((await callApi<DrainResponse>(server, "/instances/resume", { body: request })).body.result, "done");
+  await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.instances[0]?.health === "alive");
 });
 
 test("serves the last known services while the cluster is unavailable", async () => {

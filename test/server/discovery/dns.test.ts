@@ -22,6 +22,19 @@ async function list(client: Client, service: string, count: number, metadata?: u
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));
 
+testEachStore("resolves go-zero's registrations, and omits unhealthy instances", async (member) => {
+  await using client = await connect(member.endpoint);
+  const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
+  for (const service of ["user", "order.rpc"]) await client.kv.put(`${service}/${leaseId}`, "10.0.0.7:80", { leaseId });
+  await new Registry(client).persistent.add({ service: "user", address: "10.0.0.8:80", checks: [{ ttl: "1h" }] });
+  await using dns = await startDns(client);
+  await waitFor("the registry is known", () => dns.view.isReady);
+  const resolver = new Resolver();
+  resolver.setServers([`127.0.0.1:${dns.port}`]);
+  assert.deepEqual(await resolver.resolve4("user.service.quorate"), ["10.0.0.7"]);
+  assert.deepEqual(await resolver.resolve4("order.rpc.service.quorate"), ["10.0.0.7"]);
+});
+
 testEachStore("resolves a service by name, tag and port name, with address, SRV and TXT records", async (member) => {
   await using client = await connect(member.endpoint);
   const registry = new Registry(client);

@@ -95,7 +95,7 @@ test("drains and resumes an instance; a read-only console shows no drain button"
   await expectAccessible(page);
   assert.equal(registration.state, "registered");
   await dialog.getByRole("button", { name: "Drain" }).click();
-  await page.getByText("No registered instances").waitFor();
+  await page.getByRole("row", { name: /a:1 Drained/ }).waitFor();
   assert.equal(registration.state, "drained");
   await page.getByRole("button", { name: "Resume a:1" }).click();
   await page.getByRole("button", { name: "Drain a:1" }).waitFor();
@@ -105,6 +105,49 @@ test("drains and resumes an instance; a read-only console shows no drain button"
   await using shown = await openPage(`${looking.url}services/s`, { locale: "zh-CN" });
   await shown.page.getByRole("button", { name: "a:1", exact: true }).waitFor();
   assert.equal(await shown.page.getByRole("button", { name: "摘除" }).count(), 0);
+});
+
+test("shows unhealthy instances with the reason, and a missing health checker, in both languages", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const registry = new Registry(client);
+  let isHealthy = true;
+  const check = { run: () => assert(isHealthy, `disk full ${markup}`), interval: 20, timeout: "1m" } as const;
+  await using _ = await registry.register({ service: "s", address: "a:1", check });
+  const probed = member.endpoint.replace("http://", "");
+  await registry.persistent.add({ service: "s", address: "db:1", checks: [{ tcp: probed }] });
+  const { id: leaseId } = await client.lease.grant({ ttl: "600s" });
+  await client.kv.put(`s/${leaseId}`, "rpc:1", { leaseId });
+
+  await using english = await openPage(`${server.url}services/s`);
+  const { page } = english;
+  await page.getByRole("row", { name: /a:1 Healthy/ }).waitFor();
+  isHealthy = false;
+  await page.getByRole("row", { name: /a:1 Unhealthy disk full <img/ }).waitFor();
+  await page.getByRole("row", { name: /db:1 Persistent Unhealthy tcp: not probed yet/ }).waitFor();
+  await page.getByRole("row", { name: /rpc:1 \d+ go-zero Healthy/ }).waitFor();
+  assert.equal(await page.getByRole("button", { name: "Drain rpc:1" }).count(), 0);
+  assert.equal(await page.getByRole("row", { name: /Deregistered/ }).count(), 0, "it is not shown as a clean exit");
+  const notice = page.getByText("No health checker is running");
+  await notice.waitFor();
+  await expectAccessible(page);
+
+  await using chinese = await openPage(`${server.url}services`, { locale: "zh-CN" });
+  await chinese.page.getByRole("row", { name: /2 个不健康 无健康检查器/ }).waitFor();
+  await expectAccessible(chinese.page);
+  await chinese.page.getByRole("link", { name: "s", exact: true }).click();
+  await chinese.page.getByText("此服务没有正在运行的健康检查器").waitFor();
+  await chinese.page.getByRole("row", { name: /a:1 不健康 disk full/ }).waitFor();
+
+  await using _checker = await registry.checker({ allow: [probed] });
+  await notice.waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "db:1", exact: true }).click();
+  await page
+    .getByRole("dialog")
+    .getByRole("row", { name: `tcp ${probed} Passing` })
+    .waitFor();
+  await expectAccessible(page);
 });
 
 test("hidden tabs release their connections and catch up when shown", async () => {

@@ -1,10 +1,13 @@
-// Dialog that shows an instance's key, lease and metadata.
+// Dialog that shows an instance's key, lease, health checks and metadata.
 import type { JSX } from "preact";
 import type { InstanceRow } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
 import { Link, pathTo } from "../../lib/router.tsx";
+import { DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Notice } from "../../ui/notice.tsx";
+import { Badge } from "../../ui/page.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { toKey } from "../keys/urls.ts";
 
@@ -14,6 +17,11 @@ const text = texts({
     lease: "Lease",
     noLease: "none",
     revision: "Mod revision",
+    checks: "Health checks",
+    check: "Check",
+    status: "Status",
+    statuses: { passing: "Passing", warning: "Warning", critical: "Critical" },
+    output: "Output",
     metadata: "Metadata",
     none: "No metadata.",
     cut: "The metadata is truncated. Run `quorate get KEY` to see all of it.",
@@ -23,11 +31,18 @@ const text = texts({
     lease: "租约",
     noLease: "无",
     revision: "修改时的修订版本",
+    checks: "健康检查",
+    check: "检查",
+    status: "状态",
+    statuses: { passing: "通过", warning: "警告", critical: "失败" },
+    output: "输出",
     metadata: "元数据",
     none: "该实例没有提供元数据。",
     cut: "内容过长，仅显示开头。在终端中运行 `quorate get KEY` 可查看全部。",
   },
 });
+
+const levels = { passing: "good", warning: "warning", critical: "problem" } as const;
 
 export interface InstanceDialogProps {
   readonly instance: InstanceRow;
@@ -35,7 +50,7 @@ export interface InstanceDialogProps {
 }
 
 export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.Element {
-  const { address, key, leaseId, revision, metadata, isMetadataTruncated } = instance;
+  const { address, key, leaseId, revision, metadata, isMetadataTruncated, checks, health } = instance;
   const t = text();
   return (
     <Dialog title={address.slice(0, 200)} isWide onClose={onClose}>
@@ -44,7 +59,12 @@ export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.
           <div>
             <dt>{t.key}</dt>
             <dd class="mono">
-              <Link to={toKey(key)}>{key.slice(0, 2_000)}</Link>
+              {/* The key exists only while the instance receives traffic. */}
+              {health === "unhealthy" || health === "drained" ? (
+                key.slice(0, 2_000)
+              ) : (
+                <Link to={toKey(key)}>{key.slice(0, 2_000)}</Link>
+              )}
             </dd>
           </div>
           <div>
@@ -58,6 +78,33 @@ export function InstanceDialog({ instance, onClose }: InstanceDialogProps): JSX.
             <dd class="mono">{revision}</dd>
           </div>
         </dl>
+        {checks.length > 0 && (
+          <>
+            <h3>{t.checks}</h3>
+            <DataTable
+              caption={t.checks}
+              rows={checks}
+              keyOf={({ id }) => id}
+              columns={[
+                {
+                  title: t.check,
+                  cell: ({ name, target }) => (
+                    <>
+                      <TruncatedText>{name}</TruncatedText>
+                      {target !== undefined && (
+                        <span class="sub">
+                          <TruncatedText>{target}</TruncatedText>
+                        </span>
+                      )}
+                    </>
+                  ),
+                },
+                { title: t.status, cell: ({ status }) => <Badge level={levels[status]}>{t.statuses[status]}</Badge> },
+                { title: t.output, cell: ({ output }) => output || "—" },
+              ]}
+            />
+          </>
+        )}
         <h3>{t.metadata}</h3>
         {metadata === "null" ? <p class="quiet">{t.none}</p> : <ValueView text={metadata} encoding="utf-8" />}
         {isMetadataTruncated && <Notice level="note">{t.cut}</Notice>}

@@ -18,7 +18,6 @@ import { Badge, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
-import { DrainedInstances } from "./drained-instances.tsx";
 import { InstanceDialog } from "./instance-dialog.tsx";
 import { ResumeButton } from "./resume-button.tsx";
 import { Shares } from "./shares.tsx";
@@ -33,14 +32,25 @@ const text = texts({
     newestHint: "since registration",
     weight: "Weight",
     health: "Health",
-    healths: { alive: "Healthy", overdue: "Renewal overdue", unbound: "No lease", leaving: "Draining" },
+    healths: {
+      alive: "Healthy",
+      overdue: "Renewal overdue",
+      unbound: "No lease",
+      leaving: "Draining",
+      unhealthy: "Unhealthy",
+      drained: "Drained",
+    },
     healthHints: {
-      alive: "The lease is being renewed on time.",
+      alive: "The lease is being renewed on time, and no health check fails.",
       overdue:
         "More than half of the TTL has elapsed since the last renewal. The instance is removed if its lease expires.",
       unbound: "The instance has no lease, so it stays registered even if its process exits.",
       leaving: "The instance is being deregistered.",
+      unhealthy: "A health check fails. The instance receives no traffic until it passes.",
+      drained: "The instance receives no traffic until it is resumed.",
     },
+    kinds: { persistent: "Persistent", "go-zero": "go-zero" },
+    noChecker: "No health checker is running for this service, so its instances keep their last status. To start one:",
     age: "Registered",
     ago: (age: string) => `${age} ago`,
     expires: "Expires in",
@@ -56,7 +66,7 @@ const text = texts({
     none: "No registered instances",
     noneHint: "Clients that resolve this service get no endpoints. To run a command and register it:",
     stale: (age: string) => `The cluster is unavailable. Showing data from ${age} ago.`,
-    omitted: (n: string) => `${n} more instances are not shown. Run quorate service list NAME to see all of them.`,
+    omitted: (n: string) => `${n} more instances are not shown. Run quorate service show NAME to see all of them.`,
   },
   zh: {
     services: "服务",
@@ -67,13 +77,24 @@ const text = texts({
     newestHint: "自注册以来",
     weight: "权重",
     health: "健康状况",
-    healths: { alive: "健康", overdue: "续约逾期", unbound: "无租约", leaving: "摘除中" },
+    healths: {
+      alive: "健康",
+      overdue: "续约逾期",
+      unbound: "无租约",
+      leaving: "摘除中",
+      unhealthy: "不健康",
+      drained: "已摘除",
+    },
     healthHints: {
-      alive: "实例按时续约。",
+      alive: "实例按时续约，且没有失败的健康检查。",
       overdue: "距上次续约已超过 TTL 的一半。租约过期后实例将被移除。",
       unbound: "实例没有绑定租约，即使进程退出也会保持注册。",
       leaving: "实例正在注销。",
+      unhealthy: "健康检查失败。检查通过之前，该实例不会接收流量。",
+      drained: "恢复之前，该实例不会接收流量。",
     },
+    kinds: { persistent: "持久实例", "go-zero": "go-zero" },
+    noChecker: "此服务没有正在运行的健康检查器，其实例将保持最后的状态。要启动检查器：",
     age: "注册时间",
     ago: (age) => `${age}前`,
     expires: "剩余 TTL",
@@ -89,7 +110,7 @@ const text = texts({
     none: "此服务目前没有已注册的实例",
     noneHint: "解析此服务的客户端会得到空列表。要启动程序并注册它：",
     stale: (age) => `集群不可用。显示的是 ${age}前的数据。`,
-    omitted: (n) => `另有 ${n} 个实例未显示。在终端中运行 quorate service list NAME 可查看全部。`,
+    omitted: (n) => `另有 ${n} 个实例未显示。在终端中运行 quorate service show NAME 可查看全部。`,
   },
 });
 
@@ -98,12 +119,17 @@ const levels: { readonly [health in InstanceRow["health"]]: Level } = {
   overdue: "warning",
   unbound: "note",
   leaving: "note",
+  unhealthy: "problem",
+  drained: "note",
 };
 
 /** Codes of findings that duplicate the live instance table. */
-const shownLive = /^service\.(?:none|instance|permanent|leaving)/;
+const shownLive = /^service\.(?:none|instance|permanent|persistent|leaving|unhealthy|drained|noChecker)/;
 
 const unknownAgeMs = 3_000;
+
+const isRouted = ({ health }: InstanceRow): boolean =>
+  health === "alive" || health === "overdue" || health === "unbound";
 
 export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   const [{ update, atMs }, setUpdate] = useState<{ readonly update?: ServiceUpdate; readonly atMs: number }>({
@@ -124,6 +150,11 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
       {update !== undefined && update.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
       )}
+      {update?.isCheckerMissing && (
+        <Notice level="warning">
+          {t.noChecker} <code>quorate service checker --check-allow NETWORK:PORT</code>
+        </Notice>
+      )}
       {update !== undefined && update.instances.length > 0 && <Figures {...update} />}
       {update?.instances.length === 0 && (
         <EmptyState
@@ -143,16 +174,13 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
           {update.omitted > 0 && <small>{t.omitted(count(update.omitted))}</small>}
         </Section>
       )}
-      {update !== undefined && update.drained.length > 0 && (
-        <DrainedInstances service={name} update={update} atMs={atMs} />
-      )}
       {update !== undefined && <Departures update={update} atMs={atMs} />}
       <Explained title={t.history} kind="service" name={name} except={shownLive} />
       {leaving !== undefined && (
         <DrainDialog
           service={name}
           instance={leaving}
-          isLast={update?.instances.filter(({ health }) => health !== "leaving").length === 1}
+          isLast={isRouted(leaving) && update?.instances.filter(isRouted).length === 1}
           onClose={() => setLeaving(undefined)}
         />
       )}
@@ -197,8 +225,8 @@ function columnsOf(
     title: t.action,
     isTitleHidden: true,
     cell: (instance) =>
-      // A drain was requested but the process has not confirmed it.
-      instance.health === "leaving" ? (
+      // go-zero restores a deleted key at once, so its instances cannot be drained.
+      instance.kind === "go-zero" ? null : instance.health === "leaving" || instance.health === "drained" ? (
         <ResumeButton service={service} instance={instance} />
       ) : (
         <button type="button" aria-label={t.drainOf(instance.address)} onClick={() => drain(instance)}>
@@ -208,7 +236,7 @@ function columnsOf(
   };
   return [
     { title: t.address, cell: (instance) => <Place instance={instance} onOpen={() => open(instance.key)} /> },
-    { title: t.health, cell: ({ health }) => <Health health={health} /> },
+    { title: t.health, cell: (instance) => <Health {...instance} /> },
     {
       title: t.age,
       isMinor: true,
@@ -232,7 +260,8 @@ function columnsOf(
 
 /** Shows an instance's address, ID and tags. */
 function Place({ instance, onOpen }: { readonly instance: InstanceRow; readonly onOpen: () => void }): JSX.Element {
-  const { address, id, tags } = instance;
+  const { address, id, kind } = instance;
+  const tags = kind === "persistent" || kind === "go-zero" ? [text().kinds[kind], ...instance.tags] : instance.tags;
   return (
     <>
       <button type="button" class="link" title={text().details} onClick={onOpen}>
@@ -256,12 +285,19 @@ function Place({ instance, onOpen }: { readonly instance: InstanceRow; readonly 
   );
 }
 
-export function Health({ health }: { readonly health: InstanceRow["health"] }): ComponentChildren {
+function Health({ health, reason }: InstanceRow): ComponentChildren {
   const { healths, healthHints } = text();
   return (
-    <span title={healthHints[health]}>
-      <Badge level={levels[health]}>{healths[health]}</Badge>
-    </span>
+    <>
+      <span title={healthHints[health]}>
+        <Badge level={levels[health]}>{healths[health]}</Badge>
+      </span>
+      {reason !== undefined && (
+        <span class="sub">
+          <TruncatedText>{reason}</TruncatedText>
+        </span>
+      )}
+    </>
   );
 }
 

@@ -11,7 +11,7 @@ import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
-import { Page } from "../../ui/page.tsx";
+import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ServicePage } from "./service-page.tsx";
@@ -24,6 +24,10 @@ const text = texts({
     caption: "Registered services",
     name: "Service",
     instances: "Instances",
+    health: "Health",
+    unhealthy: (n: string) => `${n} unhealthy`,
+    drained: (n: string) => `${n} drained`,
+    noChecker: "No health checker",
     versions: "Versions",
     zones: "Zones",
     change: "Last change",
@@ -51,6 +55,10 @@ const text = texts({
     caption: "已注册的服务",
     name: "服务",
     instances: "实例",
+    health: "健康状况",
+    unhealthy: (n) => `${n} 个不健康`,
+    drained: (n) => `${n} 个已摘除`,
+    noChecker: "无健康检查器",
     versions: "版本",
     zones: "可用区",
     change: "最近变更",
@@ -147,6 +155,7 @@ function ServiceList(): JSX.Element {
                 ),
               },
               { title: t.instances, isNumber: true, cell: ({ instances }) => count(instances) },
+              { title: t.health, cell: (service) => <Problems {...service} /> },
               { title: t.versions, isMinor: true, cell: ({ versions }) => <Shares shares={versions} /> },
               { title: t.zones, isMinor: true, cell: ({ zones }) => <Shares shares={zones} /> },
               { title: t.change, isNumber: true, cell: (service) => <Change {...service} /> },
@@ -163,6 +172,18 @@ function ServiceList(): JSX.Element {
 
 const textOf = ({ name, versions, zones }: ServiceRow): string =>
   [name, ...[...versions, ...zones].map((share) => share.name)].join(" ");
+
+function Problems({ unhealthy, drained, isCheckerMissing }: ServiceRow): JSX.Element {
+  const t = text();
+  if (unhealthy + drained === 0 && !isCheckerMissing) return <>—</>;
+  return (
+    <span class="shares">
+      {unhealthy > 0 && <Badge level="problem">{t.unhealthy(count(unhealthy))}</Badge>}
+      {drained > 0 && <Badge level="note">{t.drained(count(drained))}</Badge>}
+      {isCheckerMissing && <Badge level="warning">{t.noChecker}</Badge>}
+    </span>
+  );
+}
 
 function Change({ changedAtMs, changeSource }: Pick<Known, "changedAtMs" | "changeSource">): JSX.Element {
   const age = duration(Math.max(0, now.value - changedAtMs));

@@ -1,0 +1,166 @@
+// Options of the checks of persistent instances, and their validation. Stored checks pass through the same validation,
+// because the checker must not trust what other clients have written.
+import { validateHeaderName, validateHeaderValue } from "node:http";
+import { type Duration, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { reasonOf } from "../errors.ts";
+import { splitAddress } from "./address.ts";
+
+/** Status of a check. An instance receives traffic unless one of its checks is `critical`. */
+export type CheckStatus = "passing" | "warning" | "critical";
+
+/**
+ * A check of a persistent instance. Set exactly one of `http`, `tcp`, `grpc` and `ttl`. The first three are probes,
+ * which need a running {@link HealthChecker}.
+ */
+export interface CheckOptions {
+  /** Unique within the instance. Default: the type of the check, such as `http`, and `http:2` for a second one. */
+  readonly id?: string | undefined;
+  /** A name for display. */
+  readonly name?: string | undefined;
+  /** A URL that must return a status from 200 to 399. Redirects are not followed, and the body is not read. */
+  readonly http?: string | undefined;
+  /** Method of an `http` probe. Default: `GET`. */
+  readonly method?: "GET" | "HEAD" | undefined;
+  /** Headers of an `http` probe. They are stored unencrypted, and every client that resolves the service can read them. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** A `host:port` that must accept connections. */
+  readonly tcp?: string | undefined;
+  /** A server that must report `SERVING` through `grpc.health.v1`, as `[https://]host:port[/SERVICE]`. */
+  readonly grpc?: string | undefined;
+  /** Accept any certificate in a probe over TLS. Default: `false`. */
+  readonly tlsSkipVerify?: boolean | undefined;
+  /** The name that the certificate must have in a probe over TLS. Default: the host of the probe. */
+  readonly tlsServerName?: string | undefined;
+  /**
+   * The check turns critical if no {@link PersistentInstances.heartbeat} arrives for this long. Rounded up to whole
+   * seconds; servers have a minimum of about 2 s.
+   */
+  readonly ttl?: Duration | undefined;
+  /** Delay between probes; at least the checker's `minInterval`. Default: `"10s"`. */
+  readonly interval?: Duration | undefined;
+  /** Time after which a probe has failed; the checker allows at most 30 s. Default: `"2s"`. */
+  readonly timeout?: Duration | undefined;
+  /** Number of consecutive failed probes after which the check is critical. Default: 2. */
+  readonly failureThreshold?: number | undefined;
+  /** Status of a new check until its first probe or heartbeat. Default: `critical`. */
+  readonly status?: CheckStatus | undefined;
+  /** A {@link HealthChecker} removes the instance once this check has been critical for this long. Default: never. */
+  readonly deregisterAfter?: Duration | undefined;
+}
+
+/** A validated check. Durations are in milliseconds. */
+export interface Check extends Omit<CheckOptions, "status"> {
+  readonly id: string;
+  readonly ttl?: number | undefined;
+  readonly interval?: number | undefined;
+  readonly timeout?: number | undefined;
+  readonly deregisterAfter?: number | undefined;
+}
+
+/** What a probe connects to. */
+export interface ProbeTarget {
+  readonly host: string;
+  readonly port: number;
+  readonly isTls: boolean;
+  /** The path and query of an HTTP probe, or the service of a gRPC probe. */
+  readonly path: string;
+}
+
+/** Keeps the transactions on an instance far below etcd's limit of 128 operations. */
+const maxChecks = 16;
+
+const types = ["http", "tcp", "grpc", "ttl"] as const;
+export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "critical"];
+
+const optionNames = [
+  ...["id", "name", ...types, "method", "headers", "tlsSkipVerify", "tlsServerName"],
+  ...["interval", "timeout", "failureThreshold", "status", "deregisterAfter"],
+];
+
+export const typeOfCheck = (check: CheckOptions): (typeof types)[number] =>
+  types.find((type) => check[type] !== undefined)!;
+
+/** Returns the target of a probe for display, without the credentials of its URL. */
+export const describeTarget = (check: CheckOptions): string | undefined =>
+  check.http?.replace(/^(https?:\/\/)[^/?#]*@/i, "$1") ?? check.tcp ?? check.grpc;
+
+/** Validates the checks of an instance and assigns the missing IDs. */
+export function checkedChecks(checks: readonly CheckOptions[]): readonly Check[] {
+  if (!Array.isArray(checks) || checks.length > maxChecks) {
+    throw new InvalidArgumentError(`invalid checks: expected an array of at most ${maxChecks} checks`);
+  }
+  const ids = new Set<string>();
+  return checks.map((options: CheckOptions, index) => {
+    checkOptions(options, optionNames, "check");
+    const type = typeOfCheck(options);
+    const position = checks.slice(0, index + 1).filter((other) => typeOfCheck(other) === type).length;
+    const check = checkedCheck({ ...options, id: options.id ?? (position === 1 ? type : `${type}:${position}`) });
+    if (ids.has(check.id)) throw new InvalidArgumentError(`invalid checks: duplicate ID ${JSON.stringify(check.id)}`);
+    ids.add(check.id);
+    return check;
+  });
+}
+
+/** Validates a check that has an ID. Unknown fields, which a later version may have stored, are dropped. */
+export function checkedCheck(options: CheckOptions): Check {
+  const { id, name, http, tcp, grpc, method, headers, tlsSkipVerify, tlsServerName, failureThreshold } = options;
+  if (types.filter((type) => options[type] !== undefined).length !== 1) {
+    throw new InvalidArgumentError("invalid check: expected exactly one of http, tcp, grpc and ttl");
+  }
+  for (const [field, value] of Object.entries({ id: id ?? "", name, http, tcp, grpc, tlsServerName })) {
+    if (value !== undefined && (typeof value !== "string" || value === "")) {
+      throw new InvalidArgumentError(`invalid check.${field}: expected a non-empty string`);
+    }
+  }
+  checkChoice(method, ["GET", "HEAD"], "check.method");
+  checkChoice(options.status, checkStatuses, "check.status");
+  checkFailureThreshold(failureThreshold);
+  try {
+    for (const [header, value] of Object.entries(headers ?? {})) {
+      validateHeaderName(header);
+      validateHeaderValue(header, value);
+    }
+  } catch (error) {
+    throw new InvalidArgumentError(`invalid check.headers: ${reasonOf(error)}`);
+  }
+  if (options.ttl === undefined) targetOf(options);
+  const duration = (field: "ttl" | "interval" | "timeout" | "deregisterAfter"): number | undefined => {
+    const ms = options[field] === undefined ? undefined : toMs(options[field], `check.${field}`);
+    if (ms === undefined || (ms > 0 && Number.isFinite(ms))) return ms;
+    throw new InvalidArgumentError(`invalid check.${field}: expected a finite duration above 0`);
+  };
+  const check = {
+    ...{ id: id!, name, http, method, headers, tcp, grpc, tlsSkipVerify, tlsServerName, failureThreshold },
+    ...{ ttl: duration("ttl"), interval: duration("interval"), timeout: duration("timeout") },
+    deregisterAfter: duration("deregisterAfter"),
+  };
+  return { id: check.id, ...Object.fromEntries(Object.entries(check).filter(([, value]) => value !== undefined)) };
+}
+
+export function checkFailureThreshold(threshold: number | undefined): void {
+  if (threshold === undefined || (Number.isInteger(threshold) && threshold >= 1)) return;
+  throw new InvalidArgumentError(`invalid check.failureThreshold: expected an integer of at least 1, got ${threshold}`);
+}
+
+/** Parses the target of a probe. @throws {InvalidArgumentError} It is malformed. */
+export function targetOf({ http, tcp, grpc }: CheckOptions): ProbeTarget {
+  if (http !== undefined) {
+    const url = URL.canParse(http) ? new URL(http) : undefined;
+    if (url === undefined || !/^https?:$/.test(url.protocol) || url.port === "0") {
+      const example = "http://127.0.0.1:8080/health";
+      throw new InvalidArgumentError(`invalid check.http: expected a URL, such as ${example}, got ${http}`);
+    }
+    const isTls = url.protocol === "https:";
+    const { host, port = isTls ? 443 : 80 } = splitAddress(url.host);
+    return { host, port, isTls, path: url.pathname + url.search };
+  }
+  const [, scheme, address = "", path = ""] =
+    tcp === undefined ? /^(https?:\/\/)?([^/]*)\/?(.*)$/s.exec(grpc!)! : [tcp, undefined, tcp];
+  const { host, port = 0 } = splitAddress(address);
+  if (host === "" || /[\s/]/.test(host) || port < 1 || port > 65_535) {
+    const field = tcp === undefined ? "grpc" : "tcp";
+    throw new InvalidArgumentError(`invalid check.${field}: expected host:port, got ${tcp ?? grpc}`);
+  }
+  return { host, port, isTls: scheme === "https://", path };
+}

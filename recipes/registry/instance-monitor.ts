@@ -1,0 +1,195 @@
+// The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
+// key, and removes it after `deregisterAfter`.
+import type { Client } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import type { Leadership } from "../election/election.ts";
+import { reasonOf } from "../errors.ts";
+import { retryDelayMs } from "../internal/waiting.ts";
+import type { ProbeAllowList } from "./allow-list.ts";
+import type { Check } from "./check-options.ts";
+import { HealthProbe } from "./health-probe.ts";
+import { changeState, type PersistentRef, type PersistentState, type StoredState } from "./persistent-store.ts";
+import { createProbe, ProbeDeniedError } from "./probes.ts";
+import type { ServiceInstance } from "./service-instance.ts";
+import {
+  type CheckResult,
+  outputIntervalMs,
+  type PersistentRecord,
+  resultsOf,
+  truncateOutput,
+} from "./state-record.ts";
+
+/** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */
+export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
+
+export interface MonitorContext {
+  readonly client: Client;
+  readonly leadership: Leadership;
+  readonly allowList: ProbeAllowList;
+  readonly minIntervalMs: number;
+  readonly limitProbes: Limiter;
+  readonly limitWrites: Limiter;
+  readonly onError: (error: unknown) => void;
+}
+
+interface RunningProbe {
+  readonly probe: HealthProbe;
+  /** The latest result; `undefined` until the probe has decided. */
+  result?: CheckResult;
+}
+
+const defaultIntervalMs = 10_000;
+const defaultTimeoutMs = 2000;
+/** Limits how long one probe occupies a slot of `maxConcurrency`. */
+const maxTimeoutMs = 30_000;
+
+/** A result holds only for the definition that was probed. */
+const definitionOf = ({ instanceId, address }: PersistentRecord, check: Check): string =>
+  JSON.stringify([instanceId, address, check]);
+
+const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;
+
+export class InstanceMonitor {
+  readonly #context: MonitorContext;
+  readonly #ref: PersistentRef;
+  readonly #closing = new AbortController();
+  /** By {@link definitionOf}. */
+  readonly #probes = new Map<string, RunningProbe>();
+  /** When this checker first saw a check critical, by check ID. A new checker starts over, and so errs on the late side. */
+  readonly #criticalSinceMs = new Map<string, number>();
+  #record: PersistentRecord;
+  /** Whether the catalog shows an endpoint key that contradicts the checks. */
+  #needsRepair = false;
+  #writtenAtMs = Number.NEGATIVE_INFINITY;
+  #timer: NodeJS.Timeout | undefined;
+  #isSyncing = false;
+  #isDirty = false;
+
+  constructor(context: MonitorContext, ref: PersistentRef, record: PersistentRecord) {
+    this.#context = context;
+    this.#ref = ref;
+    this.#record = record;
+  }
+
+  /** Applies the catalog's current view of the instance. */
+  update(record: PersistentRecord, { state, checks }: ServiceInstance): void {
+    // An instance that is added again gets the full `deregisterAfter` to become healthy.
+    if (generationOf(record) !== generationOf(this.#record)) this.#criticalSinceMs.clear();
+    this.#record = record;
+    for (const { id, status } of checks) {
+      if (status !== "critical") this.#criticalSinceMs.delete(id);
+      else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, monotonicMs());
+    }
+    const isRoutable = !record.isDrained && checks.every(({ status }) => status !== "critical");
+    this.#needsRepair = isRoutable !== (state === "listed");
+    const probed = record.checks.filter(({ check }) => check.ttl === undefined);
+    const wanted = new Map(probed.map((entry) => [definitionOf(record, entry.check), entry]));
+    for (const [definition, { probe }] of this.#probes) {
+      if (wanted.has(definition)) continue;
+      probe.close();
+      this.#probes.delete(definition);
+    }
+    for (const [definition, { check, result }] of wanted) {
+      if (!this.#probes.has(definition)) this.#probes.set(definition, this.#startProbe(check, result));
+    }
+    void this.#sync();
+  }
+
+  close(): void {
+    this.#closing.abort();
+    clearTimeout(this.#timer);
+    for (const { probe } of this.#probes.values()) probe.close();
+  }
+
+  #startProbe(check: Check, stored: CheckResult | undefined): RunningProbe {
+    const { allowList, minIntervalMs, limitProbes } = this.#context;
+    const options = {
+      run: createProbe(check, allowList),
+      interval: Math.max(check.interval ?? defaultIntervalMs, minIntervalMs),
+      timeout: Math.min(check.timeout ?? defaultTimeoutMs, maxTimeoutMs),
+      failureThreshold: check.failureThreshold ?? 2,
+    };
+    const onResult = (isHealthy: boolean): void => {
+      const { failure } = running.probe;
+      if (failure === undefined) running.result = { status: "passing", output: "" };
+      else if (!isHealthy) running.result = { status: "critical", output: truncateOutput(reasonOf(failure)) };
+      void this.#sync();
+    };
+    // Start from the stored status, so that a change of checker does not bypass `failureThreshold`.
+    const isHealthy = stored !== undefined && stored.status !== "critical";
+    const running: RunningProbe = { probe: new HealthProbe(options, onResult, { isHealthy, limit: limitProbes }) };
+    running.probe.start();
+    return running;
+  }
+
+  /** Writes what is pending. Calls during a write are combined into one more round. */
+  async #sync(): Promise<void> {
+    this.#isDirty = true;
+    if (this.#isSyncing) return;
+    this.#isSyncing = true;
+    const { client, leadership, limitWrites, onError } = this.#context;
+    const { signal } = this.#closing;
+    for (let failures = 0; this.#isDirty && !signal.aborted; ) {
+      this.#isDirty = false;
+      const isDue = this.#scheduleRemoval();
+      if (!isDue && !this.#needsRepair && this.#withResults(this.#record) === this.#record) continue;
+      try {
+        const change = (stored: StoredState): PersistentState => this.#change(stored);
+        await limitWrites(() => changeState(client, this.#ref, change, { signal, leadership }), signal);
+        failures = 0;
+      } catch (error) {
+        if (signal.aborted || leadership.lost !== undefined) break;
+        onError(error);
+        this.#isDirty = true;
+        await sleep(retryDelayMs(++failures + 4, 10_000), signal, { ref: false });
+      }
+    }
+    this.#isSyncing = false;
+  }
+
+  #change({ record: stored, heartbeats }: StoredState): PersistentState {
+    if (stored === undefined) return { record: stored, heartbeats };
+    const record = this.#withResults(stored);
+    // The catalog may lag, so the stored state must confirm that the check is still critical.
+    const isExpired =
+      generationOf(record) === generationOf(this.#record) &&
+      resultsOf(record, (id) => heartbeats.get(id)).some(
+        ({ check, status }) => status === "critical" && this.#removalAtMs(check) <= monotonicMs(),
+      );
+    if (isExpired) return { record: undefined, heartbeats: new Map() };
+    if (record !== stored) this.#writtenAtMs = monotonicMs();
+    return { record, heartbeats };
+  }
+
+  /** Returns `record` itself unless a probe has a result that is worth a write. */
+  #withResults(record: PersistentRecord): PersistentRecord {
+    const mayWriteOutput = monotonicMs() - this.#writtenAtMs >= outputIntervalMs;
+    const checks = record.checks.map((entry) => {
+      const result = this.#probes.get(definitionOf(record, entry.check))?.result;
+      if (result === undefined) return entry;
+      const isNew = result.status !== entry.result?.status || (mayWriteOutput && result.output !== entry.result.output);
+      return isNew ? { check: entry.check, result } : entry;
+    });
+    return checks.every((entry, index) => entry === record.checks[index]) ? record : { ...record, checks };
+  }
+
+  #removalAtMs(check: Check): number {
+    const running = this.#probes.get(definitionOf(this.#record, check));
+    // Only a probe that has run and failed shows that the instance is gone. A wrong allow list must not remove it.
+    const isUnproven =
+      running !== undefined && (running.result === undefined || running.probe.failure instanceof ProbeDeniedError);
+    const sinceMs = isUnproven ? undefined : this.#criticalSinceMs.get(check.id);
+    return (sinceMs ?? Number.POSITIVE_INFINITY) + (check.deregisterAfter ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** Sets the timer for `deregisterAfter`. Returns `true` if that time has come. */
+  #scheduleRemoval(): boolean {
+    clearTimeout(this.#timer);
+    const leftMs = Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) - monotonicMs();
+    if (leftMs > 0 && Number.isFinite(leftMs)) {
+      this.#timer = setTimeout(() => void this.#sync(), Math.min(Math.ceil(leftMs), maxTimerMs)).unref();
+    }
+    return leftMs <= 0;
+  }
+}

@@ -1,0 +1,178 @@
+// HTTP, TCP and gRPC probes. Each opens a new connection, so it also verifies that clients can connect. A host name is
+// resolved once and the connection goes to the resulting address, so DNS cannot change the target after it was allowed.
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { request as httpRequest, type IncomingMessage } from "node:http";
+import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
+import { request as httpsRequest } from "node:https";
+import { connect, isIP, isIPv6 } from "node:net";
+import { connect as connectTls } from "node:tls";
+import type { ProbeAllowList } from "./allow-list.ts";
+import { type CheckOptions, describeTarget, type ProbeTarget, targetOf } from "./check-options.ts";
+
+/** The allow list does not cover the target. This says nothing about the health of the instance. */
+export class ProbeDeniedError extends Error {
+  override readonly name = "ProbeDeniedError";
+}
+
+/** One attempt of a probe, at one of the addresses of its host. */
+interface Attempt {
+  readonly check: CheckOptions;
+  readonly target: ProbeTarget;
+  readonly address: string;
+  readonly signal: AbortSignal;
+}
+
+const maxHeaderBytes = 16_384;
+const maxGrpcResponseBytes = 4096;
+const maxAddresses = 8;
+
+/**
+ * Returns a function that runs the probe once, and rejects with the reason if it fails.
+ *
+ * @param allowList `"any"` is for a process that probes a target of its own choice.
+ * @throws {InvalidArgumentError} The target is malformed.
+ */
+export function createProbe(
+  check: CheckOptions,
+  allowList: ProbeAllowList | "any",
+): (context: { readonly signal: AbortSignal }) => Promise<void> {
+  const target = targetOf(check);
+  const { host, port } = target;
+  const probe = check.http !== undefined ? probeHttp : check.grpc !== undefined ? probeGrpc : probeTcp;
+  return async ({ signal }) => {
+    const resolved = await resolveHost(host);
+    const allowed = resolved.filter((address) => allowList === "any" || allowList.allows(address, port));
+    let failure: unknown = new ProbeDeniedError(
+      `${joinHostPort(host, port)} is not on the allow list of the health checker; add its network and port`,
+    );
+    for (const address of allowed.slice(0, maxAddresses)) {
+      signal.throwIfAborted();
+      try {
+        return await probe({ check, target, address, signal });
+      } catch (error) {
+        // A server often listens on only one of the addresses of its name, as with `localhost`.
+        if ((error as NodeJS.ErrnoException).syscall !== "connect") throw error;
+        failure = error;
+      }
+    }
+    throw failure;
+  };
+}
+
+/** Lookups cannot be canceled and occupy the thread pool, so a host has at most one in flight. */
+const lookups = new Map<string, Promise<readonly string[]>>();
+
+async function resolveHost(host: string): Promise<readonly string[]> {
+  if (isIP(host) !== 0) return [host];
+  const pending =
+    lookups.get(host) ??
+    lookup(host, { all: true })
+      .then((found) => found.map(({ address }) => address))
+      .finally(() => lookups.delete(host));
+  lookups.set(host, pending);
+  return pending;
+}
+
+const joinHostPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+
+function tlsOptions({ check, target }: Attempt): { rejectUnauthorized: boolean; servername?: string } {
+  const servername = check.tlsServerName ?? (isIP(target.host) === 0 ? target.host : undefined);
+  return { rejectUnauthorized: check.tlsSkipVerify !== true, ...(servername === undefined ? {} : { servername }) };
+}
+
+async function probeTcp({ target, address, signal }: Attempt): Promise<void> {
+  const socket = connect({ host: address, port: target.port });
+  try {
+    await once(socket, "connect", { signal });
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function probeHttp(attempt: Attempt): Promise<void> {
+  const { check, target, address, signal } = attempt;
+  const url = new URL(check.http!);
+  const request = (target.isTls ? httpsRequest : httpRequest)({
+    ...{ host: address, port: target.port, path: target.path, method: check.method ?? "GET" },
+    // Later headers replace earlier ones, regardless of case.
+    headers: { host: url.host, "user-agent": "quorate-health-check", ...check.headers },
+    auth: url.username === "" ? undefined : decodeURIComponent(`${url.username}:${url.password}`),
+    // The global agent may reuse connections or use a proxy.
+    agent: false,
+    maxHeaderSize: maxHeaderBytes,
+    ...tlsOptions(attempt),
+  });
+  // Destroying the request below emits an error if no response has arrived.
+  request.on("error", () => undefined);
+  try {
+    const [{ statusCode = 0 }] = (await once(request.end(), "response", { signal })) as [IncomingMessage];
+    if (statusCode >= 200 && statusCode < 400) return;
+    throw new Error(`${describeTarget(check)} returned HTTP status ${statusCode}`);
+  } finally {
+    request.destroy();
+  }
+}
+
+/** Names of `HealthCheckResponse.ServingStatus`, by value. */
+const servingStatuses = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
+
+/** Calls `grpc.health.v1.Health/Check` over plain HTTP/2, because a gRPC channel would choose the address itself. */
+async function probeGrpc(attempt: Attempt): Promise<void> {
+  const { target, address, signal } = attempt;
+  const destination = { host: address, port: target.port };
+  const socket = target.isTls
+    ? connectTls({ ...destination, ...tlsOptions(attempt), ALPNProtocols: ["h2"] })
+    : connect(destination);
+  try {
+    await once(socket, target.isTls ? "secureConnect" : "connect", { signal });
+    const session = connectHttp2(`${target.isTls ? "https" : "http"}://${joinHostPort(target.host, target.port)}`, {
+      createConnection: () => socket,
+      settings: { enablePush: false, maxHeaderListSize: maxHeaderBytes },
+    });
+    try {
+      const stream = session.request({
+        ...{ ":method": "POST", ":path": "/grpc.health.v1.Health/Check" },
+        ...{ "content-type": "application/grpc", te: "trailers" },
+      });
+      const headers: IncomingHttpHeaders = {};
+      let body = Buffer.alloc(0);
+      session.on("error", (error) => stream.destroy(error));
+      // Errors are reported by `once` below; later ones come from closing the session.
+      stream.on("error", () => undefined);
+      for (const event of ["response", "trailers"]) stream.on(event, (more) => Object.assign(headers, more));
+      stream.on("data", (chunk: Buffer) => {
+        if (body.length + chunk.length <= maxGrpcResponseBytes) body = Buffer.concat([body, chunk]);
+        else stream.destroy(new Error(`gRPC response exceeds ${maxGrpcResponseBytes} bytes`));
+      });
+      await once(stream.end(encodeHealthRequest(target.path)), "close", { signal });
+      checkGrpcResponse(target.path, headers, body);
+    } finally {
+      session.destroy();
+    }
+  } finally {
+    socket.destroy();
+  }
+}
+
+/** Returns a gRPC frame with a `HealthCheckRequest`, whose only field is the string `service = 1`. */
+function encodeHealthRequest(service: string): Buffer {
+  const name = Buffer.from(service);
+  const field = [0x0a];
+  let length = name.length;
+  for (; length >= 0x80; length >>>= 7) field.push((length & 0x7f) | 0x80);
+  const frame = Buffer.concat([Buffer.alloc(5), Buffer.from([...field, length]), name]);
+  frame.writeUInt32BE(frame.length - 5, 1);
+  return frame;
+}
+
+function checkGrpcResponse(service: string, headers: IncomingHttpHeaders, body: Buffer): void {
+  const code = headers["grpc-status"];
+  if (code === undefined) throw new Error("the response has no gRPC status");
+  if (code === "5") throw new Error(`unknown service ${JSON.stringify(service)}`);
+  if (code === "12") throw new Error("the server does not implement grpc.health.v1.Health");
+  if (code !== "0") throw new Error(`gRPC status ${Number(code)}`);
+  // After the frame header comes the only field, the enum `status = 1`, which is omitted if it is 0.
+  const status = body[5] === 0x08 ? (body[6] ?? 0) : 0;
+  if (servingStatuses[status] !== "SERVING") throw new Error(`status is ${servingStatuses[status] ?? status}`);
+}

@@ -1,0 +1,70 @@
+// Helpers for the health tests: probe targets, and models of the resolvers that share the registry's keys.
+import { once } from "node:events";
+import { createServer, type RequestListener } from "node:http";
+import type { AddressInfo } from "node:net";
+import type { InstanceInspection, Registry } from "../../recipes/index.ts";
+import type { Client } from "../../sdk/index.ts";
+import { waitFor } from "../support/wait.ts";
+
+export interface HttpTarget extends AsyncDisposable {
+  readonly port: number;
+  readonly address: string;
+  readonly url: string;
+  /** The status that the default handler returns. */
+  status: number;
+  connections: number;
+}
+
+export async function startHttpTarget(handler?: RequestListener): Promise<HttpTarget> {
+  const server = createServer(handler ?? ((_, response) => response.writeHead(target.status).end()));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const target: HttpTarget = {
+    ...{ port, address: `127.0.0.1:${port}`, url: `http://127.0.0.1:${port}/health`, status: 200, connections: 0 },
+    async [Symbol.asyncDispose]() {
+      server.close();
+      server.closeAllConnections();
+    },
+  };
+  server.on("connection", () => target.connections++);
+  return target;
+}
+
+/** Waits until the only instance of a service matches, and returns it. */
+export async function untilInstance(
+  registry: Registry,
+  service: string,
+  wanted: Partial<Pick<InstanceInspection, "state" | "reason" | "isCheckerMissing">>,
+): Promise<InstanceInspection> {
+  let found: InstanceInspection | undefined;
+  await waitFor(
+    `the instance of ${service} is ${JSON.stringify(wanted)}`,
+    async () => {
+      [found] = await registry.inspect(service);
+      return Object.entries(wanted).every(([name, value]) => found?.[name as keyof typeof wanted] === value);
+    },
+    60_000,
+    20,
+  );
+  return found!;
+}
+
+/**
+ * Returns the addresses that other resolvers would route to now.
+ * - Go's `naming/endpoints` takes every value that unmarshals into `{Op uint8, Addr string}`, even without an address.
+ * - Earlier versions of this library take every object with an `Addr`, unless it is leaving.
+ */
+export async function otherResolvers(client: Client, service: string): Promise<{ go: string[]; earlier: string[] }> {
+  const { items } = await client.kv.list({ prefix: `${service}/` });
+  const objects = items
+    .map(({ value }) => JSON.parse(value) as { Op?: unknown; Addr?: string; Instance?: { state?: string } } | null)
+    .flatMap((value) => (Array.isArray(value) ? [] : [value ?? {}]));
+  return {
+    go: objects.filter(({ Op = 0 }) => typeof Op === "number").map(({ Addr = "" }) => Addr),
+    earlier: objects.flatMap(({ Addr, Instance }) =>
+      Addr === undefined || Instance?.state === "leaving" ? [] : [Addr],
+    ),
+  };
+}
+
+export const unrouted = { go: [], earlier: [] };
