@@ -1,7 +1,8 @@
 // Public API of the recipes: coordination primitives built on the public SDK.
 export { Barrier, type HoldOptions } from "./barrier/barrier.ts";
 export { BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
-export { Config, loadConfig } from "./config/config.ts";
+export { type ClusterKeys, cluster } from "./config/cluster-source.ts";
+export { Config } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
 export type {
   ConfigChange,
@@ -11,11 +12,10 @@ export type {
   ConfigOrigin,
   ConfigRejection,
 } from "./config/config-options.ts";
+export { ConfigReleases } from "./config/config-releases.ts";
 export { ConfigSlice, type ConfigSliceEvents } from "./config/config-slice.ts";
 export {
-  type ClusterKeys,
   type ConfigSource,
-  cluster,
   defaults,
   type EnvOptions,
   env,
@@ -26,6 +26,30 @@ export {
   type StaticSource,
 } from "./config/config-sources.ts";
 export type { ConfigTree, DeepReadonly } from "./config/config-tree.ts";
+export { parseConfigDocument } from "./config/config-value.ts";
+export { listConfigs } from "./config/list-configs.ts";
+export { loadConfig } from "./config/load-config.ts";
+export { generateConfigKey } from "./config/release-secrets.ts";
+export { type ReleaseSourceOptions, releases } from "./config/release-source.ts";
+export type {
+  CanarySelector,
+  ConfigKeys,
+  ConfigReleasesOptions,
+  ConfigSummary,
+  DiffOptions,
+  FinishOptions,
+  GetReleaseOptions,
+  PromoteOptions,
+  PublishOptions,
+  PublishResult,
+  Release,
+  ReleaseDiff,
+  ReleaseInfo,
+  ReleaseInstance,
+  ReleaseStatus,
+  RollbackOptions,
+  Rollout,
+} from "./config/release-types.ts";
 export type {
   ConfigDiagnostics,
   OwnershipDiagnostics,

@@ -22,6 +22,9 @@ export const entries = {
  */
 export const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
 
+/** Loaded on demand by the configuration recipe. They are bundled because Jest cannot run an `import()`. */
+const bundled = ["@cfworker/json-schema", "jose", "yaml"];
+
 /**
  * Stubs for imports in the generated declarations that the public API does not expose. The protobuf runtime is not
  * installed with the client, and its declarations need a newer TypeScript.
@@ -117,7 +120,13 @@ function writeNotice() {
   if (!terms.includes("Redistribution"))
     throw new Error("the terms of @bufbuild/protobuf's varint.js are not where they were");
   const head = `index.js contains the wire format of @bufbuild/protobuf ${version} (Apache-2.0, as everything here).\nIts part for variable-length integers:\n`;
-  writeFileSync(join(target, "NOTICE"), `${head}\n${terms}`);
+  const others = bundled.map((name) => {
+    const home = join(root, "node_modules", name);
+    const file = readdirSync(home).find((entry) => /^license/i.test(entry));
+    const { license } = JSON.parse(readFileSync(join(home, "package.json"), "utf8"));
+    return `\nindex.js contains ${name} (${license}).\n${file ? `\n${readFileSync(join(home, file), "utf8")}` : ""}`;
+  });
+  writeFileSync(join(target, "NOTICE"), `${head}\n${terms}${others.join("")}`);
 }
 
 export async function buildCommonjs() {

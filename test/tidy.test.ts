@@ -241,6 +241,18 @@ const rules: readonly Rule[] = [
   },
   // Examples import the package by name, as users do.
   { prefix: "recipes/examples/", may: ["package:quorate", "package:zod", "node:"] },
+  {
+    prefix: "recipes/config/",
+    may: [
+      "sdk/index.ts",
+      "sdk/internal/",
+      "recipes/",
+      "package:@cfworker/json-schema",
+      "package:jose",
+      "package:yaml",
+      "node:",
+    ],
+  },
   { prefix: "recipes/jobs/", may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"] },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
   { prefix: "proto/gen/", may: ["proto/gen/", "package:@bufbuild/protobuf", "package:nice-grpc-common"] },
@@ -250,11 +262,11 @@ const rules: readonly Rule[] = [
 /** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
-  jose: ["server/services/auth/jwt-tokens.ts"],
+  jose: ["server/services/auth/jwt-tokens.ts", "recipes/config/release-secrets.ts"],
   lmdb: ["server/storage/lmdb-"],
   "prom-client": ["server/services/metrics.ts"],
   yargs: ["server/cli/"],
-  yaml: ["server/cli/", "server/console/"],
+  yaml: ["server/cli/", "server/console/", "recipes/config/config-value.ts"],
 };
 
 const pureModules = ["server/raft/", "server/state/", "server/watch/"];

@@ -8,13 +8,16 @@ import type { DeepReadonly } from "./config-tree.ts";
 export interface ConfigOptions<S extends StandardSchema> {
   /** Any Standard Schema (zod, valibot, arktype, ...), synchronous or asynchronous. Its output becomes `current`. */
   readonly schema: S;
-  /** Sources in ascending precedence: {@link defaults}, {@link file}, {@link env}, {@link cluster}. */
+  /** Sources in ascending precedence: {@link defaults}, {@link file}, {@link env}, {@link cluster}, {@link releases}. */
   readonly sources: readonly ConfigSource[];
   /**
    * Path of a file that caches the last valid values from the cluster, used to start during an outage. Default: none.
    */
   readonly lastGood?: string;
-  /** Paths whose values are masked in logs, events and JSON, such as `db.password` or `services.*.token`. */
+  /**
+   * Paths whose values are masked in logs, events and JSON, such as `db.password` or `services.*.token`.
+   * Encrypted values of a release are always masked.
+   */
   readonly secrets?: readonly string[];
   /**
    * Paths that take effect only after a restart. Changes to them are listed in `restartRequired` and `pendingRestart`.

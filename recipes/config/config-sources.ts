@@ -1,12 +1,10 @@
 // Configuration sources. Later sources in the list override earlier ones.
 
 import { readFile } from "node:fs/promises";
-import { bytes, type Client, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { ListWatch } from "../internal/list-watch.ts";
-import { connectionError } from "../internal/waiting.ts";
-import { type ConfigTree, isTree, type Path, problemOf } from "./config-tree.ts";
-import { parseJson, parseValue } from "./config-value.ts";
+import type { Client, KeyOrRange, StandardSchema } from "../../sdk/index.ts";
+import type { ConfigError } from "./config-error.ts";
+import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
+import { parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
 
 /** A structural error in a source's data, independent of the schema. */
 export interface SourceProblem {
@@ -22,6 +20,16 @@ export interface SourceState {
   readonly problems: readonly SourceProblem[];
   /** Store revision of the snapshot; `0n` for sources outside the cluster. */
   readonly revision: bigint;
+  /** @internal Set if the values were parsed from text. */
+  readonly texts?: SourceTexts | undefined;
+  /** @internal Paths of decrypted values. */
+  readonly secrets?: readonly Path[];
+  /** @internal What the `lastGood` file gets instead of `tree`; see {@link LiveSource.restore}. */
+  readonly cached?: ConfigTree;
+  /** @internal The release that the values belong to. */
+  readonly release?: { readonly name: string; readonly version: number };
+  /** @internal The state to use if this one is rejected: the stable release, for a canary. */
+  readonly fallback?: SourceState;
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
@@ -42,6 +50,19 @@ export interface LiveSource {
   readonly lastError?: () => Error | undefined;
   /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
   readonly watch: (options: FollowOptions) => LiveFeed;
+  /** @internal Converts what was saved in the `lastGood` file back to a state. */
+  readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<SourceState>;
+  /** @internal Set for plain keys. Those of one client are read together. */
+  readonly location?: ClusterLocation;
+  /** @internal The prefix of a source whose keys are not plain values. */
+  readonly reserved?: { readonly client: Client; readonly prefix: string };
+}
+
+/** @internal */
+export interface ClusterLocation {
+  readonly client: Client;
+  readonly range: KeyOrRange;
+  readonly parse: (values: ReadonlyMap<string, Uint8Array>) => Promise<Omit<SourceState, "revision">>;
 }
 
 /** An entry of {@link ConfigOptions.sources}. */
@@ -58,6 +79,27 @@ export interface LiveFeed {
   /** Milliseconds since the feed was last connected; 0 while it is connected. */
   staleForMs(): number;
   close(): Promise<void>;
+  /** @internal Called after each validation. Resolves once the outcome is reported; never rejects. */
+  report?(outcome: SourceOutcome): Promise<void>;
+}
+
+/** @internal What a configuration made of a source's latest state. */
+export interface SourceOutcome {
+  /** The state that was validated. */
+  readonly latest: SourceState;
+  /** The source's state in `current`, if any. */
+  readonly applied: SourceState | undefined;
+  /** Why the latest state was rejected. */
+  readonly error: ConfigError | undefined;
+  readonly schema: StandardSchema;
+  /** The `secrets` option. */
+  readonly secrets: readonly string[];
+  /** The values of the sources with lower and with higher precedence. */
+  readonly below: readonly ConfigTree[];
+  readonly above: readonly ConfigTree[];
+  /** Masks the secrets that a message quotes. */
+  readonly redact: (text: string) => string;
+  readonly warn: (message: string) => void;
 }
 
 const noRevision = 0n;
@@ -73,7 +115,7 @@ export const defaults = (tree: ConfigTree): StaticSource => ({
 export interface FileOptions {
   /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
   readonly optional?: boolean;
-  /** Parses the file's content into an object, for example a YAML parser. Default: JSON. */
+  /** Parses the file's content into an object, for example a TOML parser. Default: JSON or YAML. */
   readonly parse?: (text: string) => unknown;
 }
 
@@ -89,8 +131,9 @@ export const file = (path: string, options: FileOptions = {}): StaticSource => (
       if (options.optional && (error as NodeJS.ErrnoException).code === "ENOENT") return emptyState;
       throw error;
     }
+    if (options.parse === undefined) return { ...(await parseDocument(text)), problems: [], revision: noRevision };
     // Strip the byte order mark that some editors write.
-    const parsed = (options.parse ?? parseJson)(text.replace(/^\uFEFF/, ""));
+    const parsed = options.parse(text.replace(/^\uFEFF/, ""));
     if (!isTree(parsed)) throw new TypeError(`invalid config file ${path}: expected an object`);
     return { tree: parsed, problems: [], revision: noRevision };
   },
@@ -111,17 +154,17 @@ export interface EnvOptions {
  * maxConnections: 5 } }`: a double underscore separates path segments, and each segment is converted to camel case.
  *
  * Values are parsed as JSON if possible and kept as strings otherwise. Numbers that would not round-trip, such as the
- * version `1.10`, stay strings.
+ * version `1.10`, stay strings. If the schema rejects a parsed value, its text is used, so `483920` can be a string.
  */
 export const env = (options: EnvOptions): StaticSource => ({
   kind: "static",
   name: "environment",
   read: () => {
-    const entries: [Path, unknown][] = [];
+    const entries: [Path, string][] = [];
     for (const [name, text] of Object.entries(options.variables ?? process.env)) {
       if (text === undefined || !name.startsWith(options.prefix)) continue;
       const path = name.slice(options.prefix.length).split("__").map(toCamelCase);
-      entries.push([path, parseValue(text)]);
+      entries.push([path, text]);
     }
     return { ...treeOf(entries), revision: noRevision };
   },
@@ -130,15 +173,18 @@ export const env = (options: EnvOptions): StaticSource => ({
 const toCamelCase = (name: string): string =>
   name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());
 
-/** Builds a tree from paths and values. Reports duplicate paths and paths that pass through another value. */
-function treeOf(entries: readonly (readonly [Path, unknown])[]): Omit<SourceState, "revision"> {
+/** Builds a tree from paths and texts. Reports duplicate paths and paths that pass through another value. */
+export function treeOf(entries: readonly (readonly [Path, string])[]): Omit<SourceState, "revision"> {
   const tree: Record<string, unknown> = {};
+  const texts: Record<string, string> = {};
   const problems: SourceProblem[] = [];
-  for (const [path, value] of entries) {
+  for (const [path, text] of entries) {
+    const value = parseValue(text);
+    if (typeof value !== "string") texts[pathId(path)] = text;
     const problem = problemOf(path) ?? (place(tree, path, value) ? undefined : "conflicts with a parent or child key");
     if (problem !== undefined) problems.push({ path, message: problem });
   }
-  return { tree, problems };
+  return { tree, texts, problems };
 }
 
 function place(tree: Record<string, unknown>, path: Path, value: unknown): boolean {
@@ -153,117 +199,4 @@ function place(tree: Record<string, unknown>, path: Path, value: unknown): boole
   if (Object.hasOwn(current, last)) return false;
   current[last] = value;
   return true;
-}
-
-/** Location in the store: one key that holds a JSON object, or a prefix ending in a slash with one key per value. */
-export type ClusterKeys = { readonly key: string } | { readonly prefix: string };
-
-/**
- * A source that watches the store.
- * - `{ prefix: "config/app/" }`: the key `config/app/http/port` becomes `{ http: { port } }`. Values are parsed like
- *   those of {@link env}. Keys written by one transaction arrive as one change. Empty keys that end in a slash, which
- *   key browsers create as directories, are ignored.
- * - `{ key: "config/app" }`: the key holds one JSON object.
- *
- * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
- */
-export function cluster(client: Client, keys: ClusterKeys): LiveSource {
-  const isOpen = "prefix" in keys && keys.prefix !== "" && !keys.prefix.endsWith("/");
-  // Without the slash, `config/app` would also match `config/apple`.
-  if (isOpen) throw new InvalidArgumentError(`invalid prefix: expected a trailing slash, as in "${keys.prefix}/"`);
-  return {
-    kind: "live",
-    name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
-    clusterId: () => client.clusterId,
-    lastError: () => connectionError(client),
-    watch: (options) => new ClusterFeed(client, keys, options),
-  };
-}
-
-const decoder = new TextDecoder("utf-8", { fatal: true });
-
-/** Watches keys in the store and delivers one state per revision. */
-class ClusterFeed implements LiveFeed {
-  readonly #keys: ClusterKeys;
-  readonly #options: FollowOptions;
-  readonly #values = new Map<string, Uint8Array>();
-  readonly #watch: ListWatch<Uint8Array>;
-  readonly #startMs = monotonicMs();
-  #hasState = false;
-  #isClosed = false;
-
-  constructor(client: Client, keys: ClusterKeys, options: FollowOptions) {
-    this.#keys = keys;
-    this.#options = options;
-    this.#watch = new ListWatch(client, {
-      range: "key" in keys ? keys.key : { prefix: keys.prefix },
-      codec: bytes,
-      onBatch: (batch) => this.#apply(batch),
-      onError: options.onError,
-      onEnd: () => undefined,
-    });
-  }
-
-  staleForMs(): number {
-    return this.#hasState ? this.#watch.staleForMs() : monotonicMs() - this.#startMs;
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    await this.#watch.close();
-    await this.#watch.done;
-  }
-
-  async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
-    this.#hasState = true;
-    if (batch.isFullState) this.#values.clear();
-    const isOneState = batch.kind !== "delta";
-    for (const [index, event] of batch.events.entries()) {
-      if (event.type === "delete") this.#values.delete(event.key);
-      else this.#values.set(event.key, event.kv.value);
-      const next = batch.events[index + 1];
-      if (!isOneState && next?.modRevision !== event.modRevision) await this.#notify(event.modRevision);
-    }
-    if (isOneState) await this.#notify(batch.revision);
-  }
-
-  async #notify(revision: bigint): Promise<void> {
-    if (this.#isClosed) return;
-    const state = "key" in this.#keys ? this.#document() : this.#tree(this.#keys.prefix);
-    await this.#options.onState({ ...state, revision });
-  }
-
-  #document(): Omit<SourceState, "revision"> {
-    const [value] = this.#values.values();
-    if (value === undefined) return { tree: {}, problems: [] };
-    const parsed = parseValue(textOf(value) ?? "");
-    if (isTree(parsed)) return { tree: parsed, problems: [] };
-    return { tree: {}, problems: [{ path: [], message: "expected a JSON object" }] };
-  }
-
-  #tree(prefix: string): Omit<SourceState, "revision"> {
-    const entries: [Path, unknown][] = [];
-    const problems: SourceProblem[] = [];
-    for (const [key, value] of this.#values) {
-      // Skip the directory markers that key browsers create.
-      if (value.length === 0 && key.endsWith("/")) continue;
-      const path = key.slice(prefix.length).split("/");
-      const text = textOf(value);
-      if (text === undefined) problems.push({ path, message: "expected UTF-8 text" });
-      else entries.push([path, parseValue(text)]);
-    }
-    // Sort by key, so that the reported conflict does not depend on the write order.
-    entries.sort(([a], [b]) => (a.join("/") < b.join("/") ? -1 : 1));
-    const built = treeOf(entries);
-    return { tree: built.tree, problems: [...problems, ...built.problems] };
-  }
-}
-
-function textOf(value: Uint8Array): string | undefined {
-  try {
-    return decoder.decode(value);
-  } catch {
-    // Not UTF-8; the caller reports it.
-    return undefined;
-  }
 }

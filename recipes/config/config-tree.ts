@@ -87,14 +87,39 @@ export function valueAt(value: unknown, path: Path): unknown {
   return current;
 }
 
+/** Returns a copy of `value` with `inner` at `path`. Missing parents are created; other branches are shared. */
+export function withValueAt<T>(value: T, [name, ...rest]: Path, inner: unknown): T {
+  if (name === undefined) return inner as T;
+  const child = withValueAt(valueAt(value, [name]), rest, inner);
+  if (Array.isArray(value)) return value.map((item, index) => (String(index) === name ? child : item)) as T;
+  return { ...(isTree(value) ? value : {}), [name]: child } as T;
+}
+
+/** Returns the paths of the outermost values below `value` that satisfy `isMatch`. */
+export function findPaths(value: unknown, isMatch: (value: unknown, path: Path) => boolean, at: Path = []): Path[] {
+  if (at.length > 0 && isMatch(value, at)) return [at];
+  if (!Array.isArray(value) && !isTree(value)) return [];
+  return Object.entries(value).flatMap(([name, inner]) => findPaths(inner, isMatch, [...at, name]));
+}
+
+/** Returns whether `path` is `ancestor` or lies below it. */
+export const isWithin = (path: Path, ancestor: Path): boolean => ancestor.every((name, index) => name === path[index]);
+
+/** A string that identifies a path, even if its names contain dots. */
+export const pathId = (path: Path): string => JSON.stringify(path);
+
 /**
  * Matches paths against patterns such as `db.password` or `services.*.token`. A pattern also matches all descendants.
  */
 export class PathPatterns {
-  readonly #patterns: readonly Path[];
+  readonly #patterns: Path[];
 
-  constructor(patterns: readonly string[]) {
-    this.#patterns = patterns.map((pattern) => pattern.split("."));
+  constructor(patterns: readonly (string | Path)[]) {
+    this.#patterns = patterns.map((pattern) => (typeof pattern === "string" ? pattern.split(".") : pattern));
+  }
+
+  add(path: Path): void {
+    if (!this.has(path)) this.#patterns.push(path);
   }
 
   /** Returns whether a pattern matches the path or one of its ancestors. */
@@ -124,4 +149,16 @@ export function maskSecrets(value: unknown, secrets: PathPatterns, at: Path = []
   const copy: Record<string, unknown> = {};
   for (const [name, inner] of Object.entries(value)) copy[name] = maskSecrets(inner, secrets, [...at, name]);
   return copy;
+}
+
+/** Shorter strings occur in messages by chance, and masking them there would reveal them. */
+const minRedactedLength = 4;
+
+/** Masks the secret strings and numbers of `value` where `text` quotes them. */
+export function redactText(text: string, value: unknown, secrets: PathPatterns): string {
+  return findPaths(value, (inner, path) => typeof inner !== "object" && secrets.has(path))
+    .map((path) => String(valueAt(value, path)))
+    .filter((secret) => secret.length >= minRedactedLength)
+    .sort((a, b) => b.length - a.length)
+    .reduce((redacted, secret) => redacted.replaceAll(secret, masked), text);
 }

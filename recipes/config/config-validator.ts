@@ -2,8 +2,20 @@
 import { SchemaError, type StandardSchema, validate } from "../../sdk/index.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
-import type { ConfigSource, SourceState } from "./config-sources.ts";
-import { type ConfigTree, mergeTrees, type Path, type PathPatterns, pathText, valueAt } from "./config-tree.ts";
+import type { ConfigSource, SourceProblem, SourceState } from "./config-sources.ts";
+import {
+  type ConfigTree,
+  isWithin,
+  mergeTrees,
+  type Path,
+  type PathPatterns,
+  pathId,
+  pathText,
+  redactText,
+  valueAt,
+  withValueAt,
+} from "./config-tree.ts";
+import { parseDocument } from "./config-value.ts";
 import type { SavedSource } from "./last-good.ts";
 
 /** A configuration source and its current status. */
@@ -17,8 +29,15 @@ export interface Slot {
    * The last revision applied from this source, in this or an earlier run. The same cluster must not report an older
    * one.
    */
-  applied: Omit<SavedSource, "tree"> | undefined;
+  applied: Omit<SavedSource, "tree" | "texts"> | undefined;
+  /** The state that `current` was built from. */
+  inEffect: SourceState | undefined;
 }
+
+type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
+
+/** Every combination of this many ambiguous values is tried when an issue names only their parent, as a union's does. */
+const maxCombinedValues = 6;
 
 export class ConfigValidator<T> {
   readonly #schema: StandardSchema;
@@ -30,16 +49,23 @@ export class ConfigValidator<T> {
   }
 
   /** Merges the states, later ones winning, and returns the schema's output or the reason for rejecting them. */
-  async judge(
+  async validate(
     slots: readonly Slot[],
     states: readonly (SourceState | undefined)[],
   ): Promise<{ readonly value: T } | ConfigError> {
-    const trees = states.map((state) => state?.tree ?? {});
-    const sourceOf = (path: Path): string | undefined =>
-      path.length === 0
-        ? undefined
-        : slots[trees.findLastIndex((tree) => valueAt(tree, path) !== undefined)]?.source.name;
-    return this.#problemOf(slots, states) ?? this.#validate(mergeTrees(trees), sourceOf);
+    const problem = this.#problemOf(slots, states);
+    if (problem !== undefined) return problem;
+    const all = states as readonly SourceState[];
+    const first = await this.#check(all);
+    const outcome = "issues" in first ? await this.#reinterpret([...all], first.issues) : first;
+    if ("value" in outcome) return outcome;
+    const merged = mergeTrees(all.map(({ tree }) => tree));
+    return ConfigError.of(
+      outcome.issues.map((issue) => ({
+        ...this.#hidden(issue, merged),
+        source: issue.path.length === 0 ? undefined : slots[supplierOf(all, issue.path)]?.source.name,
+      })),
+    );
   }
 
   #problemOf(slots: readonly Slot[], states: readonly (SourceState | undefined)[]): ConfigError | undefined {
@@ -49,7 +75,10 @@ export class ConfigValidator<T> {
       const state = states[index]!;
       if (state.problems.length > 0) {
         return ConfigError.of(
-          state.problems.map((issue) => this.#hidden(issue)),
+          state.problems.map(({ path, message }) => ({
+            path: pathText(path),
+            message: redactText(message, state.tree, this.#secrets),
+          })),
           slot.source.name,
         );
       }
@@ -59,34 +88,89 @@ export class ConfigValidator<T> {
     return undefined;
   }
 
-  async #validate(
-    merged: ConfigTree,
-    sourceOf: (path: Path) => string | undefined,
-  ): Promise<{ readonly value: T } | ConfigError> {
+  async #check(states: readonly SourceState[]): Promise<Checked<T>> {
     try {
-      return { value: (await validate(this.#schema, merged)) as T };
+      return { value: (await validate(this.#schema, mergeTrees(states.map(({ tree }) => tree)))) as T };
     } catch (error) {
       if (!(error instanceof SchemaError)) {
         // The schema threw instead of reporting issues. Its message may contain a secret, so only the error name is
         // used.
-        const text = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
-        return new ConfigError("CONFIG_INVALID", text, []);
+        const message = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
+        return { issues: [{ path: [], message }] };
       }
       const issues = error.issues.map(({ path = [], message }) => ({
         path: path.map((step) => String(typeof step === "object" ? step.key : step)),
         message,
       }));
-      return ConfigError.of(issues.map((issue) => ({ ...this.#hidden(issue), source: sourceOf(issue.path) })));
+      return { issues };
     }
   }
 
-  /** Replaces the message of an issue about a secret, because it may quote the value. */
-  #hidden({ path, message }: { readonly path: readonly string[]; readonly message: string }): ConfigIssue {
-    return {
-      path: pathText(path),
-      message: this.#secrets.touches(path) && path.length > 0 ? "invalid value" : message,
-    };
+  /** Validates again with the other reading of each rejected value that was parsed from text. */
+  async #reinterpret(states: SourceState[], rejected: readonly SourceProblem[]): Promise<Checked<T>> {
+    /** The first issue of each value that was reread. */
+    const reread = new Map<string, SourceProblem>();
+    let issues = rejected;
+    for (;;) {
+      const { size } = reread;
+      for (const issue of issues) {
+        const isNew = !reread.has(pathId(issue.path));
+        if (isNew && (await useOtherReading(states, issue.path))) reread.set(pathId(issue.path), issue);
+      }
+      if (reread.size === size) break;
+      const outcome = await this.#check(states);
+      if ("value" in outcome) return outcome;
+      issues = outcome.issues;
+    }
+    const nested = states
+      .flatMap(({ texts = {} }) => Object.keys(texts).filter((id) => !reread.has(id)))
+      .map((id) => JSON.parse(id) as Path)
+      .filter((path) => issues.some((issue) => isWithin(path, issue.path)));
+    for (let choice = 1; nested.length <= maxCombinedValues && choice < 2 ** nested.length; choice++) {
+      const attempt = [...states];
+      for (const path of nested.filter((_, bit) => choice & (1 << bit))) await useOtherReading(attempt, path);
+      const outcome = await this.#check(attempt);
+      if ("value" in outcome) return outcome;
+    }
+    // If both readings fail, the first issue is the relevant one, unless it asked for a string.
+    const relevant = issues.map((issue) => {
+      const first = reread.get(pathId(issue.path));
+      return first === undefined || /string/i.test(first.message) ? issue : first;
+    });
+    return { issues: [...new Set(relevant)] };
   }
+
+  /** Replaces the message of an issue about a secret, because it may quote the value. */
+  #hidden({ path, message }: SourceProblem, values: ConfigTree): ConfigIssue {
+    const isSecret = this.#secrets.touches(path) && path.length > 0;
+    return { path: pathText(path), message: isSecret ? "invalid value" : redactText(message, values, this.#secrets) };
+  }
+}
+
+/** Returns the index of the state that supplies the value at `path`, or -1. */
+const supplierOf = (states: readonly SourceState[], path: Path): number =>
+  states.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
+
+/**
+ * Replaces a parsed value by its text, or a string by the YAML document that it holds. Returns `false` if the value has
+ * no other reading.
+ */
+async function useOtherReading(states: SourceState[], path: Path): Promise<boolean> {
+  const index = supplierOf(states, path);
+  const state = states[index];
+  if (state?.texts === undefined) return false;
+  const value = valueAt(state.tree, path);
+  const text = state.texts[pathId(path)];
+  if (text !== undefined) states[index] = { ...state, tree: withValueAt(state.tree, path, text) };
+  else {
+    if (typeof value !== "string" || !/:\s/.test(value)) return false;
+    const document = await parseDocument(value).catch(() => undefined);
+    if (document === undefined) return false;
+    const texts = { ...state.texts };
+    for (const [id, inner] of Object.entries(document.texts)) texts[pathId([...path, ...JSON.parse(id)])] = inner;
+    states[index] = { ...state, tree: withValueAt(state.tree, path, document.tree), texts };
+  }
+  return true;
 }
 
 function describeUnavailable({ source, lastError }: Slot): string {

@@ -4,17 +4,17 @@
 
 import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
-import type { Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { type Duration, type StandardSchema, StoreMismatchError } from "../../sdk/index.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { isRetryable, keepProcessAlive, raceAbort, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { watchSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
 import { ConfigSlice } from "./config-slice.ts";
-import type { LiveFeed, LiveSource, SourceState, StaticSource } from "./config-sources.ts";
+import type { LiveFeed, SourceState, StaticSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
   differingPaths,
@@ -23,15 +23,20 @@ import {
   type Path,
   PathPatterns,
   pathText,
+  redactText,
   valueAt,
 } from "./config-tree.ts";
 import { ConfigValidator, type Slot } from "./config-validator.ts";
-import { loadLastGood, type SavedConfig, saveLastGood } from "./last-good.ts";
+import { loadLastGood, restoreState, type SavedConfig, saveLastGood } from "./last-good.ts";
 
 /** How long to wait for the cluster at startup before falling back. */
 const waitDefault: Duration = "5s";
 
 const isPermanent = (lastError: unknown): boolean => lastError !== undefined && !isRetryable(lastError);
+
+function ignoreTimeout(error: unknown): void {
+  if (!(error instanceof WaitTimeoutError)) throw error;
+}
 
 /** Placeholder state of a source that has not responded. */
 const silence: SourceState = { tree: {}, problems: [], revision: 0n };
@@ -41,39 +46,40 @@ const silence: SourceState = { tree: {}, problems: [], revision: 0n };
  * change replaces the whole object.
  */
 export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDisposable {
-  readonly #judge: ConfigValidator<T>;
+  readonly #options: ConfigOptions<StandardSchema>;
+  readonly #validator: ConfigValidator<T>;
   readonly #slots: readonly Slot[];
-  readonly #feeds: LiveFeed[] = [];
+  /** By the index of the first source that each feed serves. */
+  readonly #feeds = new Map<number, LiveFeed>();
   readonly #secrets: PathPatterns;
   readonly #restartRequired: PathPatterns;
-  readonly #lastGoodPath: string | undefined;
-  readonly #logger: Logger | undefined;
-  readonly #followers = new Set<LatestQueue<DeepReadonly<T>>>();
+  readonly #readers = new Set<LatestQueue<DeepReadonly<T>>>();
   /** The configuration at startup, which is still in effect for paths that need a restart. */
   #first: DeepReadonly<T> | undefined;
   #current: DeepReadonly<T> | undefined;
   #revision = 0n;
   #origin: ConfigOrigin = { kind: "live" };
   #rejected: ConfigRejection | undefined;
-  #isStarted = false;
   #isClosed = false;
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
+  /** Resolves once the sources have reported the latest outcome. */
+  #reported: Promise<unknown> = Promise.resolve();
 
   /** @internal Use {@link loadConfig}. */
   constructor(options: ConfigOptions<StandardSchema>) {
     super();
+    this.#options = options;
     this.#slots = options.sources.map((source) => ({
       source,
       state: undefined,
       lastError: undefined,
       applied: undefined,
+      inEffect: undefined,
     }));
     this.#secrets = new PathPatterns(options.secrets ?? []);
-    this.#judge = new ConfigValidator(options.schema, this.#secrets);
+    this.#validator = new ConfigValidator(options.schema, this.#secrets);
     this.#restartRequired = new PathPatterns(options.restartRequired ?? []);
-    this.#lastGoodPath = options.lastGood;
-    this.#logger = options.logger;
   }
 
   /** The current configuration: the schema's output, deeply frozen. */
@@ -84,6 +90,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   /** The store revision that `current` reflects; `0n` if no values came from the cluster. */
   get revision(): bigint {
     return this.#revision;
+  }
+
+  /** The version in `current` of each {@link releases} source, by name; 0 if nothing has been published. */
+  get releases(): { readonly [name: string]: number } {
+    const releases = this.#slots.flatMap(({ inEffect }) => inEffect?.release ?? []);
+    return Object.fromEntries(releases.map(({ name, version }) => [name, version]));
   }
 
   /** Where `current` comes from, and whether it still receives updates. */
@@ -100,22 +112,22 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
 
   /** Paths matching `restartRequired` whose values have changed since startup. */
   get pendingRestart(): readonly string[] {
-    return this.#thatNeedRestart(differingPaths(this.#first, this.#current));
+    return this.#needingRestart(differingPaths(this.#first, this.#current));
   }
 
   /** Milliseconds since all live sources were last connected; 0 while they are connected. */
   staleForMs(): number {
-    return Math.max(0, ...this.#feeds.map((feed) => feed.staleForMs()));
+    return Math.max(0, ...[...this.#feeds.values()].map((feed) => feed.staleForMs()));
   }
 
   /**
    * Yields the current configuration and then each new one. A slow reader skips to the latest. Ends on {@link close}.
    */
   changes(): AsyncIterableIterator<DeepReadonly<T>> {
-    const queue = new LatestQueue<DeepReadonly<T>>(() => this.#followers.delete(queue));
+    const queue = new LatestQueue<DeepReadonly<T>>(() => this.#readers.delete(queue));
     if (this.#isClosed) queue.end();
     else {
-      this.#followers.add(queue);
+      this.#readers.add(queue);
       queue.offer(this.current);
     }
     return queue;
@@ -144,15 +156,15 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     for (const slot of this.#slots) {
       if (slot.source.kind !== "static") continue;
       const state = await readStatic(slot.source);
-      await this.#enqueue(() => this.#consider(slot, state));
+      await this.#enqueue(() => this.#consider(new Map([[slot, state]])));
     }
   }
 
   /** Stops watching for changes. `current` keeps its value. Idempotent. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(this.#feeds.map((feed) => feed.close()));
-    for (const follower of [...this.#followers]) follower.end();
+    await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
+    for (const reader of [...this.#readers]) reader.end();
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -179,32 +191,29 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       if (slot.source.kind === "static") slot.state = await readStatic(slot.source);
       else slot.applied = saved?.sources.find(({ name }) => name === slot.source.name);
     }
-    const live = this.#slots.flatMap((slot) => (slot.source.kind === "live" ? [this.#follow(slot, slot.source)] : []));
-    const arrivals = Promise.all(live);
+    const arrivals = this.#watch();
     const timeout = options.timeout ?? waitDefault;
     const { signal } = options;
-    try {
-      await this.#arrived(arrivals, { timeout, signal });
-    } catch (error) {
-      // On timeout, continue with the sources that have responded.
-      if (!(error instanceof WaitTimeoutError)) throw error;
-    }
-    const failure = await this.#enqueue(() => this.#begin(saved));
-    if (failure === undefined) return;
+    // On timeout, continue with the sources that have responded.
+    await this.#waitFor(arrivals, { timeout, signal }).catch(ignoreTimeout);
+    let failure = await this.#enqueue(() => this.#begin(saved));
     // No valid configuration yet. Without an explicit timeout, keep waiting for the cluster unless it failed
     // permanently.
     const isRejected = this.#slots.some(({ state, lastError }) => state === undefined && isPermanent(lastError));
-    if (failure.code !== "CONFIG_UNAVAILABLE" || options.timeout !== undefined || isRejected) throw failure;
-    this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
-    await this.#arrived(arrivals, { signal });
-    const refusal = await this.#enqueue(() => this.#begin(saved));
-    if (refusal !== undefined) throw refusal;
+    if (failure?.code === "CONFIG_UNAVAILABLE" && options.timeout === undefined && !isRejected) {
+      this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
+      await this.#waitFor(arrivals, { signal });
+      failure = await this.#enqueue(() => this.#begin(saved));
+    }
+    if (failure !== undefined) throw failure;
+    // A publisher should know this instance's schema by the time the application is running.
+    if (this.#origin.kind === "live") await this.#waitFor(this.#reported, { timeout, signal }).catch(ignoreTimeout);
   }
 
-  async #arrived(arrivals: Promise<unknown>, options: WaitOptions): Promise<void> {
+  async #waitFor(work: Promise<unknown>, options: WaitOptions): Promise<void> {
     const deadline = new WaitDeadline("configuration", options);
     try {
-      await keepProcessAlive(raceAbort(arrivals, deadline.signal));
+      await keepProcessAlive(raceAbort(work, deadline.signal));
     } finally {
       deadline.dispose();
     }
@@ -215,22 +224,25 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
    * the sources that have responded. Returns an error if no valid configuration results.
    */
   async #begin(saved: SavedConfig | undefined): Promise<ConfigError | undefined> {
-    this.#isStarted = true;
     const states = this.#slots.map(({ state }) => state);
-    const reason = await this.#apply(states, undefined);
+    const reason = await this.#applyLatest(undefined);
     if (reason === undefined) return undefined;
+    if (this.#current !== undefined) {
+      this.#reject(reason, this.#slots.find(({ state }) => state?.fallback !== undefined)!);
+      return undefined;
+    }
     const failure =
       saved === undefined ? await this.#beginWithout(states, reason) : await this.#beginWith(saved, reason);
-    if (failure !== undefined) this.#isStarted = false;
+    if (failure === undefined) this.#report(reason);
     return failure;
   }
 
   async #beginWith(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
-    const states = this.#slots.map(({ source, state }) => {
-      if (source.kind === "static") return state;
-      const { tree, revision } = saved.sources.find(({ name }) => name === source.name) ?? silence;
-      return { tree, problems: [], revision };
-    });
+    const states = await Promise.all(
+      this.#slots.map(async ({ source, state }) =>
+        source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
+      ),
+    );
     const failure = await this.#apply(states, undefined);
     if (failure !== undefined) {
       const text = `${reason.message}; the last good configuration is also invalid: ${failure.message}`;
@@ -268,9 +280,9 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   async #readLastGood(): Promise<SavedConfig | undefined> {
-    if (this.#lastGoodPath === undefined) return undefined;
+    if (this.#options.lastGood === undefined) return undefined;
     try {
-      return await loadLastGood(this.#lastGoodPath);
+      return await loadLastGood(this.#options.lastGood);
     } catch (error) {
       // Treat an unreadable file as missing, but warn now rather than during the next outage.
       this.#warn(`failed to read the last good configuration: ${String(error)}`);
@@ -279,25 +291,32 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   /**
-   * Watches a live source. Resolves on its first state or on a permanent error; later states are validated as they
-   * arrive.
+   * Watches the live sources, and resolves once each has delivered a state; later states are validated as they arrive.
+   * Rejects on a permanent error: unlike an outage, wrong credentials do not pass, so no fallback may hide them.
    */
-  #follow(slot: Slot, source: LiveSource): Promise<void> {
-    return new Promise((resolve) => {
-      const onState = async (state: SourceState): Promise<void> => {
-        if (this.#isStarted) await this.#enqueue(() => this.#consider(slot, state));
-        else slot.state = state;
-        slot.lastError = undefined;
-        resolve();
-      };
-      const onError = (error: unknown): void => {
-        slot.lastError = error;
-        // Do not keep waiting after a permanent error, such as permission denied.
-        if (isPermanent(error)) resolve();
-        safeEmit(() => this.emit("warning", error));
-      };
-      this.#feeds.push(source.watch({ onState, onError }));
+  #watch(): Promise<unknown> {
+    const arrivals = watchSources(this.#options.sources).map(({ indexes, watch }) => {
+      const slots = indexes.map((index) => this.#slots[index]!);
+      const names = slots.map(({ source }) => source.name).join(", ");
+      return new Promise<void>((resolve, reject) => {
+        const onStates = async (states: readonly SourceState[]): Promise<void> => {
+          await this.#enqueue(() => this.#consider(new Map(slots.map((slot, at) => [slot, states[at]!]))));
+          for (const slot of slots) slot.lastError = undefined;
+          resolve();
+        };
+        const onError = (cause: unknown): void => {
+          const text = `failed to read ${names}: ${reasonOf(cause)}`;
+          const isNew = isPermanent(cause) && !isPermanent(slots[0]!.lastError);
+          if (isNew && this.#current !== undefined) this.#warn(text);
+          for (const slot of slots) slot.lastError = cause;
+          if (cause instanceof StoreMismatchError) resolve();
+          else if (isPermanent(cause)) reject(new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause }));
+          safeEmit(() => this.emit("warning", cause));
+        };
+        this.#feeds.set(indexes[0]!, watch(onStates, onError));
+      });
     });
+    return Promise.all(arrivals);
   }
 
   // --- validation ---
@@ -311,19 +330,47 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return done;
   }
 
-  async #consider(slot: Slot, state: SourceState): Promise<void> {
+  async #consider(updates: ReadonlyMap<Slot, SourceState>): Promise<void> {
     if (this.#isClosed) return;
-    // A running source's revision only decreases when its client has accepted another store (`onStoreReplaced:
-    // "follow"`).
-    if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
-    slot.state = state;
+    const slots = [...updates.keys()];
+    const isChanged = (slot: Slot): boolean => differingPaths(slot.state?.tree, updates.get(slot)?.tree).length > 0;
+    const cause = slots.find((slot) => slots.length === 1 || isChanged(slot)) ?? slots[0]!;
+    for (const [slot, state] of updates) {
+      // A running source's revision only decreases when its client has accepted another store (`onStoreReplaced:
+      // "follow"`).
+      if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
+      slot.state = state;
+    }
     // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
-    const failure = await this.#apply(
-      this.#slots.map((other) => other.state),
-      slot,
-    );
-    if (failure !== undefined) this.#reject(failure, slot.source.name, state.revision);
+    const failure = await this.#applyLatest(cause);
+    if (failure !== undefined) this.#reject(failure, cause);
+  }
+
+  /** Applies the latest states, or returns why they are invalid. An invalid canary yields to its stable release. */
+  async #applyLatest(cause: Slot | undefined): Promise<ConfigError | undefined> {
+    const states = this.#slots.map(({ state }) => state);
+    const failure = await this.#apply(states, cause);
+    if (failure !== undefined && states.some((state) => state?.fallback !== undefined)) {
+      const stable = states.map((state) => state?.fallback ?? state);
+      await this.#apply(stable, cause);
+    }
+    this.#report(failure);
+    return failure;
+  }
+
+  #report(error: ConfigError | undefined): void {
+    if (this.#slots.some(({ state }) => state === undefined)) return;
+    const { schema, secrets = [] } = this.#options;
+    const trees = this.#slots.map(({ state }) => state!.tree);
+    const redact = (text: string): string => redactText(text, this.#current, this.#secrets);
+    const shared = { error, schema, secrets, redact, warn: (message: string) => this.#warn(message) };
+    const reports = [...this.#feeds].map(([at, feed]) => {
+      const { state, inEffect: applied } = this.#slots[at]!;
+      const others = { below: trees.slice(0, at), above: trees.slice(at + 1) };
+      return feed.report?.({ ...shared, ...others, latest: state!, applied });
+    });
+    this.#reported = Promise.all(reports);
   }
 
   /** Validates the merged states and applies them. Returns the error if they are invalid. */
@@ -331,7 +378,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     states: readonly (SourceState | undefined)[],
     cause: Slot | undefined,
   ): Promise<ConfigError | undefined> {
-    const outcome = await this.#judge.judge(this.#slots, states);
+    for (const path of states.flatMap((state) => state?.secrets ?? [])) this.#secrets.add(path);
+    const outcome = await this.#validator.validate(this.#slots, states);
     if (outcome instanceof ConfigError) return outcome;
     const previous = this.#current;
     const next = freezeDeep(outcome.value);
@@ -345,6 +393,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       if (revision > this.#revision) this.#revision = revision;
       const clusterId = source.kind === "live" ? (source.clusterId() ?? applied?.clusterId ?? 0n) : 0n;
       this.#slots[index]!.applied = { name: source.name, clusterId, revision };
+      this.#slots[index]!.inEffect = states[index];
     }
     const differences = previous === undefined ? [] : differingPaths(previous, next);
     if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
@@ -353,8 +402,9 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return undefined;
   }
 
-  #reject(error: ConfigError, source: string, revision: bigint): void {
-    this.#rejected = { revision, source, error };
+  #reject(error: ConfigError, { source, state }: Slot): void {
+    const revision = state?.revision ?? 0n;
+    this.#rejected = { revision, source: source.name, error };
     this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}`);
     this.#publish(
       "rejected",
@@ -371,9 +421,9 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       before: maskSecrets(valueAt(previous, path), this.#secrets, path),
       after: maskSecrets(valueAt(next, path), this.#secrets, path),
     }));
-    const restartRequired = this.#thatNeedRestart(paths);
+    const restartRequired = this.#needingRestart(paths);
     const revision = cause?.state?.revision ?? 0n;
-    this.#logger?.info(
+    this.#options.logger?.info(
       { paths: differences.map(({ path }) => path), revision: String(revision) },
       "configuration changed",
     );
@@ -383,22 +433,23 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       differences.map(({ path }) => path),
     );
     const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences, restartRequired };
-    for (const follower of this.#followers) follower.offer(next);
+    for (const reader of this.#readers) reader.offer(next);
     safeEmit(() => this.emit("change", next, previous, change));
   }
 
-  #thatNeedRestart(paths: readonly Path[]): readonly string[] {
+  #needingRestart(paths: readonly Path[]): readonly string[] {
     return paths.filter((path) => this.#restartRequired.touches(path)).map(pathText);
   }
 
   async #save(states: readonly (SourceState | undefined)[]): Promise<void> {
-    if (this.#lastGoodPath === undefined) return;
+    if (this.#options.lastGood === undefined) return;
     const sources = this.#slots.flatMap(({ source, applied }, index) => {
-      const tree = states[index]?.tree;
-      return source.kind === "live" && applied !== undefined && tree !== undefined ? [{ ...applied, tree }] : [];
+      const state = states[index];
+      if (source.kind !== "live" || applied === undefined || state === undefined) return [];
+      return [{ ...applied, tree: state.cached ?? state.tree, texts: state.texts }];
     });
     try {
-      await saveLastGood(this.#lastGoodPath, sources);
+      await saveLastGood(this.#options.lastGood, sources);
     } catch (error) {
       this.#warn(`failed to save the last good configuration: ${String(error)}`);
       safeEmit(() => this.emit("warning", error));
@@ -406,7 +457,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   #warn(message: string): void {
-    if (this.#logger !== undefined) this.#logger.warn({ part: "config" }, message);
+    if (this.#options.logger !== undefined) this.#options.logger.warn({ part: "config" }, message);
     else process.emitWarning(message, "QuorateConfigWarning");
   }
 
@@ -422,44 +473,4 @@ async function readStatic(source: StaticSource): Promise<SourceState> {
     const text = `failed to read ${source.name}: ${reasonOf(cause)}`;
     throw new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause });
   }
-}
-
-/**
- * Loads a configuration and keeps it up to date.
- *
- * If the cluster does not respond in time or its values are invalid, the `lastGood` file is used until the cluster
- * delivers a valid state. Without that file, an unresponsive cluster is skipped if the other sources satisfy the
- * schema. Both fallbacks log a warning and are visible in {@link Config.origin}.
- *
- * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with. `CONFIG_UNAVAILABLE` if a
- *   source cannot be read, or if the cluster is needed and did not respond within `timeout`.
- *
- * @example
- * const config = await loadConfig({
- *   schema: z.object({ http: z.object({ port: z.number(), timeoutMs: z.number() }) }),
- *   sources: [
- *     defaults({ http: { port: 8080, timeoutMs: 1000 } }),
- *     env({ prefix: "APP_" }),
- *     cluster(client, { prefix: "config/app/" }),
- *   ],
- *   lastGood: "/var/lib/app/config.json",
- * });
- * config.on("change", (next) => console.log("timeout is now", next.http.timeoutMs));
- */
-export async function loadConfig<S extends StandardSchema>(
-  options: ConfigOptions<S>,
-): Promise<Config<SchemaOutput<S>>> {
-  checkOptions(
-    options,
-    ["schema", "sources", "lastGood", "secrets", "restartRequired", "logger", "signal", "timeout"],
-    "loadConfig",
-  );
-  const config = new Config<SchemaOutput<S>>(options);
-  try {
-    await config.start(options);
-  } catch (error) {
-    await config.close();
-    throw error;
-  }
-  return config;
 }

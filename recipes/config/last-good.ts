@@ -1,7 +1,9 @@
 // On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
 // invalid. Only values from the cluster are saved; the other sources are always available.
 import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
+import type { LiveSource, SourceState } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
+import { parseValue, type SourceTexts } from "./config-value.ts";
 
 /** The saved state of one live source. */
 export interface SavedSource {
@@ -9,6 +11,7 @@ export interface SavedSource {
   readonly clusterId: bigint;
   readonly revision: bigint;
   readonly tree: ConfigTree;
+  readonly texts?: SourceTexts | undefined;
 }
 
 export interface SavedConfig {
@@ -22,11 +25,12 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
   const stored = {
     version: formatVersion,
     savedAt: new Date().toISOString(),
-    sources: sources.map(({ name, clusterId, revision, tree }) => ({
+    sources: sources.map(({ name, clusterId, revision, tree, texts }) => ({
       name,
       clusterId: String(clusterId),
       revision: String(revision),
       tree,
+      texts,
     })),
   };
   await writeFileAtomic(path, `${JSON.stringify(stored, null, 2)}\n`);
@@ -36,15 +40,25 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
 export async function loadLastGood(path: string): Promise<SavedConfig | undefined> {
   const text = await readFileIfExists(path);
   if (text === undefined) return undefined;
-  const stored: unknown = JSON.parse(text);
+  // Not `JSON.parse`, whose errors quote the text.
+  const stored = parseValue(text);
   if (!isTree(stored) || stored["version"] !== formatVersion || !Array.isArray(stored["sources"])) {
     throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);
   }
   const sources = (stored["sources"] as readonly unknown[]).map((source) => {
-    const { name, clusterId, revision, tree } = isTree(source) ? source : {};
+    const { name, clusterId, revision, tree, texts } = isTree(source) ? source : {};
     if (typeof name !== "string" || !isTree(tree))
       throw new TypeError(`invalid file ${path}: expected each source to have a name and a tree`);
-    return { name, clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)), tree };
+    const position = { clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)) };
+    return { name, ...position, tree, texts: isTree(texts) ? (texts as SourceTexts) : undefined };
   });
   return { savedAt: String(stored["savedAt"]), sources };
+}
+
+/** Returns the saved state of `source`, if the file has one. */
+export async function restoreState(saved: SavedConfig, source: LiveSource): Promise<SourceState | undefined> {
+  const found = saved.sources.find(({ name }) => name === source.name);
+  if (found === undefined) return undefined;
+  const { tree, texts, revision } = found;
+  return source.restore?.(tree, revision) ?? { tree, texts, problems: [], revision };
 }

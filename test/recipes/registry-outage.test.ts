@@ -2,15 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import {
-  ConfigError,
-  cluster,
-  defaults,
-  loadConfig,
-  openSession,
-  Registry,
-  WaitTimeoutError,
-} from "../../recipes/index.ts";
+import { ConfigError, cluster, loadConfig, openSession, Registry, WaitTimeoutError } from "../../recipes/index.ts";
 import { AuthError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -129,19 +121,7 @@ eachTarget((world) => {
     const sources = [cluster(guest, { prefix: "config/" })];
     const refusal = await rejection(loadConfig({ schema, sources }));
     assert(refusal instanceof ConfigError && refusal.code === "CONFIG_UNAVAILABLE", String(refusal));
-    assert.match(refusal.message, /no response from cluster config\/\* \(.*permission denied\)/);
-    // A configuration with a fallback starts and warns about the permission.
-    const warnings: string[] = [];
-    const ignore = (): void => undefined;
-    const logger = {
-      debug: ignore,
-      info: ignore,
-      error: ignore,
-      warn: (_: object, text: string) => warnings.push(text),
-    };
-    await using config = await loadConfig({ schema, sources: [defaults({ port: 80 }), ...sources], logger });
-    assert.deepEqual([config.origin.kind, config.current.port], ["incomplete", 80]);
-    assert.match(warnings.join(), /without the configuration from the cluster: .*permission denied/);
+    assert.match(refusal.message, /failed to read cluster config\/\*: .*permission denied/);
     const again = await world.connect({ credentials: { username: "root", password: "root" } });
     await again.auth.disable();
   });

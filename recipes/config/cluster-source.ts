@@ -1,0 +1,183 @@
+// The source that reads plain keys.
+import { bytes, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { reasonOf } from "../errors.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { connectionError } from "../internal/waiting.ts";
+import {
+  type ClusterLocation,
+  type ConfigSource,
+  type LiveFeed,
+  type LiveSource,
+  type SourceProblem,
+  type SourceState,
+  treeOf,
+} from "./config-sources.ts";
+import type { Path } from "./config-tree.ts";
+import { parseDocument } from "./config-value.ts";
+
+/** Location in the store: one key that holds a document, or a prefix ending in a slash with one key per value. */
+export type ClusterKeys = { readonly key: string } | { readonly prefix: string };
+
+/**
+ * A source that watches plain keys.
+ * - `{ prefix: "config/app/" }`: the key `config/app/http/port` becomes `{ http: { port } }`. Values are parsed like
+ *   those of {@link env}. Empty keys that end in a slash, which key browsers create as directories, are ignored.
+ * - `{ key: "config/app" }`: the key holds a JSON object or a YAML mapping.
+ *
+ * Keys written by one transaction arrive as one change, even if they belong to several sources of the same client.
+ *
+ * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
+ */
+export function cluster(client: Client, keys: ClusterKeys): LiveSource {
+  const isOpen = "prefix" in keys && keys.prefix !== "" && !keys.prefix.endsWith("/");
+  // Without the slash, `config/app` would also match `config/apple`.
+  if (isOpen) throw new InvalidArgumentError(`invalid prefix: expected a trailing slash, as in "${keys.prefix}/"`);
+  const location: ClusterLocation =
+    "key" in keys
+      ? { client, range: keys.key, parse: parseKey }
+      : { client, range: { prefix: keys.prefix }, parse: async (values) => parsePrefix(values, keys.prefix) };
+  return {
+    kind: "live",
+    name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
+    clusterId: () => client.clusterId,
+    lastError: () => connectionError(client),
+    watch: ({ onState, onError }) => new ClusterFeed([location], ([state]) => onState(state!), onError),
+    location,
+  };
+}
+
+type OnStates = (states: readonly SourceState[]) => Promise<void>;
+type OnError = (error: unknown) => void;
+
+/** Live sources whose states are delivered together. */
+export interface SourceGroup {
+  /** Positions in the list of sources. */
+  readonly indexes: readonly number[];
+  readonly watch: (onStates: OnStates, onError: OnError) => LiveFeed;
+}
+
+/** Groups the plain-key sources by client. Every other live source is a group of its own. */
+export function watchSources(sources: readonly ConfigSource[]): readonly SourceGroup[] {
+  const locations = sources.map((source) => (source.kind === "live" ? source.location : undefined));
+  return sources.flatMap((source, index): SourceGroup[] => {
+    if (source.kind !== "live") return [];
+    const client = source.location?.client;
+    if (client === undefined) {
+      return [{ indexes: [index], watch: (on, onError) => source.watch({ onState: (state) => on([state]), onError }) }];
+    }
+    const indexes = [...locations.keys()].filter((at) => locations[at]?.client === client);
+    const group = indexes.map((at) => locations[at]!);
+    return indexes[0] === index ? [{ indexes, watch: (on, onError) => new ClusterFeed(group, on, onError) }] : [];
+  });
+}
+
+/**
+ * Watches ranges of one client. A single range is rebuilt from its events, with one state per revision. The watches of
+ * several ranges are not ordered with respect to each other, so their events only trigger a read of all ranges at one
+ * revision.
+ */
+class ClusterFeed implements LiveFeed {
+  readonly #locations: readonly ClusterLocation[];
+  readonly #onStates: OnStates;
+  readonly #values = new Map<string, Uint8Array>();
+  readonly #watches: readonly ListWatch<Uint8Array>[];
+  readonly #closing = new AbortController();
+  readonly #startMs = monotonicMs();
+  #reading: Promise<unknown> = Promise.resolve();
+  /** Revision of the last delivered states. */
+  #revision: bigint | undefined;
+
+  constructor(locations: readonly ClusterLocation[], onStates: OnStates, onError: OnError) {
+    this.#locations = locations;
+    this.#onStates = onStates;
+    const onBatch = (batch: WatchBatch<Uint8Array>) =>
+      locations.length === 1 ? this.#apply(batch) : this.#read(batch);
+    this.#watches = locations.map(
+      ({ client, range }) => new ListWatch(client, { range, codec: bytes, onBatch, onError, onEnd: () => undefined }),
+    );
+  }
+
+  staleForMs(): number {
+    if (this.#revision === undefined) return monotonicMs() - this.#startMs;
+    return Math.max(...this.#watches.map((watch) => watch.staleForMs()));
+  }
+
+  async close(): Promise<void> {
+    const closed = this.#watches.map((watch) => watch.close().then(() => watch.done));
+    this.#closing.abort();
+    await Promise.all(closed);
+  }
+
+  async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
+    if (batch.isFullState) this.#values.clear();
+    const isOneState = batch.kind !== "delta";
+    for (const [index, event] of batch.events.entries()) {
+      if (event.type === "delete") this.#values.delete(event.key);
+      else this.#values.set(event.key, event.kv.value);
+      const next = batch.events[index + 1];
+      if (!isOneState && next?.modRevision !== event.modRevision)
+        await this.#deliver([this.#values], event.modRevision);
+    }
+    if (isOneState) await this.#deliver([this.#values], batch.revision);
+  }
+
+  /** A failed read fails the watch that triggered it, which then restarts and triggers another. */
+  #read({ kind, revision }: WatchBatch<Uint8Array>): Promise<void> {
+    const reading = this.#reading.then(async () => {
+      if (kind === "delta" && revision <= (this.#revision ?? 0n)) return;
+      const reads = this.#locations.map(({ range }) => op.list(range, { codec: bytes }));
+      const txn = this.#locations[0]!.client.txn().then(...reads);
+      const result = await txn.commit({ signal: this.#closing.signal });
+      const values = result.responses.map(({ items }) => new Map(items.map(({ key, value }) => [key, value])));
+      await this.#deliver(values, result.revision);
+    });
+    this.#reading = reading.catch(() => undefined);
+    return reading;
+  }
+
+  async #deliver(values: readonly ReadonlyMap<string, Uint8Array>[], revision: bigint): Promise<void> {
+    if (this.#closing.signal.aborted) return;
+    this.#revision = revision;
+    const states = await Promise.all(this.#locations.map(({ parse }, index) => parse(values[index]!)));
+    await this.#onStates(states.map((state) => ({ ...state, revision })));
+  }
+}
+
+async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<SourceState, "revision">> {
+  const [value] = values.values();
+  if (value === undefined) return { tree: {}, problems: [] };
+  try {
+    return { ...(await parseDocument(textOf(value) ?? "")), problems: [] };
+  } catch (error) {
+    return { tree: {}, problems: [{ path: [], message: reasonOf(error) }] };
+  }
+}
+
+function parsePrefix(values: ReadonlyMap<string, Uint8Array>, prefix: string): Omit<SourceState, "revision"> {
+  const entries: [Path, string][] = [];
+  const problems: SourceProblem[] = [];
+  for (const [key, value] of values) {
+    // Skip the directory markers that key browsers create.
+    if (value.length === 0 && key.endsWith("/")) continue;
+    const path = key.slice(prefix.length).split("/");
+    const text = textOf(value);
+    if (text === undefined) problems.push({ path, message: "expected UTF-8 text" });
+    else entries.push([path, text]);
+  }
+  // Sort by key, so that the reported conflict does not depend on the write order.
+  entries.sort(([a], [b]) => (a.join("/") < b.join("/") ? -1 : 1));
+  const built = treeOf(entries);
+  return { ...built, problems: [...problems, ...built.problems] };
+}
+
+const decoder = new TextDecoder("utf-8", { fatal: true });
+
+function textOf(value: Uint8Array): string | undefined {
+  try {
+    return decoder.decode(value);
+  } catch {
+    // Not UTF-8; the caller reports it.
+    return undefined;
+  }
+}

@@ -1,0 +1,145 @@
+// Turns a publisher's values into the values of a release: encrypted, validated, and compared with another release.
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import type { ConfigIssue } from "./config-error.ts";
+import type { ConfigDifference } from "./config-options.ts";
+import type { SourceProblem } from "./config-sources.ts";
+import {
+  type ConfigTree,
+  differingPaths,
+  findPaths,
+  isTree,
+  maskSecrets,
+  mergeTrees,
+  PathPatterns,
+  pathText,
+  valueAt,
+  withValueAt,
+} from "./config-tree.ts";
+import { checkJsonSchema } from "./release-schema.ts";
+import { encryptedPaths, type Keyring, keyIdAt, unmask } from "./release-secrets.ts";
+import { listIds } from "./release-status.ts";
+import { type Snapshot, schemasInUse } from "./release-store.ts";
+
+/** A transaction holds up to three copies of this size, and etcd limits a request to 1.5 MiB. */
+const maxReleaseBytes = 256 * 1024;
+
+export interface Draft {
+  /** The values to store. */
+  readonly values: ConfigTree;
+  /** Why they cannot be stored, even by force. */
+  readonly problems: readonly ConfigIssue[];
+  /** Why applications would reject them. */
+  readonly objections: readonly ConfigIssue[];
+}
+
+const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ path: pathText(path), message });
+
+/** Returns a copy of `values`, and rejects anything that JSON would change. */
+export function copyValues(values: ConfigTree): ConfigTree {
+  if (!isTree(values)) throw new InvalidArgumentError("invalid values: expected a plain object");
+  const copy = mergeTrees([values]);
+  const isJson = (value: unknown): boolean =>
+    value === null ||
+    isTree(value) ||
+    Array.isArray(value) ||
+    Number.isFinite(value) ||
+    /^(string|boolean)$/.test(typeof value);
+  const [path] = findPaths(copy, (value) => !isJson(value));
+  if (path !== undefined) throw new InvalidArgumentError(`invalid value at ${pathText(path)}: expected a JSON value`);
+  return JSON.parse(JSON.stringify(copy)) as ConfigTree;
+}
+
+/** Returns the paths to mask: those that are encrypted in `trees`, and those that an application or `extra` declares. */
+export function secretsOf(
+  { schemas }: Snapshot,
+  trees: readonly ConfigTree[],
+  extra: readonly string[] = [],
+): PathPatterns {
+  const declared = [...schemas.values()].flatMap(({ value }) => value?.secrets ?? []);
+  return new PathPatterns([...trees.flatMap(encryptedPaths), ...declared, ...extra]);
+}
+
+/** Drafts new values on top of the stable release. */
+export async function draftValues(
+  keyring: Keyring,
+  snapshot: Snapshot,
+  values: ConfigTree,
+  secrets: readonly string[] = [],
+): Promise<Draft> {
+  const base = snapshot.current.stable?.values ?? {};
+  const hidden = secretsOf(snapshot, [base, values], secrets);
+  const unmasked = unmask(values, hidden, base);
+  // An application without keys could not read an encrypted value, so its secrets are only masked.
+  const declared = [...schemasInUse(snapshot).keys()]
+    .map((hash) => snapshot.schemas.get(hash)?.value)
+    .flatMap((requirements) => (requirements?.keyIds.length ? requirements.secrets : []));
+  const encrypted = new PathPatterns([...encryptedPaths(base), ...declared, ...secrets]);
+  const draft = await draftOf(keyring, snapshot, unmasked.tree, encrypted, hidden);
+  return { ...draft, problems: [...unmasked.problems.map(issueOf), ...draft.problems] };
+}
+
+/** Drafts the values of an existing release. Its secrets move to the first key, if they can be decrypted. */
+export const draftStored = (keyring: Keyring, snapshot: Snapshot, values: ConfigTree): Promise<Draft> =>
+  draftOf(keyring, snapshot, values, new PathPatterns([]), secretsOf(snapshot, [values]));
+
+async function draftOf(
+  keyring: Keyring,
+  snapshot: Snapshot,
+  values: ConfigTree,
+  encrypted: PathPatterns,
+  hidden: PathPatterns,
+): Promise<Draft> {
+  const result = await keyring.encrypt(values, encrypted, snapshot.current.stable?.values ?? {});
+  const problems = result.problems.map(issueOf);
+  const size = Buffer.byteLength(JSON.stringify(result.stored));
+  if (size > maxReleaseBytes) {
+    problems.push({ path: "", message: `the release has ${size} bytes, but the limit is ${maxReleaseBytes}` });
+  }
+  return {
+    values: result.stored,
+    problems,
+    objections: await objectionsTo(snapshot, result.stored, result.tree, hidden),
+  };
+}
+
+/** Returns why applications would reject `stored`. In `plain`, as many of its secrets as possible are decrypted. */
+export async function objectionsTo(
+  snapshot: Snapshot,
+  stored: ConfigTree,
+  plain: ConfigTree,
+  hidden: PathPatterns,
+): Promise<readonly ConfigIssue[]> {
+  const issues: ConfigIssue[] = [];
+  for (const [hash, ids] of schemasInUse(snapshot)) {
+    const requirements = snapshot.schemas.get(hash)?.value;
+    const source = ids.length === 0 ? "the last registered schema" : `the schema of ${listIds(ids)}`;
+    if (requirements === undefined) {
+      issues.push({ path: "", message: "the schema is missing or malformed; restart the instance", source });
+      continue;
+    }
+    for (const path of encryptedPaths(stored)) {
+      const keyId = keyIdAt(stored, path);
+      if (requirements.keyIds.includes(keyId)) continue;
+      const holder = ids.length === 0 ? "the last instance that ran" : listIds(ids);
+      issues.push({ path: pathText(path), message: `key ${keyId} is not in the \`keys\` of ${holder}` });
+    }
+    const problems = await checkJsonSchema(requirements, plain, encryptedPaths(plain), hidden);
+    issues.push(...problems.map((problem) => ({ ...issueOf(problem), source })));
+  }
+  return issues;
+}
+
+/** Compares stored values. A secret differs if its value or its key has changed. */
+export function differencesOf(
+  before: ConfigTree,
+  after: ConfigTree,
+  secrets: PathPatterns,
+): readonly ConfigDifference[] {
+  const flatten = (tree: ConfigTree): ConfigTree =>
+    encryptedPaths(tree).reduce((flat, path) => withValueAt(flat, path, valueAt(tree, [...path, "$jwe"])), tree);
+  return differingPaths(flatten(before), flatten(after)).map((path) => ({
+    path: pathText(path),
+    before: maskSecrets(valueAt(before, path), secrets, path),
+    after: maskSecrets(valueAt(after, path), secrets, path),
+  }));
+}

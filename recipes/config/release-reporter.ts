@@ -1,0 +1,338 @@
+// Maintains an instance's report: its schema, the release that it runs, and its verdict on a rollout.
+//
+// The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
+// therefore never passes, although its earlier report lasts until its lease expires.
+import { createHash, randomBytes } from "node:crypto";
+import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
+import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import { reasonOf, SessionLostError } from "../errors.ts";
+import { Condition } from "../internal/condition.ts";
+import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
+import {
+  anySignal,
+  cleanupTimeoutMs,
+  isRetryable,
+  raceAbort,
+  retryDelayMs,
+  timeoutSignal,
+} from "../internal/waiting.ts";
+import { type HealthCheck, HealthProbe } from "../registry/health-probe.ts";
+import type { Session } from "../session/session.ts";
+import type { Sessions } from "../session/session-source.ts";
+import type { SourceOutcome } from "./config-sources.ts";
+import {
+  type Current,
+  emptyCurrent,
+  type ReleaseKeys,
+  type Report,
+  type Requirements,
+  releaseFor,
+} from "./release-layout.ts";
+import { exportJsonSchema, pathsSetBy } from "./release-schema.ts";
+
+export interface Identity {
+  readonly id: string;
+  readonly labels: Report["labels"];
+  readonly keyIds: readonly string[];
+  readonly check: HealthCheck | undefined;
+  readonly jsonSchema: object | undefined;
+}
+
+const maxReasonLength = 1000;
+const maxRetryDelayMs = 10_000;
+/** Reports are delayed by up to this much per instance, so that they do not compete with the release's delivery. */
+const spreadMsPerInstance = 2;
+const maxSpreadMs = 5000;
+
+export class Reporter {
+  readonly #client: Client;
+  readonly #keys: ReleaseKeys;
+  readonly #sessions: Sessions;
+  readonly #identity: Identity;
+  /** Unique, because processes may share an ID, and a restarted one may find its predecessor's key. */
+  readonly #key: string;
+  readonly #probe: HealthProbe | undefined;
+  readonly #stopping = new AbortController();
+  readonly #changed = new Condition();
+  /** The latest state received, which may not have been validated yet. */
+  #received = emptyCurrent;
+  /** The state that `#outcome` is about. */
+  #current = emptyCurrent;
+  #outcome: SourceOutcome | undefined;
+  #rejected: Report["rejected"];
+  #isHealthy: boolean;
+  #isProbing = false;
+  #reportedUnhealthy: string | undefined;
+  /** The bake of the version in effect: first its time elapses, then a health check must pass. */
+  #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: NodeJS.Timeout } | undefined;
+  /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
+  #failure: { readonly version: number; readonly reason: string } | undefined;
+  #isDirty = false;
+  #written: { readonly revision: bigint; readonly schema: string; readonly session: Session } | undefined;
+  /** Resolves after the first attempt to write. */
+  #registered: Promise<void> | undefined;
+  #running: Promise<void> | undefined;
+  readonly #warnings = new Set<string>();
+
+  constructor(client: Client, keys: ReleaseKeys, sessions: Sessions, identity: Identity) {
+    this.#client = client;
+    this.#keys = keys;
+    this.#sessions = sessions;
+    this.#identity = identity;
+    this.#key = `${keys.instances}${identity.id}#${randomBytes(6).toString("hex")}`;
+    const { check } = identity;
+    this.#isHealthy = check === undefined;
+    const run: HealthCheck["run"] = (context) => this.#runCheck(context);
+    this.#probe = check && new HealthProbe({ ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
+  }
+
+  receive(current: Current): void {
+    this.#received = current;
+  }
+
+  /** Records the outcome of a validation. Resolves once the instance has registered, or has failed to. */
+  async report(outcome: SourceOutcome): Promise<void> {
+    if (this.#stopping.signal.aborted) return;
+    this.#outcome = outcome;
+    const target = releaseFor(this.#received, this.#identity.id)?.version ?? 0;
+    // A validation that another source triggered may still have used the previous state.
+    if (outcome.latest.release?.version === target) this.#current = this.#received;
+    const version = outcome.latest.release?.version;
+    const isRejected = outcome.error !== undefined && version !== undefined && version !== this.#version;
+    this.#rejected = isRejected ? { version, reason: this.#shorten(outcome.error.message) } : undefined;
+    if (isRejected) this.#fail(version, `rejected it: ${this.#rejected?.reason}`);
+    // An application that fails to start is not a running instance.
+    if (outcome.applied === undefined && this.#running === undefined) return;
+    this.#startBake();
+    this.#touch();
+    this.#registered ??= new Promise((resolve) => {
+      this.#running = this.#run(resolve);
+    });
+    await this.#registered;
+    if (this.#isProbing) return;
+    this.#isProbing = true;
+    // Deferred, so that the check can use the result of `loadConfig`.
+    setImmediate(() => this.#stopping.signal.aborted || this.#probe?.start()).unref();
+  }
+
+  /** Stops without a write. */
+  stop(): void {
+    this.#stopping.abort();
+    this.#probe?.close();
+    clearTimeout(this.#bake?.timer);
+  }
+
+  /** Stops and deletes the report. Waits at most 3 s and never rejects; the report expires with its session. */
+  async close(): Promise<void> {
+    if (this.#stopping.signal.aborted) return;
+    this.stop();
+    await this.#running;
+    const { id } = this.#identity;
+    const { canary } = this.#received;
+    const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
+    if (this.#running !== undefined && canary?.instances.includes(id)) {
+      ops.push(op.put(this.#keys.departures(canary.release.version) + id, ""));
+    }
+    if (ops.length === 0) return;
+    const limit = timeoutSignal(cleanupTimeoutMs);
+    const closing = this.#commitClose(ops);
+    await raceAbort(closing, limit.signal).catch(() => undefined);
+    limit.dispose();
+  }
+
+  /** The session may be shared and outlive this report, so the delete is retried until the session ends. */
+  async #commitClose(ops: readonly Op<unknown>[]): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await this.#client
+          .txn()
+          .then(...ops)
+          .commit();
+        return;
+      } catch (error) {
+        if (!isRetryable(error) || this.#written === undefined || this.#written.session.lost !== undefined) return;
+        await sleep(retryDelayMs(attempt), undefined, { ref: false });
+      }
+    }
+  }
+
+  get #version(): number {
+    return this.#outcome?.applied?.release?.version ?? 0;
+  }
+
+  #shorten(text: string): string {
+    return (this.#outcome?.redact(text) ?? text).slice(0, maxReasonLength);
+  }
+
+  #touch(): void {
+    this.#isDirty = true;
+    this.#changed.notifyAll();
+  }
+
+  #fail(version: number, reason: string): void {
+    if (this.#current.rollout?.version !== version) return;
+    this.#failure = { version, reason: `${this.#identity.id} ${reason}` };
+  }
+
+  // --- health ---
+
+  #startBake(): void {
+    const version = this.#version;
+    const { rollout } = this.#current;
+    // A manual promotion cuts the bake time short.
+    const isCutShort = this.#bake?.phase === "timing" && !rollout?.bakeTimeMs;
+    if (this.#bake?.version === version && !isCutShort) return;
+    clearTimeout(this.#bake?.timer);
+    const elapsed = this.#probe === undefined ? "done" : "checking";
+    if (rollout?.version !== version) this.#bake = { version, phase: "done" };
+    else if (rollout.bakeTimeMs === 0) this.#bake = { version, phase: elapsed };
+    else {
+      const onElapsed = (): void => {
+        this.#bake = { version, phase: elapsed };
+        this.#touch();
+      };
+      const timer = setTimeout(onElapsed, Math.min(rollout.bakeTimeMs, maxTimerMs)).unref();
+      this.#bake = { version, phase: "timing", timer };
+    }
+  }
+
+  async #runCheck(context: { readonly signal: AbortSignal }): Promise<unknown> {
+    const bake = this.#bake;
+    // The probe does not announce failures before the first success, but they belong in the report.
+    if (!this.#isHealthy && this.#unhealthy !== this.#reportedUnhealthy) this.#touch();
+    const result = await this.#identity.check?.run(context);
+    if (result !== false && !context.signal.aborted && bake?.phase === "checking") {
+      bake.phase = "done";
+      this.#touch();
+    }
+    return result;
+  }
+
+  #onHealth(isHealthy: boolean): void {
+    // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
+    const isFailure = this.#isHealthy && !isHealthy;
+    this.#isHealthy = isHealthy;
+    if (isFailure) this.#fail(this.#version, `turned unhealthy: ${this.#unhealthy}`);
+    this.#touch();
+  }
+
+  get #unhealthy(): string | undefined {
+    if (this.#isHealthy) return undefined;
+    return this.#shorten(reasonOf(this.#probe?.failure ?? "the health check has not passed yet"));
+  }
+
+  // --- writing ---
+
+  async #run(onAttempt: () => void): Promise<void> {
+    const { signal } = this.#stopping;
+    for (let attempt = 1; !signal.aborted; ) {
+      let session: Session | undefined;
+      try {
+        session = await this.#sessions.get(signal);
+        await this.#write(session);
+        attempt = 1;
+        onAttempt();
+        await this.#untilChanged(session);
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) break;
+        // A fixed session cannot be replaced.
+        const isFinal = session === undefined && error instanceof SessionLostError;
+        if (!isRetryable(error) && session?.lost === undefined) {
+          this.#warn(`failed to write ${this.#key}: ${reasonOf(error)}; publishers do not see this instance`);
+          onAttempt();
+        }
+        if (isFinal) break;
+        await sleep(retryDelayMs(attempt++, maxRetryDelayMs), signal, { ref: false });
+      }
+    }
+    onAttempt();
+  }
+
+  async #untilChanged(session: Session): Promise<void> {
+    const scope = anySignal(this.#stopping.signal, session.signal);
+    try {
+      await this.#changed.until(
+        () => this.#isDirty,
+        scope.signal,
+        () => undefined,
+      );
+      const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
+      if (this.#failure === undefined) await sleep((spreadMs * (1 + Math.random())) / 2, scope.signal, { ref: false });
+    } finally {
+      scope.stop();
+    }
+  }
+
+  async #write(session: Session): Promise<void> {
+    const scope = anySignal(this.#stopping.signal, session.signal);
+    try {
+      // The compare keeps a delayed request from overwriting a newer report. If it fails, the key may have been deleted
+      // along with the schema, which is then written too.
+      for (let known = this.#written?.session === session ? this.#written : undefined, at = known?.revision ?? 0n; ; ) {
+        this.#isDirty = false;
+        const failure = this.#failure;
+        const { text, hasSchema } = this.#requirements();
+        const schema = createHash("sha256").update(text).digest("hex").slice(0, 32);
+        const ops = [
+          op.put(this.#key, this.#encode(schema, hasSchema), { leaseId: session.id }),
+          ...this.#failureOps(),
+        ];
+        if (schema !== known?.schema) ops.push(op.put(this.#keys.schemas + schema, text));
+        const txn = this.#client.txn().if(compare(this.#key).modRevision("==", at));
+        const result = await txn
+          .then(...ops)
+          .else(op.keys(this.#key))
+          .commit({ signal: scope.signal });
+        if (result.succeeded) {
+          this.#written = { revision: result.revision, schema, session };
+          if (this.#failure === failure) this.#failure = undefined;
+          return;
+        }
+        known = undefined;
+        at = result.responses[0][0]?.modRevision ?? 0n;
+      }
+    } catch (error) {
+      throwIfNoLease(session, error);
+      throw error;
+    } finally {
+      scope.stop();
+    }
+  }
+
+  #failureOps(): Op<unknown>[] {
+    if (this.#failure === undefined) return [];
+    const key = this.#keys.failure(this.#failure.version);
+    return [this.#client.txn().if(compare(key).missing()).then(op.put(key, this.#failure.reason)).asOp()];
+  }
+
+  #encode(schema: string, hasSchema: boolean): string {
+    const { id, labels } = this.#identity;
+    const phase = this.#bake?.phase;
+    // An unhealthy instance has no passing check to wait for.
+    const isBaked =
+      phase === "done" || (phase === "checking" && !this.#isHealthy && this.#probe?.failure !== undefined);
+    this.#reportedUnhealthy = this.#unhealthy;
+    const state = { version: this.#version, isBaked, rejected: this.#rejected, unhealthy: this.#unhealthy };
+    return JSON.stringify({ id, labels, schema, hasSchema, ...state } satisfies Report);
+  }
+
+  #requirements(): { readonly text: string; readonly hasSchema: boolean } {
+    const { schema, below, above, secrets } = this.#outcome!;
+    let { jsonSchema } = this.#identity;
+    try {
+      jsonSchema ??= exportJsonSchema(schema);
+    } catch (error) {
+      this.#warn(`failed to export a JSON Schema: ${reasonOf(error)}; pass \`jsonSchema\` to have releases validated`);
+    }
+    const { keyIds } = this.#identity;
+    const requirements = { jsonSchema, below: pathsSetBy(below), above: pathsSetBy(above), secrets, keyIds };
+    return { text: JSON.stringify(requirements satisfies Requirements), hasSchema: jsonSchema !== undefined };
+  }
+
+  /** Warns once per kind of failure. */
+  #warn(message: string): void {
+    const kind = message.slice(0, message.indexOf(":"));
+    if (!this.#warnings.has(kind)) this.#outcome?.warn(message);
+    this.#warnings.add(kind);
+  }
+}

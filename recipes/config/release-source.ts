@@ -1,0 +1,126 @@
+// The source that follows releases.
+import { hostname } from "node:os";
+import { type Client, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { connectionError } from "../internal/waiting.ts";
+import type { HealthCheck } from "../registry/health-probe.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
+import type { FollowOptions, LiveFeed, LiveSource, SourceState } from "./config-sources.ts";
+import { type ConfigTree, isTree } from "./config-tree.ts";
+import { type Current, codecs, emptyCurrent, format, ReleaseKeys, releaseFor } from "./release-layout.ts";
+import { Reporter } from "./release-reporter.ts";
+import { encryptedPaths, Keyring } from "./release-secrets.ts";
+import type { ConfigKeys } from "./release-types.ts";
+
+/** Options of {@link releases}. */
+export interface ReleaseSourceOptions {
+  /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
+  readonly instance?: string | undefined;
+  /** Labels by which canaries can be selected, such as `{ zone: "a" }`. Default: none. */
+  readonly labels?: { readonly [name: string]: string } | undefined;
+  /** Keys that decrypt secrets. A release with a secret that they cannot decrypt is rejected. Default: none. */
+  readonly keys?: ConfigKeys | undefined;
+  /**
+   * A periodic health check. A rollout waits until it passes with the new release, and is rolled back if the instance
+   * turns unhealthy. The first check runs once the instance has registered. Default: none.
+   */
+  readonly check?: HealthCheck | undefined;
+  /**
+   * The JSON Schema (2020-12) that publishers validate releases against. Default: exported from the `schema` of
+   * `loadConfig`, if it implements Standard JSON Schema.
+   */
+  readonly jsonSchema?: object | undefined;
+  /** If `false`, the instance writes nothing: publishers do not see it, and it is never a canary. Default: `true`. */
+  readonly report?: boolean | undefined;
+  /** The session of the instance's report. Default: the client's shared session. */
+  readonly session?: SessionInit | undefined;
+}
+
+/**
+ * A source that follows the releases that {@link ConfigReleases} publishes under `name`. It has no values until the
+ * first release. The instance registers its schema, and reports whether it has applied each release.
+ *
+ * Its role needs read permission on `<name>/current`, and read and write permission on `<name>/reports/`.
+ *
+ * @throws {InvalidArgumentError} The name or an option is invalid.
+ *
+ * @example
+ * const config = await loadConfig({ schema, sources: [defaults({ port: 8080 }), releases(client, "releases/shop")] });
+ */
+export function releases(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveSource {
+  checkOptions(options, ["instance", "labels", "keys", "check", "jsonSchema", "report", "session"], "releases");
+  const { instance: id = `${hostname()}-${process.pid}`, labels = {}, check, jsonSchema, report = true } = options;
+  if (typeof id !== "string" || id === "")
+    throw new InvalidArgumentError("invalid instance: expected a non-empty string");
+  if (!isTree(labels) || Object.values(labels).some((value) => typeof value !== "string")) {
+    throw new InvalidArgumentError("invalid labels: expected an object of strings");
+  }
+  const sessions = sessionsOf(client, options.session);
+  const keys = new ReleaseKeys(name);
+  const keyring = new Keyring(name, options.keys);
+
+  const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<SourceState> => {
+    const secrets = encryptedPaths(values);
+    const state = { tree: values, problems: [], revision, release: { name, version }, cached: { version, values } };
+    if (secrets.length === 0) return state;
+    const { tree, locked, problems } = await keyring.decrypt(values);
+    return { ...state, tree, secrets, problems: [...locked, ...problems] };
+  };
+
+  const stateOf = async (current: Current, revision: bigint): Promise<SourceState> => {
+    const stable = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
+    const own = report ? releaseFor(current, id) : current.stable;
+    if (own === undefined || own === current.stable) return stable;
+    // A canary is not cached: it may have been rolled back by the time the cache is used.
+    return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable };
+  };
+
+  const watch = ({ onState, onError }: FollowOptions): LiveFeed => {
+    const identity = { id, labels, keyIds: keyring.ids, check, jsonSchema };
+    const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
+    let waitingSinceMs: number | undefined = monotonicMs();
+    const onBatch = async ({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> => {
+      waitingSinceMs = undefined;
+      // Only the latest state matters. An earlier one may hold a canary that has since been rolled back.
+      const last = events.at(-1);
+      if (last === undefined && !isFullState) return;
+      const current =
+        last === undefined || last.type === "delete" ? emptyCurrent : (last.kv.value as Current | undefined);
+      if (current === undefined) {
+        const message = `${keys.current} is not in the format ${format}`;
+        return onState({ tree: {}, problems: [{ path: [], message }], revision });
+      }
+      const state = await stateOf(current, revision);
+      reporter?.receive(current);
+      await onState(state);
+    };
+    const listWatch = new ListWatch(client, {
+      range: keys.current,
+      codec: codecs.current,
+      onBatch,
+      onError,
+      onEnd: () => reporter?.stop(),
+    });
+    return {
+      staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : monotonicMs() - waitingSinceMs),
+      report: async (outcome) => reporter?.report(outcome),
+      async close() {
+        await listWatch.close();
+        await listWatch.done;
+        await reporter?.close();
+      },
+    };
+  };
+
+  return {
+    kind: "live",
+    name: `releases ${name}`,
+    clusterId: () => client.clusterId,
+    lastError: () => connectionError(client),
+    watch,
+    restore: ({ version, values }, revision) => decode(Number(version), isTree(values) ? values : {}, revision),
+    reserved: { client, prefix: keys.prefix },
+  };
+}

@@ -1,0 +1,311 @@
+// Tests of publishing releases and of their rollout.
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { z } from "zod";
+import {
+  ConfigReleases,
+  cluster,
+  listConfigs,
+  loadConfig,
+  openSession,
+  releases,
+  sharedSession,
+} from "../../recipes/index.ts";
+import type { ClientOptions } from "../../sdk/index.ts";
+import { waitFor } from "../support/wait.ts";
+import { assertFails, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
+import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
+
+const dir = mkdtempSync(join(tmpdir(), "quorate-releases-"));
+after(() => rmSync(dir, { recursive: true, force: true }));
+
+/** Client options that run `hook` before each transaction that writes. */
+const beforeWrite = (hook: () => unknown): Partial<ClientOptions> => ({
+  middleware: [
+    async function* (call, options) {
+      const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
+      if (success.some(({ request }) => request?.$case === "requestPut")) await hook();
+      return yield* call.next(call.request, options);
+    },
+  ],
+});
+
+eachTarget((world) => {
+  async function setUp() {
+    const client = await world.connect();
+    const name = `${world.prefix()}shop`;
+    return { client, name, shop: new ConfigReleases(client, name, { author: "ci" }) };
+  }
+  const versions = async (shop: ConfigReleases) => (await shop.history()).map((r) => `${r.version} ${r.state}`);
+
+  test("a release replaces all values and is recorded in the history", async () => {
+    const { client, name, shop } = await setUp();
+    await using config = await startInstance(client, name, "a");
+    assert.deepEqual([config.current, config.releases, await shop.get()], [{ n: 0 }, { [name]: 0 }, undefined]);
+    await shop.publish({ n: 1, breaks: "nobody" }, { message: "first" });
+    assert.deepEqual(await shop.diff({ n: 2 }), {
+      baseVersion: 1,
+      differences: [
+        { path: "n", before: 1, after: 2 },
+        { path: "breaks", before: "nobody", after: undefined },
+      ],
+      issues: [],
+    });
+    assert.deepEqual(await shop.publish({ n: 2 }, { wait: true }), {
+      outcome: "released",
+      version: 2,
+      stableVersion: 2,
+    });
+    assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 2 }]);
+    assert.equal((await shop.publish({ n: 2 }, { wait: true })).outcome, "unchanged");
+    const { time, ...first } = (await shop.get({ version: 1 }))!;
+    const values = { n: 1, breaks: "nobody" };
+    assert.deepEqual(first, { version: 1, author: "ci", message: "first", state: "released", values, secrets: [] });
+    assert(Date.parse(time) > 0);
+    assert.equal((await shop.status()).summary, "version 2 is stable and runs on 1 of 1 instances");
+    await client.kv.put(`${name}-other/current`, "not a configuration");
+    const listed = await listConfigs(client, { prefix: name });
+    assert.deepEqual(
+      listed.map((entry) => [entry.name, entry.stable?.version]),
+      [[name, 2]],
+    );
+    await config.close();
+    assert.deepEqual((await shop.status()).instances, []);
+    await assertFails(shop.publish({ n: Number.NaN }), "INVALID_ARGUMENT", /invalid value at n/);
+    await assertFails(shop.publish({ text: "x".repeat(300_000) }), "CONFIG_INVALID", /the limit is 262144/);
+    const sources = [cluster(client, { prefix: `${name}/` }), releases(client, name)];
+    await assertFails(loadConfig({ schema: z.object({}), sources }), "INVALID_ARGUMENT", /covers the keys/);
+  });
+
+  test("rollbacks go back step by step, and retention keeps what a rollback needs", async () => {
+    const { client, name, shop } = await setUp();
+    await using config = await startInstance(client, name, "a");
+    await assertFails(shop.rollback(), "CONFLICT", /no earlier release/);
+    for (const n of [1, 2, 3]) await shop.publish({ n });
+    const reason = "too slow";
+    const result = await shop.rollback({ message: reason, wait: true });
+    assert.deepEqual([result, config.current.n], [{ outcome: "rolledBack", version: 3, stableVersion: 4, reason }, 2]);
+    await assertFails(shop.rollback({ version: 3 }), "CONFLICT", /no longer the newest/);
+    await shop.rollback({ wait: true });
+    assert.deepEqual([config.current.n, (await shop.get())?.restores], [1, 1]);
+    await assertFails(shop.rollback({ to: 3 }), "CONFLICT", /itself rolled back \(too slow\)/);
+    await shop.publish({ n: 6 }, { maxHistory: 2 });
+    for (const n of [7, 8, 9]) {
+      await shop.publish({ n }, { canary: { percent: 1 } });
+      await shop.rollback();
+    }
+    assert.deepEqual(await versions(shop), ["9 rolledBack", "8 rolledBack", "6 released", "5 released"]);
+    assert.equal((await keysBelow(client, `${name}/releases/`)).length, 4);
+    await shop.rollback({ wait: true });
+    assert.equal(config.current.n, 1);
+  });
+
+  test("concurrent publishers conflict, and a lost response publishes once", async () => {
+    const { name, shop } = await setUp();
+    let interfere: (() => unknown) | undefined;
+    const once = () => {
+      const action = interfere;
+      interfere = undefined;
+      return action?.();
+    };
+    await using proxied = await connectThroughProxy(world, { ...lenientLiveness, ...beforeWrite(once) });
+    const other = new ConfigReleases(proxied.client, name);
+    interfere = () => shop.publish({ n: 1 });
+    await assertFails(other.publish({ n: 2 }), "CONFLICT", /expected version 0, but ci published version 1/);
+    await assertFails(other.publish({ n: 2 }, { baseVersion: 0 }), "CONFLICT", /expected version 0/);
+    interfere = () => proxied.proxy.cutNext("toClient");
+    assert.equal((await other.publish({ n: 2 })).outcome, "released");
+    interfere = () => proxied.proxy.cutNext("toClient");
+    assert.equal((await other.rollback()).outcome, "rolledBack");
+    assert.deepEqual(await versions(shop), ["3 released", "2 rolledBack", "1 released"]);
+  });
+
+  test("a canary reaches only the selected instances until it is promoted", async () => {
+    const { client, name, shop } = await setUp();
+    await assertFails(shop.publish({ n: 1 }, { canary: { percent: 50 } }), "CONFLICT", /none of the 0 running/);
+    await using a = await startInstance(client, name, "a", { labels: { zone: "x" } });
+    await using b = await startInstance(client, name, "b");
+    await using _c = await startInstance(client, name, "c");
+    await assertFails(shop.publish({ n: 1 }, { canary: { labels: { zone: "y" } } }), "CONFLICT", /none of the 3/);
+    await assertFails(shop.publish({ n: 1 }, { canary: { instances: ["a", "z"] } }), "CONFLICT", /not running: z/);
+    await shop.publish({ n: 1 }, { canary: { percent: 34 } });
+    assert.equal((await shop.status()).instances.filter(({ isCanary }) => isCanary).length, 2);
+    await shop.rollback({ wait: true });
+    assert.equal(
+      (await shop.publish({ n: 2 }, { canary: { labels: { zone: "x" } }, bakeTime: "1h" })).outcome,
+      "canary",
+    );
+    await assertFails(shop.publish({ n: 3 }), "CONFLICT", /canary of version 2 by ci is in progress/);
+    await using late = await startInstance(client, name, "late", { labels: { zone: "x" } });
+    const { summary } = await waitForStatus(shop, ({ instances }) => instances[0]?.state === "baking");
+    assert.equal(summary, "the canary of version 2 is in progress: waiting for a");
+    assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 0, 0]);
+    await assertFails(shop.promote({ version: 1 }), "CONFLICT", /no canary of version 1/);
+    assert.equal((await shop.promote({ wait: true })).outcome, "released");
+    assert.deepEqual([a.current.n, b.current.n, late.current.n], [2, 2, 2]);
+  });
+
+  test("a rejected canary is rolled back, even after the instance has gone", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    const a = await startInstance(client, name, "a");
+    await using _b = await startInstance(client, name, "b");
+    await using rest = await startInstance(client, name, "rest");
+    rest.on("change", () => assert.fail("the canary reached another instance"));
+    await shop.publish({ n: 2, breaks: "a" }, { canary: { instances: ["a", "b"] }, bakeTime: 0 });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "rejected");
+    await a.close();
+    // A canary that restarts uses the stable release instead of failing to start.
+    const restarted = await startInstance(client, name, "a");
+    assert.deepEqual([restarted.current.n, restarted.rejected?.error.issues[0]?.path], [1, "breaks"]);
+    await restarted.close();
+    assert.match((await shop.status()).summary, /has failed and must be rolled back: a rejected it: breaks: does not/);
+    await assertFails(shop.promote(), "CONFLICT", /a rejected it/);
+    const { outcome, version, stableVersion } = await new ConfigReleases(client, name).finish();
+    assert.deepEqual([outcome, version, stableVersion], ["rolledBack", 2, 1]);
+    assert.equal((await shop.finish()).outcome, "unchanged");
+  });
+
+  test("a failure that is reported during promotion prevents it", async () => {
+    const { client, name, shop } = await setUp();
+    let isHealthy = true;
+    const check = { run: () => isHealthy, interval: 5, timeout: "1m", failureThreshold: 1 } as const;
+    await using _a = await startInstance(client, name, "a", { check });
+    await shop.publish({ n: 1 }, { canary: { percent: 100 }, bakeTime: 0 });
+    await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "passed");
+    const slow = await world.connect(
+      beforeWrite(async () => {
+        isHealthy = false;
+        await waitForStatus(shop, ({ rollout }) => rollout?.verdict === "failed");
+      }),
+    );
+    const { outcome, reason, stableVersion } = await new ConfigReleases(slow, name).finish();
+    assert.deepEqual(
+      [outcome, reason, stableVersion],
+      ["rolledBack", "a turned unhealthy: health check returned false", 0],
+    );
+  });
+
+  test("a release that makes an instance unhealthy is rolled back, and one that heals it is not", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    let n = 1;
+    const check = { run: () => n !== 2, interval: 5, timeout: "1m" } as const;
+    await using config = await startInstance(client, name, "a", { check });
+    config.on("change", (next) => {
+      n = next.n;
+    });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
+    const result = await shop.publish({ n: 2 }, { wait: true });
+    assert.deepEqual([result.outcome, result.stableVersion, (await shop.get())?.values], ["rolledBack", 3, { n: 1 }]);
+    await shop.publish({ n: 2 });
+    await waitForStatus(shop, ({ instances: [a] }) => a?.state === "unhealthy" && a.version === 4);
+    const fix = await shop.publish({ n: 5 }, { canary: { percent: 1 }, bakeTime: 0, wait: true });
+    assert.equal(fix.outcome, "released");
+  });
+
+  test("a canary that crashes fails the release, and one that shuts down does not", async () => {
+    const { client, name, shop } = await setUp();
+    await using session = await openSession(client);
+    await using _crashing = await startInstance(client, name, "crashing", { session });
+    await using _a = await startInstance(client, name, "a");
+    await shop.publish({ n: 1 }, { canary: { instances: ["crashing"] }, bakeTime: "1h" });
+    await session.close();
+    assert.equal((await shop.finish()).reason, "crashing disappeared without shutting down");
+    for (const [n, instances, expected] of [
+      [2, ["leaving"], "rolledBack"],
+      [3, ["leaving", "a"], "released"],
+    ] as const) {
+      // Its check never ends, so it cannot pass before it leaves.
+      const check = { run: () => new Promise(() => undefined), timeout: "1h" } as const;
+      const leaving = await startInstance(client, name, "leaving", { check });
+      await shop.publish({ n }, { canary: { instances }, bakeTime: 0 });
+      await waitFor("the canary is applied", () => leaving.current.n === n);
+      await leaving.close();
+      assert.equal((await shop.finish()).outcome, expected);
+    }
+  });
+
+  test("a canary that does not report is neither promoted nor kept after the timeout", async () => {
+    const { client, name, shop } = await setUp();
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using _a = await startInstance(client, name, "a");
+    await using _b = await startInstance(proxied.client, name, "b", { session: { ttl: "5m" } });
+    proxied.proxy.blackhole();
+    await shop.publish({ n: 1 }, { canary: { percent: 100 }, bakeTime: 0 });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
+    await assertFails(shop.promote(), "CONFLICT", /has not been applied by b/);
+    const { outcome, reason } = await shop.finish({ timeout: 100 });
+    assert.deepEqual([outcome, reason?.startsWith("timed out")], ["rolledBack", true]);
+    proxied.proxy.heal();
+  });
+
+  test("a publisher that is killed before any of its writes leaves a rollout that finish() completes", async () => {
+    const { client, name, shop } = await setUp();
+    await using a = await startInstance(client, name, "a");
+    await using b = await startInstance(client, name, "b");
+    const cases = [
+      { writes: 1, breaks: "", stage: "canary", outcome: "released" },
+      { writes: 2, breaks: "", stage: "all", outcome: "released" },
+      { writes: 1, breaks: "a", stage: "canary", outcome: "rolledBack" },
+      { writes: 2, breaks: "b", stage: "all", outcome: "rolledBack" },
+    ];
+    for (const [index, { writes, breaks, stage, outcome }] of cases.entries()) {
+      let count = 0;
+      const killed = new AbortController();
+      const doomed = await world.connect(
+        beforeWrite(() => {
+          if (count++ < writes) return;
+          killed.abort();
+          throw new Error("killed");
+        }),
+      );
+      const options = { canary: { instances: ["a"] }, bakeTime: 0, wait: true, signal: killed.signal };
+      await assert.rejects(new ConfigReleases(doomed, name).publish({ n: index + 1, breaks }, options));
+      assert.equal((await shop.status()).rollout?.stage, stage);
+      const results = await Promise.all([shop.finish(), shop.finish()]);
+      assert(
+        results.some((result) => result.outcome === outcome),
+        JSON.stringify(results),
+      );
+      await waitFor("both run the stable release", () => [a, b].every((c) => c.current.n === Math.min(index + 1, 2)));
+    }
+    assert.deepEqual(await versions(shop), ["5 released", "4 rolledBack", "3 rolledBack", "2 released", "1 released"]);
+  });
+
+  test("the lastGood file holds the stable release, not a canary", async () => {
+    const { name, shop } = await setUp();
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const lastGood = join(dir, `${world.target.name}.json`);
+    await shop.publish({ n: 1 });
+    const first = await startWith(schemaFor("a"), proxied.client, name, { instance: "a" }, { lastGood });
+    await shop.publish({ n: 2 }, { canary: { percent: 100 } });
+    await waitFor("the canary is applied", () => first.current.n === 2);
+    await first.close();
+    await proxied.proxy.refuse();
+    await shop.rollback();
+    await shop.publish({ n: 3 });
+    await using config = await startWith(schemaFor("a"), proxied.client, name, {}, { lastGood, timeout: 1 });
+    assert.deepEqual([config.origin.kind, config.current.n, config.releases[name]], ["lastGood", 1, 1]);
+    await proxied.proxy.accept();
+    await waitForStatus(shop, ({ instances }) => instances[0]?.version === 3);
+  });
+
+  test("a report is restored after its session is lost, and does not wake other instances", async () => {
+    const { name, shop } = await setUp();
+    const client = await world.connect();
+    await using _a = await startInstance(client, name, "a");
+    assert.deepEqual(
+      client.inspect().watches.map(({ keys }) => keys),
+      [`${name}/current`],
+    );
+    const reports = async () => (await client.kv.list({ prefix: `${name}/reports/instances/` })).items;
+    const { leaseId } = (await reports())[0]!;
+    await (await sharedSession(client)).close();
+    await waitFor("a new report", async () => (await reports()).some((report) => report.leaseId !== leaseId));
+    assert.equal((await shop.status()).instances.length, 1);
+  });
+});
