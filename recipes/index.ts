@@ -109,9 +109,18 @@ export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
 export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
 export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
-export type { DeadLetter, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
-export { QueueItem } from "./queue/item.ts";
-export { type AddOptions, Queue, type QueueInspection, type QueueOptions } from "./queue/queue.ts";
+export type { DeadLetter, DeadLetterListOptions, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
+export { type FailOptions, QueueItem } from "./queue/item.ts";
+export type { QueueKeyLayout } from "./queue/layout.ts";
+export type { AddResult } from "./queue/producer.ts";
+export {
+  type AddAllOptions,
+  type AddOptions,
+  type CancelResult,
+  Queue,
+  type QueueInspection,
+  type QueueOptions,
+} from "./queue/queue.ts";
 export { ProbeAllowList } from "./registry/allow-list.ts";
 export {
   Catalog,

@@ -18,6 +18,8 @@ import {
 export interface Batch<Item> {
   /** Expires when no caller is waiting any more. */
   readonly deadline: WaitDeadline;
+  /** Returns the first pending item without taking it. */
+  peek(): Item | undefined;
   /**
    * Returns the pending items in call order, up to the first one that `fits` rejects. Call it immediately before
    * sending them: from then on, a caller that times out gets `UnconfirmedError`. The result may be empty.
@@ -94,6 +96,7 @@ export class Batcher<Item, Result> {
       try {
         const results = await this.#write({
           deadline,
+          peek: () => this.#calls.values().next().value?.item,
           take: (fits) => this.#take(fits),
           putBack: () => this.#putBack(),
         });

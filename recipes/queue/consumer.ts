@@ -1,17 +1,25 @@
 // A pool of workers that process queue items.
 
 import { EventEmitter, setMaxListeners } from "node:events";
-import { ClosedError } from "../../sdk/index.ts";
+import { ClosedError, type Duration, toMs } from "../../sdk/index.ts";
+import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
-import { LockLostError, reasonOf, SessionLostError } from "../errors.ts";
+import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn } from "../internal/safe-emit.ts";
-import { retryDelayMs } from "../internal/waiting.ts";
-import type { QueueItem } from "./item.ts";
+import { keepProcessAlive, raceAbort, retryDelayMs, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import { type QueueItem, whileSessionLives } from "./item.ts";
 
 /** Options of {@link Queue.consume}. */
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
+  /**
+   * How long {@link Consumer.close} waits for handlers before it releases their items. Default: `"15s"`, which fits
+   * into the grace period of {@link gracefulShutdown}.
+   */
+  readonly gracePeriod?: Duration | undefined;
+  /** Closes the consumer when aborted. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Events of a {@link Consumer}. */
@@ -22,50 +30,92 @@ export interface ConsumerEvents<T> {
    */
   failure: [error: unknown, item: QueueItem<T>];
   /**
-   * Taking an item failed. It is retried unless the queue's fixed session was lost. Without a listener, this becomes a
-   * process warning.
+   * Taking or requeuing an item failed, or closing interrupted handlers. Failed requests are retried unless the queue's
+   * fixed session was lost. Without a listener, this becomes a process warning.
    */
   warning: [error: unknown];
+}
+
+export interface ItemSource<T> {
+  take(): Promise<QueueItem<T>>;
+  /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
+  close(): Promise<void>;
+  /** Called once the consumer has stopped. */
+  onStopped(): void;
 }
 
 /** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
 export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implements AsyncDisposable {
   /** The queue name. */
   readonly name: string;
-  readonly #take: (signal: AbortSignal) => Promise<QueueItem<T>>;
+  readonly #source: ItemSource<T>;
   readonly #body: (item: QueueItem<T>) => unknown;
-  readonly #ending = new AbortController();
-  readonly #workers: Promise<unknown>;
-  #busy = 0;
+  readonly #gracePeriodMs: number;
+  readonly #closing = new AbortController();
+  readonly #items = new Set<QueueItem<T>>();
+  /** Resolves when all workers have returned, or their items were released. */
+  readonly #stopped: Promise<void>;
+  #onStopped!: () => void;
+  #isInterrupted = false;
 
   /** @internal */
-  constructor(
-    name: string,
-    take: (signal: AbortSignal) => Promise<QueueItem<T>>,
-    body: (item: QueueItem<T>) => unknown,
-    { concurrency = 1 }: ConsumerOptions,
-  ) {
+  constructor(name: string, source: ItemSource<T>, body: (item: QueueItem<T>) => unknown, options: ConsumerOptions) {
     super();
+    checkOptions(options, ["concurrency", "gracePeriod", "signal"], "consume");
+    const { concurrency = 1, gracePeriod = "15s", signal } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new RangeError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
     }
+    this.#gracePeriodMs = toMs(gracePeriod, "gracePeriod");
     // Every worker adds a listener to this signal.
-    setMaxListeners(0, this.#ending.signal);
+    setMaxListeners(0, this.#closing.signal);
     this.name = name;
-    this.#take = take;
+    this.#source = source;
     this.#body = body;
-    this.#workers = Promise.all(Array.from({ length: concurrency }, () => this.#work()));
+    const onAbort = (): void => void this.close();
+    this.#stopped = new Promise<void>((resolve) => {
+      this.#onStopped = resolve;
+    }).then(() => {
+      signal?.removeEventListener("abort", onAbort);
+      source.onStopped();
+    });
+    if (signal?.aborted) onAbort();
+    else signal?.addEventListener("abort", onAbort, { once: true });
+    const workers = Array.from({ length: concurrency }, () => this.#work());
+    void Promise.all(workers)
+      .then(() => source.close())
+      .then(this.#onStopped);
   }
 
   /** Number of items currently being processed. */
   get inFlight(): number {
-    return this.#busy;
+    return this.#items.size;
   }
 
-  /** Stops taking items and waits for those in flight. Idempotent. */
-  async close(): Promise<void> {
-    this.#ending.abort();
-    await this.#workers;
+  /**
+   * Stops taking items and waits for the handlers in flight. Idempotent.
+   *
+   * If `timeout` (default: `gracePeriod`) elapses or `signal` aborts first, the signals of the unfinished items abort
+   * and the items are released for immediate redelivery, without counting an attempt. The call then waits up to 3 s for
+   * the release, but not for the handlers, and resolves.
+   */
+  async close(options: WaitOptions = {}): Promise<void> {
+    checkOptions(options, callOptionNames, "close");
+    const { signal, timeout = this.#gracePeriodMs } = options;
+    const deadline = new WaitDeadline(`the handlers of queue ${this.name}`, { signal, timeout });
+    this.#closing.abort();
+    void this.#source.close();
+    const hasStopped = (limit: AbortSignal): Promise<boolean> =>
+      keepProcessAlive(raceAbort(this.#stopped, limit)).then(
+        () => true,
+        () => false,
+      );
+    if (!(await hasStopped(deadline.signal))) {
+      void this.#interrupt();
+      await hasStopped(deadline.cleanupSignal);
+      this.#onStopped();
+    }
+    deadline.dispose();
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -73,43 +123,71 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     await this.close();
   }
 
+  async #interrupt(): Promise<void> {
+    if (this.#isInterrupted) return;
+    this.#isInterrupted = true;
+    const items = [...this.#items];
+    const unfinished = items.filter(({ isSettled }) => !isSettled).map(({ id }) => id);
+    // Start releasing first, so that a handler cannot react to its signal by failing the item.
+    const releasing = items.map((item) => item.abandon());
+    const reason = new ClosedError(`consumer of queue ${this.name} is closed`);
+    for (const item of items) item.abort(reason);
+    if (unfinished.length > 0) {
+      const text = `${reason.message}: releasing the unfinished items ${unfinished.join(", ")}`;
+      emitOrWarn(this, "warning", [new ClosedError(text)], text);
+    }
+    await Promise.all([...releasing, this.#source.close()]);
+    this.#onStopped();
+  }
+
   async #work(): Promise<void> {
-    const { signal } = this.#ending;
+    const { signal } = this.#closing;
     for (let attempt = 1; !signal.aborted; ) {
       let item: QueueItem<T>;
       try {
-        item = await this.#take(signal);
+        item = await this.#source.take();
         attempt = 1;
       } catch (error) {
         // The consumer, queue or client was closed.
         if (signal.aborted || error instanceof ClosedError) return;
-        const isEnd = error instanceof SessionLostError;
         emitOrWarn(this, "warning", [error], `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
         // The queue was given a fixed session, which cannot be replaced.
-        if (isEnd) return;
-        await sleep(retryDelayMs(attempt++ + 3), signal, { ref: false });
+        if (error instanceof SessionLostError) return;
+        await sleep(retryDelayMs(attempt++ + 3), signal);
         continue;
       }
-      this.#busy += 1;
+      if (signal.aborted) return item.abandon();
+      this.#items.add(item);
       await this.#handle(item);
-      this.#busy -= 1;
+      this.#items.delete(item);
     }
   }
 
   async #handle(item: QueueItem<T>): Promise<void> {
     try {
       await this.#body(item);
-      if (!item.isSettled) await item.done();
+      if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
     } catch (error) {
-      emitOrWarn(
-        this,
-        "failure",
-        [error, item],
-        `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`,
-      );
-      if (item.isSettled || error instanceof LockLostError) return;
-      // If this also fails, the claim is already gone or expires with the session, and the item is redelivered.
-      await item.fail(error).catch(() => undefined);
+      if (this.#isInterrupted) return;
+      const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
+      emitOrWarn(this, "failure", [error, item], text);
+      await this.#fail(item, error);
+    }
+  }
+
+  /** Retries even permanent errors, such as a full store, because the item stays claimed while the session lives. */
+  async #fail(item: QueueItem<T>, reason: unknown): Promise<void> {
+    for (let attempt = 1; !item.isSettled; attempt++) {
+      try {
+        await item.fail(reason, whileSessionLives);
+      } catch (error) {
+        // The claim is gone, so the item is redelivered.
+        if (item.isSettled) return;
+        const text = `failed to requeue item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
+        emitOrWarn(this, "warning", [error], text);
+        await sleep(retryDelayMs(attempt + 3, 10_000), this.#closing.signal);
+        if (this.#closing.signal.aborted) return;
+      }
     }
   }
 }

@@ -1,10 +1,13 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { bytes, type Client, type Codec, compare, op } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
+import { bytes, type Client, type Codec, op } from "../../sdk/index.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
-import { dueAtOnce, type QueueLayout } from "./layout.ts";
+import { noResponseError, retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import type { QueueContext } from "./context.ts";
+import { dueImmediately, type ItemRecord } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+import { removeItem, type StoredItem } from "./lookup.ts";
 
 /** An item in the {@link DeadLetterQueue}. */
 export interface DeadLetter<T> {
@@ -20,69 +23,108 @@ export interface DeadLetter<T> {
   readonly reason: string;
 }
 
-/** The dead letters of a queue, available as {@link Queue.deadLetters}. */
+/** Options of {@link DeadLetterQueue.list}. */
+export interface DeadLetterListOptions extends WaitOptions {
+  /** Maximum number of dead letters, a positive integer. Default: 100. */
+  readonly limit?: number | undefined;
+}
+
+export interface StoredDeadLetter {
+  readonly record: ItemRecord;
+  readonly value: Uint8Array;
+  readonly reasonKey: string;
+  readonly reason: string;
+}
+
+/** Within the server's default of 128 operations per transaction. */
+const maxReads = 100;
+
+/** Reads up to `limit` dead letters with their reasons. */
+export async function readDeadLetters(
+  client: Client,
+  { all }: Layouts,
+  limit: number,
+  signal: AbortSignal,
+): Promise<readonly StoredDeadLetter[]> {
+  const list = all.map(({ deadLetters }) => op.list({ prefix: deadLetters }, { limit, codec: bytes }));
+  const { responses } = await client
+    .txn()
+    .then(...list)
+    .commit({ signal });
+  const found = all
+    .flatMap((layout, index) =>
+      responses[index]!.items.flatMap((kv) => {
+        const record = layout.recordOf(kv);
+        return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
+      }),
+    )
+    .slice(0, limit);
+  const letters: StoredDeadLetter[] = [];
+  while (found.length > 0) {
+    const page = found.splice(0, maxReads);
+    const gets = page.map(({ reasonKey }) => op.get(reasonKey, { codec: lenientText }));
+    const reasons = (
+      await client
+        .txn()
+        .then(...gets)
+        .commit({ signal })
+    ).responses;
+    letters.push(...page.map((letter, index) => ({ ...letter, reason: reasons[index]?.value ?? "" })));
+  }
+  return letters;
+}
+
+/**
+ * The dead letters of a queue, available as {@link Queue.deadLetters}. All calls retry while the cluster is unavailable
+ * and reject with `WaitTimeoutError` after `timeout`, or with `UnconfirmedError` if a write may have been applied.
+ */
 export class DeadLetterQueue<T> {
-  readonly #client: Client;
-  readonly #layout: QueueLayout;
+  readonly #context: QueueContext;
   readonly #codec: Codec<T>;
 
   /** @internal */
-  constructor(client: Client, layout: QueueLayout, codec: Codec<T>) {
-    this.#client = client;
-    this.#layout = layout;
+  constructor(context: QueueContext, codec: Codec<T>) {
+    this.#context = context;
     this.#codec = codec;
   }
 
-  /** Lists up to `limit` dead letters (default: 100). */
-  async list(
-    options: { readonly limit?: number; readonly signal?: AbortSignal } = {},
-  ): Promise<readonly DeadLetter<T>[]> {
-    const { limit = 100, signal } = options;
-    const { items } = await this.#client.kv.list({ prefix: this.#layout.poison }, { limit, codec: bytes, signal });
+  /** Lists up to `limit` dead letters. */
+  async list(options: DeadLetterListOptions = {}): Promise<readonly DeadLetter<T>[]> {
+    const waitOptions = checkCallOptions(options, ["limit"]);
+    const { limit = 100 } = options;
+    if (!Number.isInteger(limit) || limit < 1) {
+      throw new RangeError(`invalid limit: expected a positive integer, got ${limit}`);
+    }
+    const { client, name, layouts } = this.#context;
+    const letters = await waitForCluster(`queue ${name}`, waitOptions, noResponseError(client), (deadline) =>
+      layouts.run("read", deadline, (selected) =>
+        retryRead(deadline, (signal) => readDeadLetters(client, selected, limit, signal)),
+      ),
+    );
     return Promise.all(
-      items.map(async ({ key, value }) => {
-        const { id = key, priority = 0, failures = 0 } = this.#layout.recordOf(key) ?? {};
-        const reason = await this.#client.kv.get(this.#layout.reasonKey(id), { codec: lenientText, signal });
-        return { id, value: await this.#decode(value), priority, failures, reason: reason?.value ?? "" };
+      letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
+        return { id, value: await this.#decode(value), priority, failures, reason };
       }),
     );
   }
 
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
-  retry(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<boolean> {
-    return this.#move(id, options.signal, true);
+  async retry(id: string, options: WaitOptions = {}): Promise<boolean> {
+    const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
+      const stored = await this.#context.client.kv.get(info.key, { codec: bytes, signal });
+      // If the item is gone, the transaction's condition fails.
+      if (stored === undefined) return [];
+      const reset = { ...record, failures: 0 };
+      const key = layout.delayedKey(dueImmediately, reset);
+      return [op.delete(layout.reasonKey(record)), ...layout.store(key, reset, stored.value)];
+    };
+    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, requeue)) !== undefined;
   }
 
-  /** Deletes a dead letter. Returns `false` if it does not exist. */
-  discard(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<boolean> {
-    return this.#move(id, options.signal, false);
-  }
-
-  async #move(id: string, signal: AbortSignal | undefined, isWanted: boolean): Promise<boolean> {
-    for (let attempt = 1, isUnanswered = false; ; attempt++) {
-      try {
-        const keys = await this.#client.kv.keys({ prefix: this.#layout.poison }, { signal });
-        const info = keys.find(({ key }) => this.#layout.recordOf(key)?.id === id);
-        const record = info && this.#layout.recordOf(info.key);
-        const item = info && (await this.#client.kv.get(info.key, { codec: bytes, signal }));
-        // An earlier attempt with an unknown outcome may have moved it.
-        if (item === undefined || record === undefined) return isUnanswered;
-        const fresh = this.#layout.delayedKey(dueAtOnce, { ...record, failures: 0 });
-        const moving = this.#client
-          .txn()
-          .if(compare(item.key).modRevision("==", item.modRevision))
-          .then(
-            op.delete(item.key),
-            op.delete(this.#layout.reasonKey(id)),
-            ...(isWanted ? [op.put(fresh, item.value, { codec: bytes })] : []),
-          );
-        if ((await moving.commit({ signal })).succeeded) return true;
-      } catch (error) {
-        if (signal?.aborted || !isRetryable(error)) throw error;
-        isUnanswered ||= error.outcome === "unknown";
-        await sleep(retryDelayMs(attempt), signal);
-      }
-    }
+  /** Deletes a dead letter, which frees its ID. Returns `false` if it does not exist. */
+  async discard(id: string, options: WaitOptions = {}): Promise<boolean> {
+    const forget = async ({ layout, record }: StoredItem) => layout.forget(record);
+    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) !== undefined;
   }
 
   async #decode(value: Uint8Array): Promise<T | undefined> {

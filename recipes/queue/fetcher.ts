@@ -1,43 +1,23 @@
-// Fetches items for the pending `take` calls of this process: finds the next items, claims them, and requeues items
-// whose consumer has crashed.
+// Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
+// has crashed.
 
-import {
-  bytes,
-  type Client,
-  ClientError,
-  ClosedError,
-  compare,
-  type KeyInfo,
-  type KeyRange,
-  type KeyValue,
-  type ListResult,
-  op,
-} from "../../sdk/index.ts";
+import { type Client, ClientError, ClosedError, compare, op } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { describeHolder, uniquePart } from "../internal/ownership/contenders.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
-import { connectionError, isRetryable, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
+import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
 import type { Session } from "../session/session.ts";
-import type { Sessions } from "../session/session-source.ts";
-import type { Claimed, ItemHome } from "./item.ts";
-import { dueAtOnce, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
-
-/** An item that can be claimed. */
-interface Candidate {
-  readonly kv: KeyValue<Uint8Array>;
-  readonly record: ItemRecord;
-}
-
-/** A {@link Candidate} whose value has not been read yet. */
-interface Entry {
-  readonly key: string;
-  readonly record: ItemRecord;
-}
+import type { QueueContext } from "./context.ts";
+import { type Candidate, Finder } from "./finder.ts";
+import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
+import { type Claim, QueueItem } from "./item.ts";
+import { type QueueLayout, recordText } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
 
 interface Taker {
   readonly deadline: WaitDeadline;
-  readonly resolve: (claimed: Claimed) => void;
+  readonly resolve: (claim: Claim) => void;
   readonly reject: (error: unknown) => void;
   /**
    * Set once a read found no item. Until then the taker does not time out, so `timeout: 0` still gets an available
@@ -46,56 +26,65 @@ interface Taker {
   hasSeenAll: boolean;
 }
 
-/** Maximum number of items fetched per read. */
-const maxLook = 16;
-/** Page size for skipping unrelated keys in the range of ready items. */
-const maxKeys = 500;
-/** Maximum number of delayed items examined to find the due ones with the highest priority. */
-const maxDue = 500;
+/** Maximum number of items claimed per read. */
+const maxClaims = 16;
 /** How long the watches stay open after the last taker has left. */
 const idleMs = 5000;
-/** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
-const maxSleepMs = 10_000;
 /** Maximum random delay before requeuing. All consumers see an expired claim at once, and one of them is enough. */
 const maxSweepDelayMs = 100;
 
 export class Fetcher {
-  readonly #home: ItemHome;
+  readonly #context: QueueContext;
   readonly #client: Client;
-  readonly #layout: QueueLayout;
-  readonly #sessions: Sessions;
+  readonly #isolatesSuspects: boolean;
+  readonly #finder: Finder;
+  readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
-  readonly #ending = new AbortController();
-  /** Set while the queue is being watched. */
+  /** Claims in flight, until their items are delivered or released. */
+  readonly #claiming = new Set<Promise<unknown>>();
+  /** Set while takers are being served. */
   #serving: AbortController | undefined;
+  /** The watches of {@link #serving}, and the number of layouts that they cover. */
+  #watches: { readonly layouts: number; readonly stop: () => void } | undefined;
   #idleTimer: NodeJS.Timeout | undefined;
-  #isChanged = true;
+  #sweepTimer: NodeJS.Timeout | undefined;
   #wake: (() => void) | undefined;
-  #isSweepDue = false;
-  /** Items whose claim the server rejected as invalid, as `key@modRevision`. */
-  readonly #refused = new Set<string>();
+  /** Number of items that are being claimed or are not settled yet. */
+  #held = 0;
+  #holdsSuspect = false;
+  #isChanged = true;
+  #isSweepDue = true;
+  #isClosed = false;
 
-  constructor(home: ItemHome, sessions: Sessions) {
-    this.#home = home;
-    this.#client = home.client;
-    this.#layout = home.layout;
-    this.#sessions = sessions;
+  /**
+   * With `isolatesSuspects`, a suspect waits for all held items and no item is delivered beside it. That is safe only
+   * if every taker settles its item before it takes another.
+   */
+  constructor(context: QueueContext, { isolatesSuspects }: { readonly isolatesSuspects: boolean }) {
+    this.#context = context;
+    this.#client = context.client;
+    this.#isolatesSuspects = isolatesSuspects;
+    this.#finder = new Finder(context.client);
+    this.#suspectSlot = SuspectSlot.of(context.client);
   }
 
-  /** Resolves with the next item. If `deadline` expires first, an item that is claimed afterwards is requeued. */
-  take(deadline: WaitDeadline): Promise<Claimed> {
-    if (this.#ending.signal.aborted) return Promise.reject(this.#closed());
+  /** Resolves with the next item. If `deadline` expires first, an item that is claimed afterwards is released. */
+  take(deadline: WaitDeadline): Promise<Claim> {
+    if (this.#isClosed) return Promise.reject(this.#closedError());
     if (deadline.isCanceled) return Promise.reject(deadline.error);
     return new Promise((resolve, reject) => {
       const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
-      const leave = (): void => this.#dismiss(taker, deadline.error);
+      const leave = (): void => this.#reject(taker, deadline.error);
       const onAbort = (): void => {
         if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
         // Otherwise wait for the result of the first read.
       };
       this.#takers.add(taker);
       clearTimeout(this.#idleTimer);
-      if (this.#serving === undefined) this.#start();
+      if (this.#serving === undefined) {
+        this.#serving = new AbortController();
+        void this.#run(this.#serving.signal);
+      }
       this.#notify();
       deadline.signal.addEventListener("abort", onAbort, { once: true });
       deadline.cleanupSignal.addEventListener("abort", leave, { once: true });
@@ -103,63 +92,75 @@ export class Fetcher {
     });
   }
 
-  /** Rejects all pending takers. Items that are claimed afterwards are requeued. */
-  close(): void {
-    this.#ending.abort();
+  /** Rejects all pending takers. Resolves once the items that were being claimed for them are released. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const taker of this.#takers) this.#reject(taker, this.#closedError());
+    this.#stop();
+    await Promise.allSettled(this.#claiming);
+  }
+
+  #closedError(): ClosedError {
+    return new ClosedError(`queue ${this.#context.name} is closed`);
+  }
+
+  #stop(): void {
     clearTimeout(this.#idleTimer);
     this.#serving?.abort();
-    for (const taker of this.#takers) this.#dismiss(taker, this.#closed());
+    this.#serving = undefined;
+    this.#watches?.stop();
+    this.#watches = undefined;
     this.#notify();
   }
 
-  #closed(): ClosedError {
-    return new ClosedError(`queue ${this.#home.name} is closed`);
-  }
-
-  #start(): void {
-    this.#serving = new AbortController();
-    const { signal } = this.#serving;
-    const onChange = (): void => this.#notify();
-    // Ignore unrelated keys in the range.
-    const onReady = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || changed.some(({ key }) => this.#layout.hasReadyForm(key))) this.#notify();
-    };
-    const following = follow(this.#client, this.#layout.ready, { signal, only: "put", onChange: onReady });
-    // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
-    void following.then(() => signal.aborted || this.close());
-    void follow(this.#client, { prefix: this.#layout.delayed }, { signal, only: "put", onChange });
-    const onWork = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || this.#isAbandoned(changed)) void this.#sweepSoon(signal);
-    };
-    void follow(this.#client, { prefix: this.#layout.work }, { signal, only: "delete", onChange: onWork });
-    void this.#run(signal);
+  #reject(taker: Taker, error: unknown): void {
+    if (this.#remove(taker)) taker.reject(error);
   }
 
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
-  #restSoon(): void {
-    clearTimeout(this.#idleTimer);
-    if (this.#takers.size > 0) return;
-    this.#idleTimer = setTimeout(() => {
-      this.#serving?.abort();
-      this.#serving = undefined;
-      this.#notify();
-    }, idleMs).unref();
+  #remove(taker: Taker): boolean {
+    if (!this.#takers.delete(taker)) return false;
+    if (this.#takers.size === 0) this.#idleTimer = setTimeout(() => this.#stop(), idleMs).unref();
+    return true;
   }
 
-  /**
-   * Returns whether a claim was deleted without its item. Settling deletes both, so this means that a session expired.
-   */
-  #isAbandoned(changed: readonly ChangedKey[]): boolean {
-    const { claimed, claims } = this.#layout;
-    const settled = new Set(
-      changed.filter(({ key }) => key.startsWith(claimed)).map(({ key }) => key.slice(claimed.length)),
-    );
-    return changed.some(({ key }) => key.startsWith(claims) && !settled.has(key.slice(claims.length)));
-  }
-
-  #notify(): void {
+  readonly #notify = (): void => {
     this.#isChanged = true;
     this.#wake?.();
+  };
+
+  // --- watches ---
+
+  #watch({ own, all }: Layouts): void {
+    if (this.#watches?.layouts === all.length) return;
+    this.#watches?.stop();
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#watches = { layouts: all.length, stop: () => controller.abort() };
+    // Claims may have expired while nothing was watched.
+    this.#isSweepDue = true;
+    // Ignore unrelated keys in the range.
+    const onReady = (changed: readonly ChangedKey[] | undefined): void => {
+      if (changed === undefined || changed.some(({ key }) => own.hasReadyForm(key))) this.#notify();
+    };
+    const watching = follow(this.#client, own.ready, { signal, only: "put", onChange: onReady });
+    // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
+    void watching.then(() => (signal.aborted ? undefined : this.close()));
+    for (const layout of all) {
+      const onWork = (changed: readonly ChangedKey[] | undefined): void => {
+        if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
+      };
+      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: this.#notify });
+      void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
+    }
+  }
+
+  #sweepSoon(): void {
+    this.#sweepTimer ??= setTimeout(() => {
+      this.#sweepTimer = undefined;
+      this.#isSweepDue = true;
+      this.#notify();
+    }, Math.random() * maxSweepDelayMs).unref();
   }
 
   // --- delivery ---
@@ -173,39 +174,29 @@ export class Fetcher {
         attempt = 1;
       } catch (error) {
         if (signal.aborted) return;
-        if (!isRetryable(error)) for (const taker of this.#takers) this.#dismiss(taker, error);
+        if (!isRetryable(error)) for (const taker of this.#takers) this.#reject(taker, error);
         sleepMs = retryDelayMs(attempt++);
       }
       await this.#untilChanged(sleepMs, signal);
     }
   }
 
-  #dismiss(taker: Taker, error: unknown): void {
-    if (!this.#takers.delete(taker)) return;
-    taker.reject(error);
-    this.#restSoon();
-  }
-
   /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
-    const deadline = new WaitDeadline(this.#home.name, { signal: serving });
+    const { name, sessions, layouts } = this.#context;
+    const deadline = new WaitDeadline(`queue ${name}`, { signal: serving });
     try {
-      const session = await this.#sessions.get(deadline.signal, deadline.onError);
       while (this.#takers.size > 0) {
+        // A lost session is replaced here; the takers do not need to know.
+        const session = await sessions.get(deadline.signal, deadline.onError);
         const present = [...this.#takers];
-        const { candidates, sleepMs } = await this.#look(deadline);
-        if (candidates.length === 0) {
-          this.#sendAway(present);
-          return sleepMs;
+        const sleepMs = await layouts.run("write", deadline, (selected) => this.#fetch(selected, session, deadline));
+        if (sleepMs === undefined) continue;
+        for (const taker of present) {
+          taker.hasSeenAll = true;
+          if (taker.deadline.signal.aborted) this.#reject(taker, taker.deadline.error);
         }
-        const claims = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, session)));
-        // Deliver the successful claims before handling any errors.
-        for (const claim of claims) if (claim.status === "fulfilled" && claim.value) this.#giveOut(claim.value);
-        // Retry immediately with a new session; the takers do not need to know.
-        if (session.lost !== undefined) return 0;
-        for (const [index, claim] of claims.entries()) {
-          if (claim.status === "rejected") this.#passOver(candidates[index]!, claim.reason);
-        }
+        return sleepMs;
       }
       return Number.POSITIVE_INFINITY;
     } finally {
@@ -213,132 +204,67 @@ export class Fetcher {
     }
   }
 
-  /** Records that the queue was empty for these takers, and rejects those whose deadline has passed. */
-  #sendAway(takers: readonly Taker[]): void {
-    for (const taker of takers) {
-      taker.hasSeenAll = true;
-      if (taker.deadline.signal.aborted) this.#dismiss(taker, taker.deadline.error);
+  /** Tries to claim an item for each taker. If there is nothing to claim, returns the milliseconds to sleep. */
+  async #fetch(layouts: Layouts, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
+    deadline.signal.throwIfAborted();
+    this.#watch(layouts);
+    if (this.#isSweepDue) await this.#sweep(layouts, deadline);
+    if (this.#isolatesSuspects && this.#holdsSuspect) return Number.POSITIVE_INFINITY;
+    const count = Math.min(maxClaims, this.#takers.size);
+    if (count === 0) return undefined;
+    const includeSuspects = this.#suspectSlot.isFree(this.#notify);
+    const { candidates, sleepMs } = await this.#finder.find({ layouts, count, includeSuspects, deadline });
+    deadline.signal.throwIfAborted();
+    if (candidates.length === 0) return sleepMs;
+    // A suspect is claimed on its own, after the items before it.
+    const suspectAt = candidates.findIndex(({ record }) => record.isSuspect);
+    if (suspectAt === 0 && !this.#suspectSlot.isFree(this.#notify)) return undefined;
+    if (suspectAt === 0 && this.#isolatesSuspects && this.#held > 0) return sleepMs;
+    const selected = suspectAt === -1 ? candidates : candidates.slice(0, Math.max(1, suspectAt));
+    const claiming = this.#claimAll(selected, layouts.own, session);
+    this.#claiming.add(claiming);
+    await claiming.finally(() => this.#claiming.delete(claiming));
+    return undefined;
+  }
+
+  async #sweep({ all }: Layouts, deadline: WaitDeadline): Promise<void> {
+    this.#isSweepDue = false;
+    const sweep = (layout: QueueLayout) =>
+      retry(deadline, (signal) => requeueAbandoned(this.#context, layout, signal), { limit: deadline.signal });
+    try {
+      await Promise.all(all.map(sweep));
+    } catch (error) {
+      this.#isSweepDue = true;
+      throw error;
     }
   }
 
-  /** Reads the next items, at most one per taker. */
-  async #look(
-    deadline: WaitDeadline,
-  ): Promise<{ readonly candidates: readonly Candidate[]; readonly sleepMs: number }> {
-    const wanted = Math.min(maxLook, this.#takers.size);
-    const look = this.#client
-      .txn()
-      .then(
-        op.list(this.#layout.ready, { limit: wanted, codec: bytes }),
-        op.keys({ prefix: this.#layout.delayed }, { limit: maxDue }),
-      );
-    const { responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-    const [first, delayed = []] = responses;
-    const [ready, { due, sleepMs }] = await Promise.all([
-      this.#ready(first, wanted, deadline),
-      this.#due(delayed, wanted, deadline),
-    ]);
-    // The sort is stable: within a priority, due delayed items come first, then ready items in key order.
-    const candidates = [...due, ...ready].sort((a, b) => a.record.priority - b.record.priority).slice(0, wanted);
-    return { candidates, sleepMs };
-  }
-
-  async #ready(
-    { items, more }: Pick<ListResult<Uint8Array>, "items" | "more"> = { items: [], more: false },
-    wanted: number,
-    deadline: WaitDeadline,
-  ): Promise<readonly Candidate[]> {
-    const found = items
-      .filter((kv) => this.#isWanted(kv))
-      .map((kv) => ({ kv, record: this.#layout.recordOfReady(kv) }));
-    const last = items.at(-1);
-    if (found.length >= wanted || !more || last === undefined) return found;
-    return [...found, ...(await this.#readyAfter(last.key, wanted - found.length, deadline))];
-  }
-
-  /** Scans for ready items after `key`, skipping unrelated keys. */
-  async #readyAfter(key: string, wanted: number, deadline: WaitDeadline): Promise<readonly Candidate[]> {
-    const found: Candidate[] = [];
-    for (let last: string | undefined = key; last !== undefined && found.length < wanted; ) {
-      const range: KeyRange = { ...this.#layout.ready, from: this.#layout.afterReady(last) };
-      const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
-        this.#client.kv.keys(range, { limit: maxKeys, signal }),
-      );
-      const entries = keys
-        .filter((info) => this.#layout.hasReadyForm(info.key) && !this.#isRejected(info))
-        .map((info) => ({ key: info.key, record: this.#layout.recordOfReady(info) }));
-      // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
-      while (entries.length > 0 && found.length < wanted) {
-        const candidates = await this.#withValues(entries.splice(0, wanted - found.length), deadline);
-        found.push(...candidates.filter(({ kv }) => this.#isWanted(kv)));
-      }
-      last = keys.length < maxKeys ? undefined : keys.at(-1)?.key;
+  async #claimAll(candidates: readonly Candidate[], layout: QueueLayout, session: Session): Promise<void> {
+    const results = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, layout, session)));
+    // Deliver the successful claims before handling any errors.
+    const claims = results.flatMap((result) => (result.status === "fulfilled" && result.value ? [result.value] : []));
+    await Promise.all(claims.map((claim) => this.#deliver(claim)));
+    if (session.lost !== undefined) return;
+    for (const [index, result] of results.entries()) {
+      if (result.status === "rejected") this.#skip(candidates[index]!, result.reason);
     }
-    return found;
-  }
-
-  #isWanted(info: KeyValue<unknown>): boolean {
-    return this.#layout.isReady(info) && !this.#isRejected(info);
-  }
-
-  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
-    if (entries.length === 0) return [];
-    const look = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytes })));
-    const { responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-    // A missing key was claimed by another consumer in the meantime.
-    return entries.flatMap(({ record }, index) => {
-      const kv = responses[index];
-      return kv === undefined ? [] : [{ kv, record }];
-    });
-  }
-
-  /** Returns the due delayed items with the highest priority, and the time until the next one is due. */
-  async #due(
-    delayed: readonly KeyInfo[],
-    wanted: number,
-    deadline: WaitDeadline,
-  ): Promise<{ readonly due: readonly Candidate[]; readonly sleepMs: number }> {
-    const nowMs = Date.now();
-    const next = delayed.map(({ key }) => this.#layout.dueMsOf(key)).find((dueMs) => dueMs > nowMs);
-    const sleepMs = next === undefined ? maxSleepMs : Math.min(maxSleepMs, next - nowMs + 1);
-    const urgent = delayed
-      .flatMap((info) => {
-        const record = this.#layout.recordOf(info.key);
-        const isDue = this.#layout.dueMsOf(info.key) <= nowMs && !this.#isRejected(info);
-        return isDue && record !== undefined ? [{ key: info.key, record }] : [];
-      })
-      .sort((a, b) => a.record.priority - b.record.priority)
-      .slice(0, wanted);
-    return { due: await this.#withValues(urgent, deadline), sleepMs };
-  }
-
-  #isRejected({ key, modRevision }: KeyInfo): boolean {
-    return this.#refused.has(`${key}@${modRevision}`);
   }
 
   /** Skips an item that can never be claimed, so that it does not block the queue. Rethrows all other errors. */
-  #passOver({ kv }: Candidate, error: unknown): void {
+  #skip({ kv }: Candidate, error: unknown): void {
     if (!(error instanceof ClientError) || error.code !== "INVALID_ARGUMENT") throw error;
-    this.#refused.add(`${kv.key}@${kv.modRevision}`);
-    process.emitWarning(`skipping item ${kv.key} of queue ${this.#home.name}: ${error.message}`, "QuorateJobWarning");
+    this.#finder.skip(kv);
+    const text = `skipping item ${kv.key} of queue ${this.#context.name}: ${error.message}`;
+    process.emitWarning(text, "QuorateJobWarning");
   }
 
   /**
    * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
    * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
    */
-  async #claim({ kv, record }: Candidate, session: Session): Promise<Claimed | undefined> {
-    const deadline = new WaitDeadline(this.#home.name, { signal: session.signal });
-    try {
-      return await this.#claimNow({ kv, record }, session, deadline);
-    } finally {
-      deadline.dispose();
-    }
-  }
-
-  async #claimNow({ kv, record }: Candidate, session: Session, deadline: WaitDeadline): Promise<Claimed | undefined> {
+  async #claim(candidate: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
+    const { kv, record } = candidate;
     const text = recordText(record);
-    const claimKey = this.#layout.claims + text;
     // Identifies the consumer, and identifies our own claim after a lost response.
     const mark = describeHolder(uniquePart(session.id));
     const claiming = this.#client
@@ -346,92 +272,54 @@ export class Fetcher {
       .if(compare(kv.key).modRevision("==", kv.modRevision))
       .then(
         op.delete(kv.key),
-        op.put(this.#layout.claimed + text, kv.value, { codec: bytes }),
-        op.put(claimKey, mark, { leaseId: session.id }),
+        ...(candidate.layout.kind === layout.kind ? [] : candidate.layout.forget(record)),
+        ...layout.store(layout.claimed + text, record, kv.value),
+        op.put(layout.claims + text, mark, { leaseId: session.id }),
       )
-      .else(op.get(claimKey));
-    const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
-    if (result.succeeded) return { record, value: kv.value, session, token: result.revision };
-    const claim = result.responses[0];
-    if (claim?.value !== mark) return undefined;
-    return { record, value: kv.value, session, token: claim.createRevision };
-  }
-
-  #giveOut(claimed: Claimed): void {
-    const [taker] = this.#takers;
-    if (taker === undefined) {
-      void this.#giveBack(claimed);
-      return;
-    }
-    this.#takers.delete(taker);
-    taker.resolve(claimed);
-    this.#restSoon();
-  }
-
-  /** Requeues an item that was claimed after its taker had left. */
-  async #giveBack({ record, value, session, token }: Claimed): Promise<void> {
-    const text = recordText(record);
-    const claimKey = this.#layout.claims + text;
-    const returning = this.#client
-      .txn()
-      .if(compare(claimKey).createRevision("==", token))
-      .then(
-        op.delete(claimKey),
-        op.delete(this.#layout.claimed + text),
-        op.put(this.#layout.delayedKey(dueAtOnce, record), value, { codec: bytes }),
-      );
-    await this.#quietly((signal) => returning.commit({ signal }), session.signal);
-  }
-
-  // --- recovery of abandoned items ---
-
-  async #sweepSoon(serving: AbortSignal): Promise<void> {
-    if (this.#isSweepDue) return;
-    this.#isSweepDue = true;
-    await sleep(Math.random() * maxSweepDelayMs, serving, { ref: false });
-    this.#isSweepDue = false;
-    await this.#quietly((signal) => this.#sweep(signal), serving);
-  }
-
-  /** Requeues claimed items whose claim has expired, or dead-letters them after `maxAttempts`. */
-  async #sweep(signal: AbortSignal): Promise<void> {
-    const { claimed, claims, poison } = this.#layout;
-    const look = this.#client.txn().then(op.keys({ prefix: claimed }), op.keys({ prefix: claims }));
-    const [items = [], owners = []] = (await look.commit({ signal })).responses;
-    const owned = new Set(owners.map(({ key }) => key.slice(claims.length)));
-    for (const { key, modRevision } of items) {
-      const text = key.slice(claimed.length);
-      const record = this.#layout.recordOf(key);
-      if (owned.has(text) || record === undefined) continue;
-      const item = await this.#client.kv.get(key, { codec: bytes, signal });
-      if (item?.modRevision !== modRevision) continue;
-      const failed = { ...record, failures: record.failures + 1 };
-      const isDeadLetter = failed.failures >= this.#home.maxAttempts;
-      const next = isDeadLetter ? poison + recordText(failed) : this.#layout.delayedKey(dueAtOnce, failed);
-      await this.#client
-        .txn()
-        .if(compare(claims + text).missing(), compare(key).modRevision("==", modRevision))
-        .then(
-          op.delete(key),
-          op.put(next, item.value, { codec: bytes }),
-          op.put(this.#layout.reasonKey(record.id), "the consumer's session expired"),
-        )
-        .commit({ signal });
+      .else(op.get(layout.claims + text));
+    const deadline = new WaitDeadline(`queue ${this.#context.name}`, { signal: session.signal });
+    const end = this.#hold(record.isSuspect, session);
+    let token: bigint | undefined;
+    try {
+      const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
+      if (result.succeeded) token = result.revision;
+      else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
+      return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
+    } finally {
+      deadline.dispose();
+      if (token === undefined) end();
     }
   }
 
-  /** Retries idempotent background work until it succeeds or fails permanently. */
-  async #quietly(work: (signal: AbortSignal) => Promise<unknown>, signal: AbortSignal): Promise<void> {
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      try {
-        await work(signal);
-        return;
-      } catch (error) {
-        // Permanent error. The takers run into the same error and report it.
-        if (!isRetryable(error)) return;
-        await sleep(retryDelayMs(attempt), signal, { ref: false });
+  /** Counts an item as held until the returned function is called or the session is lost. */
+  #hold(isSuspect: boolean, session: Session): () => void {
+    this.#held += 1;
+    if (isSuspect) {
+      this.#holdsSuspect = true;
+      this.#suspectSlot.take();
+    }
+    let isHeld = true;
+    const end = (): void => {
+      if (!isHeld) return;
+      isHeld = false;
+      session.signal.removeEventListener("abort", end);
+      this.#held -= 1;
+      if (isSuspect) {
+        this.#holdsSuspect = false;
+        this.#suspectSlot.release();
       }
-    }
+      if (this.#isolatesSuspects && this.#held === 0) this.#notify();
+    };
+    session.signal.addEventListener("abort", end);
+    return end;
+  }
+
+  /** Passes a claim to the first taker, or releases the item if all takers have left. */
+  async #deliver(claim: Claim): Promise<void> {
+    const [taker] = this.#takers;
+    if (taker === undefined) return new QueueItem(this.#context, claim, undefined).abandon();
+    this.#remove(taker);
+    taker.resolve(claim);
   }
 
   async #untilChanged(sleepMs: number, serving: AbortSignal): Promise<void> {
@@ -439,6 +327,14 @@ export class Fetcher {
     const woken = new AbortController();
     this.#wake = () => woken.abort();
     await sleep(sleepMs, woken.signal, { ref: false });
-    this.#wake = undefined;
+    if (!serving.aborted) this.#wake = undefined;
   }
+}
+
+/** Returns whether a claim was deleted without its item. Settling deletes both, so this means that a session expired. */
+function hasExpiredClaim(deleted: readonly ChangedKey[], { claimed, claims }: QueueLayout): boolean {
+  const settled = new Set(
+    deleted.filter(({ key }) => key.startsWith(claimed)).map(({ key }) => key.slice(claimed.length)),
+  );
+  return deleted.some(({ key }) => key.startsWith(claims) && !settled.has(key.slice(claims.length)));
 }

@@ -1,134 +1,172 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
-import { bytes, type Client, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
-import { LockLostError, RecipeError, reasonOf } from "../errors.ts";
-import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
+import {
+  ClientError,
+  type Compare,
+  compare,
+  createDeadlineSignal,
+  type DeadlineSignal,
+  type Op,
+  op,
+  type Txn,
+} from "../../sdk/index.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
+import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
+import {
+  anySignal,
+  noResponseError,
+  retry,
+  type WaitDeadline,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
-import { dueAtOnce, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
+import type { QueueContext } from "./context.ts";
+import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
-/** The queue settings that an item needs. */
-export interface ItemHome {
-  readonly name: string;
-  readonly client: Client;
-  readonly layout: QueueLayout;
-  /** Number of deliveries after which an item is dead-lettered. */
-  readonly maxAttempts: number;
-  /** Returns the redelivery delay in milliseconds after `failures` failures. */
-  readonly retryMs: (failures: number) => number;
-}
-
-export interface Claimed {
+export interface Claim {
   readonly record: ItemRecord;
   readonly value: Uint8Array;
+  readonly layout: QueueLayout;
   readonly session: Session;
   /** Create revision of the claim. */
   readonly token: bigint;
+  /** Reports that the item is no longer held. Idempotent. */
+  readonly end: () => void;
+}
+
+/** Options of {@link QueueItem.fail}. */
+export interface FailOptions extends WaitOptions {
+  /** Delay before the redelivery in milliseconds, from 0 to ten years. Default: the queue's backoff. */
+  readonly delayMs?: number | undefined;
 }
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
+type Settlement = "done" | "fail" | "release";
 
 /** Maximum stored length of a failure reason, in characters. */
 const maxReason = 1000;
 /** Ten years. */
-const maxDelayMs = 315_360_000_000;
+export const maxDelayMs = 315_360_000_000;
+
+/** For settling in the background: an item whose settlement timed out would stay claimed as long as the session lives. */
+export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
 
 /**
  * An item taken from a queue. Settle it with {@link done}, {@link fail} or {@link release}. Settling is rejected after
  * the session has ended, because the item may have been redelivered.
+ *
+ * All three retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
+ * `WaitTimeoutError`, `AbortError` or, if the request was sent, `UnconfirmedError`. The call can then be repeated.
  */
 export class QueueItem<T = string> implements AsyncDisposable {
-  /** The item ID, stable across deliveries. Use it as an idempotency key. */
+  /** The ID that the producer gave or received, stable across deliveries. Use it as an idempotency key. */
   readonly id: string;
   /** The decoded value. */
   readonly value: T;
   /** The item's priority; lower values are delivered first. */
   readonly priority: number;
-  /** Delivery number, starting at 1. */
+  /** Delivery number, starting at 1. Deliveries that ended with {@link release} are not counted. */
   readonly attempt: number;
   /** Fencing token for writes to external resources. Increases with every delivery of the item. */
   readonly token: bigint;
-  readonly #home: ItemHome;
-  readonly #claimed: Claimed;
+  readonly #context: QueueContext;
+  readonly #claim: Claim;
+  #signal: DeadlineSignal | undefined;
   #isSettled = false;
+  /** The settlement in flight. Never rejects. */
+  #settling: Promise<void> | undefined;
+  /** The settlements that were sent without a response. */
+  readonly #unconfirmed = new Set<Settlement>();
 
   /** @internal */
-  constructor(home: ItemHome, claimed: Claimed, value: T) {
-    this.#home = home;
-    this.#claimed = claimed;
-    this.id = claimed.record.id;
+  constructor(context: QueueContext, claim: Claim, value: T) {
+    this.#context = context;
+    this.#claim = claim;
+    this.id = claim.record.id;
     this.value = value;
-    this.priority = claimed.record.priority;
-    this.attempt = claimed.record.failures + 1;
-    this.token = claimed.token;
+    this.priority = claim.record.priority;
+    this.attempt = claim.record.failures + 1;
+    this.token = claim.token;
   }
 
   /**
-   * Aborts when the session ends and the item will be redelivered. Reading `aborted` checks the session deadline first.
+   * Aborts when the item will be redelivered: the session has ended, or the consumer was closed and its grace period
+   * has elapsed. Reading `aborted` checks the session deadline first.
    */
   get signal(): AbortSignal {
-    return this.#claimed.session.signal;
+    return this.#deadlineSignal.signal;
   }
 
-  /** True once `done`, `fail` or `release` has been called. */
+  /** True once `done`, `fail` or `release` has been called, unless that call failed and can be repeated. */
   get isSettled(): boolean {
     return this.#isSettled;
   }
 
   /**
-   * Acknowledges the item and removes it from the queue. `txn` is committed atomically with the acknowledgment, so work
-   * whose effects are all in `txn` takes effect exactly once.
+   * Acknowledges the item and removes it from the queue.
+   *
+   * @throws {LockLostError} The claim was lost; nothing was written.
+   * @throws {RecipeError} `CONFLICT` if the item is already settled.
+   */
+  done(options?: WaitOptions): Promise<void>;
+  /**
+   * Acknowledges the item atomically with `txn`, so work whose effects are all in `txn` takes effect exactly once.
    *
    * @throws {LockLostError} The claim was lost; nothing was written.
    * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
    *   claimed), or if the item is already settled.
    */
-  async done(txn: AnyTxn = this.#home.client.txn()): Promise<void> {
-    await this.#settle(txn, [op.delete(this.#home.layout.reasonKey(this.id))]);
+  done(txn: AnyTxn | undefined, options?: WaitOptions): Promise<void>;
+  async done(first?: AnyTxn | WaitOptions, second: WaitOptions = {}): Promise<void> {
+    const { client, idLeases } = this.#context;
+    const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
+    const { layout, record } = this.#claim;
+    await this.#settle("done", options, async (deadline) => {
+      if (idLeases === undefined || !record.hasCustomId) {
+        return this.#commit("done", txn.then(...layout.forget(record)), deadline);
+      }
+      // The lease may have been revoked. If a new one does not help, the error is about a lease in `txn`.
+      for (let attempt = 1; ; attempt++) {
+        const leaseId = await idLeases.current(deadline);
+        const retain = [op.delete(layout.reasonKey(record)), op.put(layout.idKey(record.id), "", { leaseId })];
+        try {
+          return await this.#commit("done", txn.then(...retain), deadline);
+        } catch (error) {
+          if (attempt > 1 || !(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+          idLeases.forget(leaseId);
+        }
+      }
+    });
   }
 
   /**
    * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `maxAttempts`.
    *
    * @param reason Stored with the item, truncated to 1000 characters.
-   * @param options `delayMs` overrides the redelivery delay, from 0 to ten years.
    * @throws {LockLostError} The claim was lost.
    */
-  async fail(reason: unknown, options: { readonly delayMs?: number } = {}): Promise<void> {
-    const { maxAttempts, retryMs } = this.#home;
+  async fail(reason: unknown, options: FailOptions = {}): Promise<void> {
+    const waitOptions = checkCallOptions(options, ["delayMs"]);
+    const { maxAttempts, retryMs } = this.#context;
     const delayMs = options.delayMs ?? retryMs(this.attempt);
     if (!(delayMs >= 0 && delayMs <= maxDelayMs)) {
       throw new RangeError(`invalid delayMs: expected a number from 0 to ${maxDelayMs}, got ${delayMs}`);
     }
-    await this.#putBack(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs));
-  }
-
-  /** @internal Dead-letters the item immediately, for failures that a redelivery cannot fix. */
-  async deadLetter(reason: unknown): Promise<void> {
-    await this.#putBack(reason, undefined);
-  }
-
-  /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
-  async #putBack(reason: unknown, dueMs: number | undefined): Promise<void> {
-    const { client, layout } = this.#home;
-    const record = { ...this.#claimed.record, failures: this.attempt };
-    const key = dueMs === undefined ? layout.poison + recordText(record) : layout.delayedKey(dueMs, record);
-    const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
-    await this.#settle(client.txn(), [
-      op.put(key, this.#claimed.value, { codec: bytes }),
-      op.put(layout.reasonKey(this.id), text.slice(0, maxReason)),
-    ]);
+    await this.#fail(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs), waitOptions);
   }
 
   /**
-   * Returns the item to the queue for immediate redelivery, without counting a failure.
+   * Returns the item to the queue for immediate redelivery, without counting an attempt.
    *
    * @throws {LockLostError} The claim was lost.
    */
-  async release(): Promise<void> {
-    const { layout } = this.#home;
-    const key = layout.delayedKey(dueAtOnce, this.#claimed.record);
-    await this.#settle(this.#home.client.txn(), [op.put(key, this.#claimed.value, { codec: bytes })]);
+  async release(options: WaitOptions = {}): Promise<void> {
+    const { layout, record, value } = this.#claim;
+    const txn = this.#context.client
+      .txn()
+      .then(...layout.store(layout.delayedKey(dueImmediately, record), record, value));
+    await this.#settle("release", options, (deadline) => this.#commit("release", txn, deadline));
   }
 
   /** Releases the item unless it is settled. */
@@ -141,58 +179,111 @@ export class QueueItem<T = string> implements AsyncDisposable {
     return compare(this.#claimKey).createRevision("==", this.token);
   }
 
+  /** @internal Dead-letters the item immediately, for failures that a redelivery cannot fix. */
+  async deadLetter(reason: unknown): Promise<void> {
+    await this.#fail(reason, undefined, whileSessionLives);
+  }
+
+  /** @internal Releases the item unless a settlement in flight succeeds. Failures become process warnings. */
+  async abandon(): Promise<void> {
+    if (this.#settling !== undefined) await this.#settling;
+    if (this.#isSettled) return;
+    await this.release(whileSessionLives).catch((error) => {
+      const text = `failed to release ${this.#subject}: ${reasonOf(error)}; it is redelivered when the session ends`;
+      process.emitWarning(text, "QuorateJobWarning");
+    });
+  }
+
+  /** @internal Aborts {@link signal}. */
+  abort(reason: Error): void {
+    this.#deadlineSignal.abort(reason);
+  }
+
+  /** Created on first use, because most handlers do not need it. */
+  get #deadlineSignal(): DeadlineSignal {
+    if (this.#signal !== undefined) return this.#signal;
+    const { signal } = this.#claim.session;
+    this.#signal = createDeadlineSignal(this.#checkSession);
+    if (!this.#isSettled || this.#settling !== undefined) signal.addEventListener("abort", this.#checkSession);
+    return this.#signal;
+  }
+
+  readonly #checkSession = (): void => {
+    const { signal } = this.#claim.session;
+    if (signal.aborted) this.#signal?.abort(signal.reason);
+  };
+
   get #claimKey(): string {
-    return this.#home.layout.claims + recordText(this.#claimed.record);
+    return this.#claim.layout.claims + recordText(this.#claim.record);
   }
 
-  async #settle(txn: AnyTxn, ops: readonly Op<unknown>[]): Promise<void> {
-    if (this.#isSettled)
-      throw new RecipeError("CONFLICT", `item ${this.id} of queue ${this.#home.name} is already settled`);
+  get #subject(): string {
+    return `item ${this.id} of queue ${this.#context.name}`;
+  }
+
+  /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
+  async #fail(reason: unknown, dueMs: number | undefined, options: WaitOptions): Promise<void> {
+    const { layout, value } = this.#claim;
+    // The process has survived this item.
+    const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
+    const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
+    const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
+    const txn = this.#context.client
+      .txn()
+      .then(...layout.store(key, record, value), op.put(layout.reasonKey(record), text.slice(0, maxReason)));
+    await this.#settle("fail", options, (deadline) => this.#commit("fail", txn, deadline));
+  }
+
+  async #settle(kind: Settlement, options: WaitOptions, work: (deadline: WaitDeadline) => Promise<void>) {
+    if (this.#isSettled) throw new RecipeError("CONFLICT", `${this.#subject} is already settled`);
     this.#isSettled = true;
-    try {
-      await this.#commit(txn, ops);
-    } catch (error) {
+    const { session, end } = this.#claim;
+    const subject = `${kind}() of ${this.#subject}`;
+    const settling = waitForCluster(subject, options, noResponseError(this.#context.client), work);
+    const onEnd = (isSettled: boolean): void => {
+      this.#settling = undefined;
+      this.#isSettled = isSettled;
+      if (!isSettled) return;
+      session.signal.removeEventListener("abort", this.#checkSession);
+      end();
+    };
+    this.#settling = settling.then(
+      () => onEnd(true),
       // Unless the claim was lost, the item is still ours and can be settled again.
-      this.#isSettled = error instanceof LockLostError;
-      throw error;
+      (error) => onEnd(error instanceof LockLostError || session.lost !== undefined),
+    );
+    await settling;
+  }
+
+  async #commit(kind: Settlement, txn: AnyTxn, deadline: WaitDeadline): Promise<void> {
+    const { session, record, layout } = this.#claim;
+    const claimed = layout.claimed + recordText(record);
+    const settling = txn.if(this.ifOwner()).then(op.delete(this.#claimKey), op.delete(claimed));
+    const attempt = async (signal: AbortSignal): Promise<"settled" | "held" | "gone"> => {
+      session.throwIfLost();
+      if ((await settling.commit({ signal })).succeeded) return "settled";
+      const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal });
+      return claim?.createRevision === this.token ? "held" : "gone";
+    };
+    const onFailure = (error: unknown): void => {
+      if (error instanceof ClientError && error.outcome === "unknown") this.#unconfirmed.add(kind);
+      if (session.lost === undefined) return;
+      if (this.#unconfirmed.size === 0) throw this.#lostError(session.lost);
+      const text = `failed to confirm ${kind}() of ${this.#subject}: session lost; the item is redelivered unless the write was applied`;
+      throw new UnconfirmedError(text, { cause: session.lost });
+    };
+    const limit = anySignal(session.signal, deadline.signal);
+    const outcome = await retry(deadline, attempt, { limit: limit.signal, onFailure }).finally(limit.stop);
+    if (outcome === "held") {
+      throw new RecipeError("CONFLICT", `failed to acknowledge ${this.#subject}: a transaction condition failed`);
     }
+    // Only this process deletes the claim while the session lives, so an unconfirmed attempt has succeeded.
+    const wasApplied = this.#unconfirmed.has(kind) && this.#unconfirmed.size === 1;
+    if (outcome === "gone" && !wasApplied) throw this.#lostError(undefined);
   }
 
-  async #commit(txn: AnyTxn, ops: readonly Op<unknown>[]): Promise<void> {
-    const { session, record } = this.#claimed;
-    const claimed = this.#home.layout.claimed + recordText(record);
-    const settling = txn.if(this.ifOwner()).then(op.delete(this.#claimKey), op.delete(claimed), ...ops);
-    let isUnanswered = false;
-    for (let attempt = 1; ; attempt++) {
-      try {
-        session.throwIfLost();
-        const { succeeded } = await settling.commit({ signal: session.signal });
-        if (succeeded) return;
-        const isOurs = await this.#isOurs(session);
-        // Only we delete the claim while the session lives, so an earlier attempt succeeded.
-        if (!isOurs && isUnanswered) return;
-        if (!isOurs) throw this.#lost(undefined);
-        throw new RecipeError(
-          "CONFLICT",
-          `failed to acknowledge item ${this.id} of queue ${this.#home.name}: a transaction condition failed`,
-        );
-      } catch (error) {
-        if (error instanceof RecipeError && error.code !== "SESSION_LOST") throw error;
-        if (session.lost !== undefined) throw this.#lost(session.lost);
-        if (!isRetryable(error)) throw error;
-        isUnanswered ||= error.outcome === "unknown";
-        await sleep(retryDelayMs(attempt), session.signal);
-      }
-    }
-  }
-
-  async #isOurs(session: Session): Promise<boolean> {
-    const [claim] = await this.#home.client.kv.keys(this.#claimKey, { signal: session.signal });
-    return claim?.createRevision === this.token;
-  }
-
-  #lost(cause: unknown): LockLostError {
+  #lostError(cause: unknown): LockLostError {
     const reason = cause === undefined ? "deleted" : "session";
-    return new LockLostError("queue item", `${this.#home.name} ${this.id}`, this.token, reason, { cause });
+    return new LockLostError("queue item", `${this.#context.name} ${this.id}`, this.token, reason, { cause });
   }
 }

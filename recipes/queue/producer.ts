@@ -1,141 +1,210 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
-import { randomUUID } from "node:crypto";
-import { bytes, type Client, compare, type Op, op } from "../../sdk/index.ts";
+import { type Compare, compare, type Op, op, toMs } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
-import { keepProcessAlive, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
-import type { Sessions } from "../session/session-source.ts";
-import { IdempotentWriter } from "../values/idempotent-writer.ts";
-import type { QueueLayout } from "./layout.ts";
+import { reasonOf, UnconfirmedError } from "../errors.ts";
+import { type Batch, Batcher } from "../internal/batcher.ts";
+import { lenientText } from "../internal/ownership/contenders.ts";
+import {
+  defaultTimeoutMs,
+  retry,
+  retryDelayMs,
+  retryRead,
+  type WaitDeadline,
+  type WaitOptions,
+} from "../internal/waiting.ts";
+import type { IdempotentWriter } from "../values/idempotent-writer.ts";
+import { connectedWriter, type QueueContext } from "./context.ts";
+import type { ItemRecord, QueueLayout } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+import { readIndex } from "./lookup.ts";
+
+/** The result of adding an item to a {@link Queue}. */
+export interface AddResult {
+  /** The given or generated item ID. Consumers see it as {@link QueueItem.id}, and {@link Queue.cancel} accepts it. */
+  readonly id: string;
+  /** `true` if nothing was added, because the ID is in use. */
+  readonly isDuplicate: boolean;
+}
 
 export interface NewItem {
+  readonly record: ItemRecord;
   readonly value: Uint8Array;
-  readonly priority: number;
   /** Due time in Unix milliseconds; `undefined` for immediate delivery. */
   readonly dueMs: number | undefined;
 }
 
-interface Waiting {
-  readonly item: NewItem;
-  readonly resolve: () => void;
-  readonly reject: (error: unknown) => void;
+/** Items of one call that fit into a transaction. They have the same priority and due time. */
+type Chunk = readonly NewItem[];
+
+/** The highest sequence number of a priority, and the revision at which it was observed. */
+interface Tail {
+  readonly number: bigint;
+  readonly revision: bigint;
 }
 
 /** Batch limits, within the server's defaults of 128 operations and 1.5 MiB per transaction. */
-const maxBatch = { items: 100, bytes: 2 ** 19 } as const;
+const maxBatch = { operations: 100, bytes: 2 ** 19 } as const;
+
+/** Returns a function that adds items to a transaction's size, and returns whether they still fit. */
+function sizeLimit(): (items: Chunk) => boolean {
+  const size = { operations: 0, bytes: 0 };
+  return (items) => {
+    const isFirst = size.operations === 0;
+    for (const { record, value } of items) {
+      size.operations += record.hasCustomId ? 2 : 1;
+      size.bytes += value.length;
+    }
+    return isFirst || (size.operations <= maxBatch.operations && size.bytes <= maxBatch.bytes);
+  };
+}
 
 export class Producer {
-  readonly #client: Client;
-  readonly #name: string;
-  readonly #layout: QueueLayout;
-  readonly #writer: IdempotentWriter;
-  readonly #waiting: Waiting[] = [];
-  /** The last sequence number of each priority, and the revision at which it was observed. */
-  readonly #last = new Map<number, { readonly number: bigint; readonly revision: bigint }>();
-  #isAdding = false;
+  readonly #context: QueueContext;
+  readonly #batcher: Batcher<Chunk, readonly AddResult[]>;
+  readonly #tails = new Map<number, Tail>();
 
-  constructor(client: Client, name: string, layout: QueueLayout, sessions: Sessions) {
-    this.#client = client;
-    this.#name = name;
-    this.#layout = layout;
-    this.#writer = new IdempotentWriter(client, sessions, name, layout.writers);
+  constructor(context: QueueContext) {
+    this.#context = context;
+    this.#batcher = new Batcher(context.client, `queue ${context.name}`, (batch) =>
+      context.layouts.run("write", batch.deadline, (layouts) => this.#writeBatch(batch, layouts)),
+    );
   }
 
-  /** Resolves once the item is stored. */
-  add(item: NewItem): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#waiting.push({ item, resolve, reject });
-      if (!this.#isAdding) void keepProcessAlive(this.#addAll());
-    });
-  }
-
-  async #addAll(): Promise<void> {
-    this.#isAdding = true;
-    while (this.#waiting.length > 0) {
-      const batch = this.#nextBatch();
-      const deadline = new WaitDeadline(this.#name, {});
-      try {
-        await this.#write(
-          batch.map(({ item }) => item),
-          deadline,
-        );
-        for (const { resolve } of batch) resolve();
-      } catch (error) {
-        for (const { reject } of batch) reject(error);
-      } finally {
-        deadline.dispose();
+  /** Resolves once all items are stored. They must have the same priority and due time. */
+  async add(items: readonly NewItem[], { signal, timeout = defaultTimeoutMs }: WaitOptions): Promise<AddResult[]> {
+    const timeoutMs = toMs(timeout, "timeout");
+    const startMs = monotonicMs();
+    const results: AddResult[] = [];
+    try {
+      while (results.length < items.length) {
+        const fits = sizeLimit();
+        let end = results.length;
+        while (end < items.length && fits([items[end]!])) end += 1;
+        const elapsedMs = results.length === 0 ? 0 : Math.floor(monotonicMs() - startMs);
+        const options = { signal, timeout: Math.max(0, timeoutMs - elapsedMs) };
+        results.push(...(await this.#batcher.add(items.slice(results.length, end), options)));
       }
+      return results;
+    } catch (error) {
+      if (results.length === 0) throw error;
+      const text = `failed to add all items to queue ${this.#context.name}: ${reasonOf(error)}`;
+      throw new UnconfirmedError(`${text}; the first ${results.length} of ${items.length} are stored`, {
+        cause: error,
+      });
     }
-    this.#isAdding = false;
   }
 
-  /** Removes the next batch: leading items with the same priority that are either all ready or all delayed. */
-  #nextBatch(): readonly Waiting[] {
-    const { priority, dueMs } = this.#waiting[0]!.item;
-    let size = 0;
-    const end = this.#waiting.findIndex(({ item }, index) => {
-      size += item.value.length;
-      const fits = index < maxBatch.items && (index === 0 || size <= maxBatch.bytes);
-      return !fits || item.priority !== priority || (item.dueMs === undefined) !== (dueMs === undefined);
-    });
-    return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
-  }
-
-  async #write(items: readonly NewItem[], deadline: WaitDeadline): Promise<void> {
-    const later = items.flatMap(({ dueMs, priority, value }) => {
-      if (dueMs === undefined) return [];
-      const record = { id: randomUUID(), priority, failures: 0 };
-      return [op.put(this.#layout.delayedKey(dueMs, record), value, { codec: bytes })];
-    });
+  /** Writes the leading chunks that have one priority and are either all ready or all delayed. */
+  async #writeBatch(batch: Batch<Chunk>, layouts: Layouts): Promise<readonly (readonly AddResult[])[]> {
+    const { deadline } = batch;
+    const first = batch.peek()?.[0];
+    if (first === undefined) return [];
+    const { priority } = first.record;
+    const isReady = first.dueMs === undefined;
+    const isSameKind = ({ record, dueMs }: NewItem) =>
+      record.priority === priority && (dueMs === undefined) === isReady;
+    const duplicates = new Set<NewItem>();
     for (let attempt = 0; ; attempt++) {
       if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
-      const isWritten =
-        later.length > 0 ? await this.#put([], later, deadline) : await this.#writeReady(items, deadline);
-      if (isWritten !== undefined) return;
+      const tail = isReady
+        ? (this.#tails.get(priority) ?? (await this.#readTail(layouts.own, priority, deadline)))
+        : undefined;
+      const writer = await connectedWriter(this.#context, layouts.own, deadline);
+      const fits = sizeLimit();
+      const chunks = batch.take((chunk) => isSameKind(chunk[0]!) && fits(chunk));
+      const candidates = chunks.flat().filter((item) => !duplicates.has(item));
+      // Of several items with one ID, the first is added.
+      const byId = new Map<string, NewItem>();
+      for (const item of candidates) if (!byId.has(item.record.id)) byId.set(item.record.id, item);
+      const { stored, conflicts } = await this.#write([...byId.values()], tail, writer, layouts, deadline);
+      if (stored !== undefined) {
+        const toResult = (item: NewItem) => ({
+          id: stored.get(item) ?? item.record.id,
+          isDuplicate: !stored.has(item),
+        });
+        return chunks.map((chunk) => chunk.map(toResult));
+      }
+      batch.putBack();
+      const checks = conflicts.map(async (id) => {
+        if (!(await this.#isInUse(id, layouts, deadline))) return;
+        for (const item of candidates) if (item.record.id === id) duplicates.add(item);
+      });
+      await Promise.all(checks);
     }
   }
 
-  async #writeReady(items: readonly NewItem[], deadline: WaitDeadline): Promise<bigint | undefined> {
-    const { priority } = items[0]!;
-    const last = this.#last.get(priority) ?? (await this.#readLast(priority, deadline));
-    const guard = this.#layout.guardOf(priority);
-    const keys = items.map((_, index) => this.#layout.readyKey(priority, last.number + BigInt(index) + 1n));
-    const puts = items.map(({ value }, index) => op.put(keys[index]!, value, { codec: bytes }));
-    // The guard shows that no item was added to this priority since the last number was read. Also check that each key
-    // is absent, in case a client does not write the guard or it was deleted.
-    const isLast = compare(guard).modRevision("<", last.revision + 1n);
-    const areFree = keys.map((key) => compare(key).missing());
-    this.#last.delete(priority);
-    const revision = await this.#put([isLast, ...areFree], [op.put(guard, ""), ...puts], deadline);
-    if (revision !== undefined) this.#last.set(priority, { number: last.number + BigInt(items.length), revision });
-    return revision;
-  }
-
-  async #readLast(priority: number, deadline: WaitDeadline) {
-    const read = async (limit: number) => {
-      const range = { prefix: this.#layout.readyOf(priority) };
-      const look = this.#client.txn().then(op.keys(range, { sort: { by: "key", order: "descending" }, limit }));
-      const { responses, revision } = await retryRead(deadline, (signal) => look.commit({ signal }));
-      const keys = responses[0] ?? [];
-      return {
-        last: keys.find(({ key }) => this.#layout.hasReadyForm(key)),
-        isAll: keys.length < limit || limit === 0,
-        revision,
-      };
-    };
-    const newest = await read(1);
-    // If the last key is unrelated, scan the whole priority.
-    const { last, revision } = newest.last !== undefined || newest.isAll ? newest : await read(0);
-    return { number: last === undefined ? -1n : this.#layout.numberOf(last.key), revision };
-  }
-
-  /** Returns the revision of the write, or `undefined` if it was not applied and must be retried. */
-  async #put(
-    conditions: Parameters<IdempotentWriter["write"]>[0]["conditions"],
-    writes: readonly Op<unknown>[],
+  /**
+   * Makes one attempt to write items, behind `tail` unless they are delayed. Returns their IDs as `stored` if it
+   * succeeded, and otherwise the custom IDs that have an index entry.
+   */
+  async #write(
+    items: readonly NewItem[],
+    tail: Tail | undefined,
+    writer: IdempotentWriter,
+    { own, all }: Layouts,
     deadline: WaitDeadline,
-  ): Promise<bigint | undefined> {
-    const result = await this.#writer.write({ conditions, writes, otherwise: [] }, deadline);
-    return result.kind === "written" ? result.revision : undefined;
+  ): Promise<{ readonly stored?: ReadonlyMap<NewItem, string>; readonly conflicts: readonly string[] }> {
+    if (items.length === 0) return { stored: new Map(), conflicts: [] };
+    const { priority } = items[0]!.record;
+    const keys = items.map(({ record, dueMs }, index) =>
+      tail === undefined ? own.delayedKey(dueMs!, record) : own.readyKey(tail.number + BigInt(index) + 1n, record),
+    );
+    const customIds = items.filter(({ record }) => record.hasCustomId).map(({ record }) => record.id);
+    const idKeys = customIds.flatMap((id) => all.map((layout) => layout.idKey(id)));
+    const conditions: Compare[] = idKeys.map((key) => compare(key).missing());
+    const writes: Op<unknown>[] = items.flatMap(({ record, value }, index) => own.store(keys[index]!, record, value));
+    const number = (tail?.number ?? 0n) + BigInt(items.length);
+    if (tail !== undefined) {
+      // No other producer has written at or behind our keys, so they are free and last.
+      conditions.push(compare(own.readyFrom(priority, tail.number + 1n)).modRevision("<", tail.revision + 1n));
+      writes.push(op.put(own.tailKey(priority), String(number)));
+      this.#tails.delete(priority);
+    }
+    const result = await writer.write({ conditions, writes, otherwise: idKeys.map((key) => op.keys(key)) }, deadline);
+    if (result.kind !== "written") {
+      const existing = new Set(result.kind === "rejected" ? result.responses.flat().map(({ key }) => key) : []);
+      return { conflicts: customIds.filter((id) => all.some((layout) => existing.has(layout.idKey(id)))) };
+    }
+    const { revision } = result;
+    if (tail !== undefined) this.#tails.set(priority, { number, revision });
+    // An untagged key does not hold the generated ID.
+    const idOf = (key: string): string => own.recordOf({ key, createRevision: revision })!.id;
+    return { stored: new Map(items.map((item, index) => [item, idOf(keys[index]!)])), conflicts: [] };
+  }
+
+  /** Returns whether a custom ID is in use. If not, deletes its stale index entries. */
+  async #isInUse(id: string, layouts: Layouts, deadline: WaitDeadline): Promise<boolean> {
+    const { client } = this.#context;
+    const found = await retryRead(deadline, (signal) => readIndex(client, layouts, id, signal));
+    if (found.some(({ isStale }) => !isStale)) return true;
+    for (const { key, modRevision } of found.map(({ entry }) => entry)) {
+      const remove = client.txn().if(compare(key).modRevision("==", modRevision)).then(op.delete(key));
+      await retry(deadline, (signal) => remove.commit({ signal }));
+    }
+    return false;
+  }
+
+  /**
+   * The server sorts a whole range to find its last key. The stored number limits that range to the items that Go
+   * clients have added since, so the cost does not depend on the backlog.
+   */
+  async #readTail(layout: QueueLayout, priority: number, deadline: WaitDeadline): Promise<Tail> {
+    const { client } = this.#context;
+    const tail = await retryRead(deadline, (signal) =>
+      client.kv.get(layout.tailKey(priority), { codec: lenientText, signal }),
+    );
+    const stored = /^\d{1,15}$/.test(tail?.value ?? "") ? BigInt(tail!.value) : -1n;
+    // If the last key is unrelated, read the whole range.
+    for (let limit = 1; ; limit = 0) {
+      const sort = { by: "key", order: "descending" } as const;
+      const read = client.txn().then(op.keys(layout.readyFrom(priority, stored + 1n), { sort, limit }));
+      const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
+      const keys = responses[0] ?? [];
+      const last = keys.find(({ key }) => layout.hasReadyForm(key));
+      if (last !== undefined) return { number: layout.numberOf(last.key), revision };
+      if (keys.length === 0 || limit === 0) return { number: stored, revision };
+    }
   }
 }

@@ -1,5 +1,6 @@
 // A work queue with at-least-once delivery. See layout.ts for the stored format.
 
+import { inspect } from "node:util";
 import {
   bytes,
   type Client,
@@ -12,12 +13,13 @@ import {
   toMs,
 } from "../../sdk/index.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   connectionError,
   noResponseError,
+  raceAbort,
   retryRead,
   type WaitDeadline,
   type WaitOptions,
@@ -25,18 +27,25 @@ import {
   waitForOthers,
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
+import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
+import type { QueueContext } from "./context.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Fetcher } from "./fetcher.ts";
-import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
-import { maxPriority, priorityDefault, QueueLayout } from "./layout.ts";
-import { Producer } from "./producer.ts";
+import { type Claim, maxDelayMs, QueueItem } from "./item.ts";
+import { defaultPriority, generateId, maxPriority, type QueueKeyLayout } from "./layout.ts";
+import { LayoutSelector, type Layouts } from "./layout-selector.ts";
+import { removeItem } from "./lookup.ts";
+import { type AddResult, Producer } from "./producer.ts";
 
 /** Options of {@link Queue}. */
 export interface QueueOptions<T> {
   /** Codec for item values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
-  /** Number of deliveries after which an item is dead-lettered. Default: 5. */
+  /**
+   * Number of deliveries after which an item is dead-lettered. If the last one ends in a crash that other items may
+   * have caused, the item gets one more delivery, in isolation. Default: 5.
+   */
   readonly maxAttempts?: number;
   /** Delay before a failed item is redelivered. Doubles with each further failure, up to 1 hour. Default: `"1s"`. */
   readonly retryDelay?: Duration;
@@ -45,15 +54,44 @@ export interface QueueOptions<T> {
    * session.
    */
   readonly session?: SessionInit | undefined;
+  /**
+   * How long a custom ID stays in use after this queue's consumers have acknowledged its item, at least 10 s. It may be
+   * kept up to 25% longer. Default: the ID is free immediately.
+   */
+  readonly idRetention?: Duration | undefined;
+  /**
+   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. Default: the layout that
+   * the queue already has, and `"prefix"` for a new queue.
+   */
+  readonly keyLayout?: QueueKeyLayout | undefined;
 }
 
 /** Options of {@link Queue.add}. */
-export interface AddOptions {
+export interface AddOptions extends WaitOptions {
+  /**
+   * A custom ID of 1 to 256 bytes. The item is not added if the ID is in use: by an item in any state, including a dead
+   * letter, or within `idRetention`. Default: a generated ID.
+   */
+  readonly id?: string | undefined;
   /** An integer from 0 to 99999; lower values are delivered first. Default: 100. */
   readonly priority?: number;
   /** Minimum time before delivery, measured by the producer's and consumers' clocks. Default: none. */
   readonly delay?: Duration;
 }
+
+/** Options of {@link Queue.addAll}. */
+export interface AddAllOptions<T> extends Omit<AddOptions, "id"> {
+  /** Returns the custom ID of a value; see {@link AddOptions.id}. Default: generated IDs. */
+  readonly id?: ((value: T, index: number) => string) | undefined;
+}
+
+/**
+ * The result of {@link Queue.cancel}.
+ * - `canceled`: the item was removed and will not be delivered.
+ * - `inFlight`: a consumer holds the item, so it was not removed.
+ * - `notFound`: the item was already acknowledged or removed, or never existed.
+ */
+export type CancelResult = "canceled" | "inFlight" | "notFound";
 
 /** Number of items in a queue, by state. */
 export interface QueueInspection {
@@ -73,6 +111,8 @@ export interface QueueInspection {
 const maxRetryDelayMs = 3_600_000;
 /** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
 const maxValueBytes = 2 ** 20;
+const maxIdBytes = 256;
+const addOptionNames = ["id", "priority", "delay"];
 
 /**
  * A distributed work queue. Each item is delivered to one consumer at a time until it is acknowledged. If a consumer
@@ -97,82 +137,104 @@ export class Queue<T = string> implements AsyncDisposable {
   readonly name: string;
   /** Items that reached `maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;
-  readonly #client: Client;
   readonly #codec: Codec<T>;
-  readonly #layout: QueueLayout;
-  readonly #home: ItemHome;
+  readonly #context: QueueContext;
   readonly #producer: Producer;
   readonly #fetcher: Fetcher;
+  readonly #consumers = new Set<Consumer<T>>();
+  #isClosed = false;
 
   /**
    * Sends no requests.
    *
-   * @throws {RangeError} `maxAttempts` is not a positive integer.
+   * @throws {RangeError} `maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
    */
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
-    checkOptions(options, ["codec", "maxAttempts", "retryDelay", "session"], "Queue");
-    const { maxAttempts = 5, retryDelay = "1s" } = options;
+    checkOptions(options, ["codec", "maxAttempts", "retryDelay", "session", "idRetention", "keyLayout"], "Queue");
+    checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");
+    const { maxAttempts = 5, retryDelay = "1s", idRetention } = options;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
       throw new RangeError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
     this.name = checkedName(name);
-    this.#client = client;
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
-    const layout = new QueueLayout(name);
-    this.#layout = layout;
     const firstMs = toMs(retryDelay, "retryDelay");
     const retryMs = (failures: number): number =>
       backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, () => 1);
-    this.#home = { name, client, layout, maxAttempts, retryMs };
     const sessions = sessionsOf(client, options.session);
-    this.#producer = new Producer(client, name, layout, sessions);
-    this.#fetcher = new Fetcher(this.#home, sessions);
-    this.deadLetters = new DeadLetterQueue(client, layout, this.#codec);
+    const layouts = new LayoutSelector(client, name, options.keyLayout);
+    const idLeases =
+      idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
+    this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
+    this.#producer = new Producer(this.#context);
+    this.#fetcher = new Fetcher(this.#context, { isolatesSuspects: false });
+    this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
 
   /**
-   * Adds an item and resolves once it is stored. The item is added exactly once, even if a response is lost. Waits
-   * indefinitely while the cluster is unavailable.
+   * Adds an item and resolves once it is stored. The item is added exactly once, even if a response is lost. Retries
+   * while the cluster is unavailable, for `timeout` (default: 30 s).
    *
    * @throws {CodecError} The codec rejected the value.
-   * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB.
-   * @throws {UnconfirmedError} The session was lost before the outcome could be determined.
+   * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB, or `id` is invalid.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added.
+   * @throws {UnconfirmedError} The wait or the session ended while the outcome was unknown. With an `id`, the call can
+   *   be repeated safely.
    */
-  add(value: T, options: AddOptions = {}): Promise<void> {
-    return this.addAll([value], options);
+  async add(value: T, options: AddOptions = {}): Promise<AddResult> {
+    checkCallOptions(options, addOptionNames);
+    const { id } = options;
+    const [result] = await this.addAll([value], { ...options, id: id === undefined ? undefined : () => id });
+    return result!;
   }
 
   /**
-   * Adds several items, up to 100 per transaction. If any value cannot be encoded, none is added. Throws like
-   * {@link add}.
+   * Adds several items in order, up to 100 per transaction, and returns a result for each. If any value or ID is
+   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error is `UnconfirmedError`.
    */
-  async addAll(values: Iterable<T>, options: AddOptions = {}): Promise<void> {
-    checkOptions(options, ["priority", "delay"], "add");
-    const { priority = priorityDefault, delay } = options;
+  async addAll(values: Iterable<T>, options: AddAllOptions<T> = {}): Promise<readonly AddResult[]> {
+    const waitOptions = checkCallOptions(options, addOptionNames);
+    const { priority = defaultPriority, delay = 0, id: idOf } = options;
     if (!Number.isInteger(priority) || priority < 0 || priority > maxPriority) {
       throw new RangeError(`invalid priority: expected an integer from 0 to ${maxPriority}, got ${priority}`);
     }
-    const dueMs = delay === undefined ? undefined : Math.round(Date.now() + toMs(delay, "delay"));
-    const items = [...values].map((value) => ({ value: this.#encode(value), priority, dueMs }));
-    await Promise.all(items.map((item) => this.#producer.add(item)));
+    if (idOf !== undefined && typeof idOf !== "function") {
+      throw new InvalidArgumentError("invalid id: addAll expects a function that returns the ID of a value");
+    }
+    const delayMs = toMs(delay, "delay");
+    if (delayMs > maxDelayMs) throw new RangeError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
+    const dueMs = delayMs === 0 ? undefined : Math.round(Date.now() + delayMs);
+    const items = [...values].map((value, index) => {
+      const id = idOf === undefined ? generateId() : checkedId(idOf(value, index));
+      const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
+      return { record, value: this.#encode(value), dueMs };
+    });
+    return this.#producer.add(items, waitOptions);
+  }
+
+  /**
+   * Removes an item that is ready, delayed or dead-lettered, and frees its ID. A custom ID is found through an index.
+   * A generated ID is found by scanning the queue's keys, which takes longer with a large backlog.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   * @throws {UnconfirmedError} The wait or the session ended while the outcome was unknown.
+   */
+  async cancel(id: string, options: WaitOptions = {}): Promise<CancelResult> {
+    const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
+    const state = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
+    if (state === undefined) return "notFound";
+    return state === "claimed" ? "inFlight" : "canceled";
   }
 
   /**
    * Takes the next item, waiting for one if the queue is empty. The caller must settle it; see {@link QueueItem}. With
    * `timeout: 0`, only an item that is already available is returned.
    *
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {WaitTimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
    * @throws {ClosedError} The queue or the client is closed.
    */
-  async take(options: WaitOptions = {}): Promise<QueueItem<T>> {
-    const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
-      for (;;) {
-        const item = await this.#open(await this.#fetcher.take(deadline));
-        if (item !== undefined) return item;
-      }
-    };
-    const subject = `an item in queue ${this.name}`;
-    return waitForOthers(subject, options, () => connectionError(this.#client), next);
+  take(options: WaitOptions = {}): Promise<QueueItem<T>> {
+    return this.#take(this.#fetcher, options);
   }
 
   /**
@@ -180,31 +242,53 @@ export class Queue<T = string> implements AsyncDisposable {
    * `body` returns and failed when it throws.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
-    checkOptions(options, ["concurrency"], "consume");
-    return new Consumer(this.name, (signal) => this.take({ signal }), body, options);
+    const fetcher = new Fetcher(this.#context, { isolatesSuspects: true });
+    if (this.#isClosed) void fetcher.close();
+    const source = {
+      take: () => this.#take(fetcher, {}),
+      close: () => fetcher.close(),
+      onStopped: () => void this.#consumers.delete(consumer),
+    };
+    const consumer: Consumer<T> = new Consumer(this.name, source, body, options);
+    this.#consumers.add(consumer);
+    return consumer;
   }
 
-  /** Returns the number of items in each state. */
+  /**
+   * Returns the number of items in each state.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
   async inspect(options: WaitOptions = {}): Promise<QueueInspection> {
-    const { ready, delayed, claimed, poison: deadLetters } = this.#layout;
-    const look = this.#client
-      .txn()
-      .then(
-        op.count(ready),
-        op.count({ prefix: delayed }),
-        op.count({ prefix: claimed }),
-        op.count({ prefix: deadLetters }),
-      );
-    const { responses } = await waitForCluster(this.name, options, noResponseError(this.#client), (deadline) =>
-      retryRead(deadline, (signal) => look.commit({ signal })),
+    const { client, layouts } = this.#context;
+    const count = async ({ own, all }: Layouts, deadline: WaitDeadline): Promise<QueueInspection> => {
+      const prefixes = all.flatMap(({ delayed, claimed, deadLetters }) => [delayed, claimed, deadLetters]);
+      const read = client.txn().then(op.count(own.ready), ...prefixes.map((prefix) => op.count({ prefix })));
+      const [ready = 0, ...counts] = (await retryRead(deadline, (signal) => read.commit({ signal }))).responses;
+      const total = (offset: number): number => all.reduce((sum, _, index) => sum + counts[3 * index + offset]!, 0);
+      return { ready, delayed: total(0), claimed: total(1), deadLetters: total(2) };
+    };
+    return waitForCluster(`queue ${this.name}`, options, noResponseError(client), (deadline) =>
+      layouts.run("read", deadline, (selected) => count(selected, deadline)),
     );
-    const [readyCount = 0, delayedCount = 0, claimedCount = 0, deadLetterCount = 0] = responses;
-    return { ready: readyCount, delayed: delayedCount, claimed: claimedCount, deadLetters: deadLetterCount };
   }
 
-  /** Stops fetching items and rejects pending {@link take} calls. Items already taken stay claimed. */
-  async close(): Promise<void> {
-    this.#fetcher.close();
+  /**
+   * Rejects pending {@link take} calls and closes this object's consumers with `options`; see {@link Consumer.close}.
+   * Items that `take` has returned stay claimed, and items can still be added. Idempotent.
+   */
+  async close(options: WaitOptions = {}): Promise<void> {
+    this.#isClosed = true;
+    const closeFetcher = async ({ signal, cleanupSignal }: WaitDeadline): Promise<void> => {
+      // A claim in flight is released in the background if the wait ends first.
+      await raceAbort(this.#fetcher.close(), cleanupSignal).catch((error) => {
+        if (!signal.aborted) throw error;
+      });
+    };
+    await Promise.all([
+      waitForCluster(`queue ${this.name}`, options, noResponseError(this.#context.client), closeFetcher),
+      ...[...this.#consumers].map((consumer) => consumer.close(options)),
+    ]);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -212,16 +296,27 @@ export class Queue<T = string> implements AsyncDisposable {
     await this.close();
   }
 
+  #take(fetcher: Fetcher, options: WaitOptions): Promise<QueueItem<T>> {
+    const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
+      for (;;) {
+        const item = await this.#decode(await fetcher.take(deadline), deadline);
+        if (item !== undefined) return item;
+      }
+    };
+    const subject = `an item in queue ${this.name}`;
+    return waitForOthers(subject, options, () => connectionError(this.#context.client), next);
+  }
+
   /** Decodes a claimed item. If decoding fails, dead-letters it and returns `undefined`. */
-  async #open(claimed: Claimed): Promise<QueueItem<T> | undefined> {
+  async #decode(claim: Claim, deadline: WaitDeadline): Promise<QueueItem<T> | undefined> {
     try {
-      return new QueueItem(this.#home, claimed, await this.#codec.decode(claimed.value));
+      return new QueueItem(this.#context, claim, await this.#codec.decode(claim.value));
     } catch (error) {
       process.emitWarning(
-        `failed to decode item ${claimed.record.id} of queue ${this.name}; moving it to the dead-letter queue: ${reasonOf(error)}`,
+        `failed to decode item ${claim.record.id} of queue ${this.name}; moving it to the dead-letter queue: ${reasonOf(error)}`,
         "QuorateJobWarning",
       );
-      await new QueueItem(this.#home, claimed, undefined).deadLetter(error);
+      await raceAbort(new QueueItem(this.#context, claim, undefined).deadLetter(error), deadline.cleanupSignal);
       return undefined;
     }
   }
@@ -233,4 +328,10 @@ export class Queue<T = string> implements AsyncDisposable {
     const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
     throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
   }
+}
+
+function checkedId(id: string): string {
+  // Lone surrogates cannot be encoded in a key.
+  if (typeof id === "string" && id !== "" && Buffer.byteLength(id) <= maxIdBytes && !/\p{Cs}/u.test(id)) return id;
+  throw new InvalidArgumentError(`invalid id: expected a string of 1 to ${maxIdBytes} bytes, got ${inspect(id)}`);
 }

@@ -1,9 +1,9 @@
-// The leases that expire topic messages. They are never renewed. Each lease is reused for a quarter of the retention
+// The leases that expire topic messages and the IDs of finished queue items. They are never renewed. Each lease is reused for a quarter of the retention
 // period, across topics, so messages are retained up to 25% longer than requested.
 
-import type { Client } from "../../sdk/index.ts";
+import { type Client, type Duration, toMs } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { raceAbort, retry, type WaitDeadline } from "../internal/waiting.ts";
+import { raceAbort, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
   readonly leaseId: bigint;
@@ -12,6 +12,15 @@ interface Opened {
 }
 
 const opened = new WeakMap<Client, Map<number, RetentionLeases>>();
+
+const minRetentionMs = 10_000;
+
+/** Converts and validates the retention period in the option `name`. */
+export function toRetentionMs(retention: Duration, name: string): number {
+  const ms = toMs(retention, name);
+  if (ms >= minRetentionMs && Number.isFinite(ms)) return ms;
+  throw new RangeError(`invalid ${name}: expected a finite duration of at least ${minRetentionMs} ms, got ${ms} ms`);
+}
 
 export class RetentionLeases {
   readonly #client: Client;
@@ -58,7 +67,12 @@ export class RetentionLeases {
   async #open(deadline: WaitDeadline): Promise<Opened> {
     const untilMs = monotonicMs() + this.#retentionMs / 4;
     const seconds = Math.ceil((this.#retentionMs * 1.25) / 1000);
-    const { id } = await retry(deadline, (signal) => this.#client.lease.grant({ ttl: `${seconds}s`, signal }));
-    return { leaseId: id, untilMs };
+    try {
+      const { id } = await retryRead(deadline, (signal) => this.#client.lease.grant({ ttl: `${seconds}s`, signal }));
+      return { leaseId: id, untilMs };
+    } catch (error) {
+      // An unconfirmed lease expires unused, and the caller's own write has not been sent.
+      throw deadline.signal.aborted ? deadline.error : error;
+    }
   }
 }

@@ -1,11 +1,35 @@
 // Reads a topic in order, without gaps within the retention period: lists the messages after its position, then
 // watches, and lists again whenever the watch may have missed events.
+// It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
 
-import { bytes, type Client, type Codec, type KeyValue, op, type Watch } from "../../sdk/index.ts";
+import {
+  bytes,
+  type Client,
+  ClosedError,
+  type Codec,
+  type Duration,
+  type KeyInfo,
+  type KeyValue,
+  op,
+  type Watch,
+} from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { isRetryable, keepProcessAlive, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
+import {
+  connectionError,
+  isRetryable,
+  keepProcessAlive,
+  noResponseError,
+  raceAbort,
+  retry,
+  retryDelayMs,
+  retryRead,
+  WaitDeadline,
+  type WaitOptions,
+  waitForCluster,
+  waitForOthers,
+} from "../internal/waiting.ts";
 
 /** Options of {@link Topic.read}. */
 export interface ReadOptions {
@@ -19,7 +43,12 @@ export interface ReadOptions {
    */
   readonly from?: "now" | "oldest";
   /** Ends the iteration when aborted. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Maximum time to wait for the start position, after which `ready` and `next` reject with `WaitTimeoutError`. Later
+   * outages only pause the reader. Default: `"30s"`.
+   */
+  readonly timeout?: Duration | undefined;
   /** Called for messages that the codec cannot decode, which are skipped. Default: a process warning. */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
 }
@@ -33,8 +62,12 @@ export interface TopicMessage<T = string> {
 
 export const messagesPrefix = (name: string): string => `${name}/messages/`;
 
-/** Page size for listing messages. */
-const maxPage = 500;
+/** Keys per list request. The server sorts all retained messages for each one, so a backlog needs large pages. */
+const maxListedKeys = 20_000;
+/** Messages per read, within the server's default of 128 operations per transaction. */
+const maxReadMessages = 100;
+/** How long a reader that stops without an explicit `timeout` tries to save its position. */
+const defaultSaveTimeoutMs = 3000;
 
 /**
  * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
@@ -47,7 +80,14 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   readonly #options: ReadOptions;
   readonly #ending = new AbortController();
   readonly #deadline: WaitDeadline;
+  /** Aborts once the reader no longer tries to save its position. */
+  readonly #closed = new AbortController();
+  /** Messages that were received but not returned yet. */
   readonly #waiting: KeyValue<Uint8Array>[] = [];
+  /** Messages that were listed but not read yet. They precede the events of the watch. */
+  #listed: KeyInfo[] = [];
+  /** The result of `next()`, which is kept for the next call if the caller stops waiting. */
+  #pending: Promise<IteratorResult<TopicMessage<T>, undefined>> | undefined;
   /**
    * The start position. Requested in the constructor, so that messages published before the first `next()` are
    * included.
@@ -61,6 +101,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   /** Position of the last message received from the server. */
   #received = 0n;
   #saved = 0n;
+  #hasSaveFailed = false;
   #saving: Promise<void> | undefined;
 
   /** @internal */
@@ -70,13 +111,17 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#codec = codec;
     this.#options = options;
     const { signal } = options;
-    this.#deadline = new WaitDeadline(name, { signal: this.#ending.signal });
-    const onAbort = (): void => this.#ending.abort();
-    if (signal?.aborted) onAbort();
-    else signal?.addEventListener("abort", onAbort, { once: true });
+    this.#deadline = new WaitDeadline(`topic ${name}`, { signal: this.#ending.signal });
+    const onAbort = (): void => void this.close();
+    signal?.addEventListener("abort", onAbort, { once: true });
     this.#ending.signal.addEventListener("abort", () => signal?.removeEventListener("abort", onAbort), { once: true });
-    this.#beginning = this.#begin();
-    this.#beginning.catch(() => undefined);
+    if (signal?.aborted) this.#ending.abort();
+    const waitOptions = { timeout: options.timeout, signal: this.#ending.signal };
+    this.#beginning = waitForCluster(`topic ${name}`, waitOptions, noResponseError(client), (deadline) =>
+      this.#begin(deadline),
+    );
+    // `ready` and `next` report the error.
+    this.#beginning.catch(() => this.#deadline.dispose());
   }
 
   /**
@@ -90,30 +135,47 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   /**
    * Returns the next message, or `done` after {@link close}. Calls must not overlap.
    *
+   * @throws {WaitTimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
+   *   usable and no message is skipped.
    * @throws {RecipeError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
    */
-  async next(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
-    try {
-      return await keepProcessAlive(this.#next());
-    } catch (error) {
-      if (!this.#ending.signal.aborted) throw error;
-      return this.return();
-    }
+  async next(options?: WaitOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {
+    this.#pending ??= this.#next().catch((error) => {
+      if (this.#ending.signal.aborted) return this.return();
+      this.#pending = undefined;
+      throw error;
+    });
+    const pending = this.#pending;
+    const getError = () => connectionError(this.#client);
+    const result = await (options === undefined
+      ? keepProcessAlive(pending)
+      : waitForOthers(`a message in topic ${this.#name}`, options, getError, ({ signal }) =>
+          raceAbort(pending, signal),
+        ));
+    this.#pending = undefined;
+    return result;
   }
 
-  /** Saves the position of a named reader and stops reading. */
+  /** Calls {@link close} when a `for await` loop ends. */
   async return(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
-    await this.#saving;
-    await this.#save();
-    this.#ending.abort();
-    this.#deadline.dispose();
-    await this.#watch?.close();
+    await this.close();
     return { done: true, value: undefined };
   }
 
-  /** Saves the position of a named reader and stops reading. Idempotent. */
-  async close(): Promise<void> {
-    await this.return();
+  /**
+   * Stops reading and saves the position of a named reader. If `timeout` (default: 3 s) elapses or `signal` aborts
+   * first, it emits a process warning and resolves; the next reader then receives some messages again. Idempotent.
+   */
+  async close(options: WaitOptions = {}): Promise<void> {
+    const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
+    await waitForCluster(`topic ${this.#name}`, waitOptions, noResponseError(this.#client), async ({ signal }) => {
+      this.#ending.abort();
+      this.#deadline.dispose();
+      this.#saveSoon();
+      if (this.#saving !== undefined) await raceAbort(this.#saving, signal).catch((error) => this.#warnUnsaved(error));
+    });
+    this.#closed.abort();
+    await this.#watch?.close();
   }
 
   /** Iterates over the messages with `for await`. */
@@ -129,7 +191,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   async #next(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     this.#position ??= await this.#beginning;
     this.#read = this.#position;
-    void this.#save();
+    this.#saveSoon();
     for (;;) {
       this.#ending.signal.throwIfAborted();
       const kv = this.#waiting.shift();
@@ -161,23 +223,29 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     return name === undefined ? undefined : `${this.#name}/readers/${name}`;
   }
 
-  async #begin(): Promise<bigint> {
+  async #begin(deadline: WaitDeadline): Promise<bigint> {
     const key = this.#readerKey;
-    const look = this.#client.txn().then(op.get(key ?? `${this.#name}/readers/`, { codec: lenientText }));
-    const { responses, revision } = await retryRead(this.#deadline, (signal) => look.commit({ signal }));
-    const kept = key === undefined ? undefined : responses[0]?.value;
+    const read = this.#client.txn().then(op.get(key ?? `${this.#name}/readers/`, { codec: lenientText }));
+    const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    const stored = key === undefined ? undefined : responses[0]?.value;
+    const isResuming = stored !== undefined && /^\d+$/.test(stored);
     const start = this.#options.from === "oldest" ? 0n : revision;
-    this.#received = kept !== undefined && /^\d+$/.test(kept) ? BigInt(kept) : start;
-    this.#saved = kept === undefined ? 0n : this.#received;
-    return this.#received;
+    const position = isResuming ? BigInt(stored) : start;
+    // Otherwise a reader that is restarted before its first message would skip those published in between. This also
+    // rejects a role that cannot save positions.
+    if (key !== undefined && !isResuming) {
+      const put = (signal: AbortSignal) => this.#client.kv.put(key, String(position), { signal });
+      await retry(deadline, put, { limit: deadline.signal });
+    }
+    this.#received = position;
+    this.#saved = position;
+    return position;
   }
 
   /** Receives the next page or watch batch. After a retryable watch error, the next call lists again. */
   async #receive(): Promise<void> {
-    if (this.#watch === undefined) {
-      await this.#list();
-      return;
-    }
+    if (this.#listed.length > 0) return this.#readListed();
+    if (this.#watch === undefined) return this.#list();
     try {
       const { done, value: batch } = await this.#watch.next();
       if (done !== true) {
@@ -199,18 +267,12 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#waiting.push(kv);
   }
 
-  /** Lists a page of messages after the last one received. After the last page, starts watching. */
+  /** Lists a page of the keys after the last message received. After the last page, starts watching. */
   async #list(): Promise<void> {
     const range = { prefix: messagesPrefix(this.#name) };
-    const { items, revision, more } = await retryRead(this.#deadline, (signal) =>
-      this.#client.kv.list(range, {
-        codec: bytes,
-        createRevision: { min: this.#received + 1n },
-        sort: { by: "createRevision" },
-        limit: maxPage,
-        signal,
-      }),
-    );
+    const filter = { createRevision: { min: this.#received + 1n }, sort: { by: "createRevision" } } as const;
+    const list = this.#client.txn().then(op.keys(range, { ...filter, limit: maxListedKeys }));
+    const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
     if (revision < this.#received) {
       throw new RecipeError(
         "CONFLICT",
@@ -218,27 +280,54 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
           "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
       );
     }
-    for (const kv of items) this.#take(kv);
-    if (more && items.length > 0) return;
-    const watching = { startRevision: revision + 1n, only: "put", resync: "error", codec: bytes } as const;
+    this.#listed = [...(responses[0] ?? [])];
+    if (this.#listed.length === maxListedKeys) return;
+    const watching = { startRevision: revision + 1n, only: "put", resync: "error", codec: bytes, ref: false } as const;
     this.#watch = this.#client.watch(range, { ...watching, signal: this.#ending.signal });
   }
 
-  /** Saves the position, one write at a time. Progress made during a write is saved by the next one. */
-  async #save(): Promise<void> {
+  async #readListed(): Promise<void> {
+    const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytes }));
+    const read = this.#client.txn().then(...gets);
+    const { responses } = await retryRead(this.#deadline, (signal) => read.commit({ signal }));
+    this.#listed.splice(0, gets.length);
+    // A missing message has expired in the meantime.
+    for (const kv of responses) if (kv !== undefined) this.#take(kv);
+  }
+
+  /** Saves the position in the background, one write at a time, until it is up to date. */
+  #saveSoon(): void {
     const key = this.#readerKey;
-    if (key === undefined || this.#saving !== undefined || this.#read <= this.#saved) return;
-    const position = this.#read;
-    this.#saving = (async () => {
+    if (key === undefined || this.#read <= this.#saved || this.#closed.signal.aborted) return;
+    this.#saving ??= this.#save(key);
+  }
+
+  async #save(key: string): Promise<void> {
+    const { signal } = this.#closed;
+    for (let attempt = 1; this.#read > this.#saved && !signal.aborted; ) {
+      const position = this.#read;
       try {
-        await this.#client.kv.put(key, String(position));
+        await this.#client.kv.put(key, String(position), { signal });
         this.#saved = position;
-      } catch {
-        // Retried with the next message. Until then, more messages would be redelivered after a crash.
-      } finally {
-        this.#saving = undefined;
+        this.#hasSaveFailed = false;
+      } catch (error) {
+        if (signal.aborted || error instanceof ClosedError) break;
+        if (!isRetryable(error)) {
+          // Retried with the next message.
+          this.#warnUnsaved(error);
+          break;
+        }
+        await sleep(retryDelayMs(attempt++), signal, { ref: false });
       }
-    })();
-    await this.#saving;
+    }
+    this.#saving = undefined;
+  }
+
+  /** Warns once per series of failures. */
+  #warnUnsaved(error: unknown): void {
+    if (this.#hasSaveFailed) return;
+    this.#hasSaveFailed = true;
+    const text = `failed to save the position of reader ${this.#options.name} of topic ${this.#name}: ${reasonOf(error)}`;
+    process.emitWarning(`${text}; messages will be redelivered after a restart`, "QuorateTopicWarning");
   }
 }

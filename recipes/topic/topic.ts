@@ -12,12 +12,11 @@ import {
   encodeValue,
   op,
   string,
-  toMs,
 } from "../../sdk/index.ts";
-import { checkOptions } from "../../sdk/internal/options.ts";
+import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
 import { noResponseError, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
-import { RetentionLeases } from "./retention-leases.ts";
+import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { messagesPrefix, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
 /** Options of {@link Topic}. */
@@ -48,7 +47,6 @@ export class Topic<T = string> {
   readonly name: string;
   readonly #client: Client;
   readonly #codec: Codec<T>;
-  readonly #retentionMs: number;
   readonly #leases: RetentionLeases;
 
   /**
@@ -61,30 +59,28 @@ export class Topic<T = string> {
     this.name = checkedName(name);
     this.#client = client;
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
-    this.#retentionMs = toMs(options.retention ?? "1h", "retention");
-    if (this.#retentionMs < retentionMinMs) {
-      throw new RangeError(`invalid retention: expected at least ${retentionMinMs} ms, got ${this.#retentionMs} ms`);
-    }
-    this.#leases = RetentionLeases.of(client, this.#retentionMs);
+    this.#leases = RetentionLeases.of(client, toRetentionMs(options.retention ?? "1h", "retention"));
   }
 
   /**
    * Publishes a message exactly once, even if a response is lost.
    *
    * @returns The message's position, which increases with every message.
-   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The message was not published.
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted. The message was not published.
    * @throws {UnconfirmedError} The wait ended while the outcome was unknown; the message may have been published.
    */
   async publish(value: T, options: WaitOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    return waitForCluster(this.name, options, noResponseError(this.#client), (deadline) =>
+    return waitForCluster(`topic ${this.name}`, options, noResponseError(this.#client), (deadline) =>
       this.#publish(encoded, deadline),
     );
   }
 
   /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */
   read(options: ReadOptions = {}): TopicReader<T> {
-    checkOptions(options, ["name", "from", "signal", "onInvalid"], "read");
+    checkOptions(options, ["name", "from", "signal", "timeout", "onInvalid"], "read");
+    checkChoice(options.from, ["now", "oldest"], "from");
+    if (options.name !== undefined) checkedName(options.name);
     return new TopicReader(this.#client, this.name, this.#codec, options);
   }
 
@@ -108,5 +104,3 @@ export class Topic<T = string> {
     }
   }
 }
-
-const retentionMinMs = 10_000;

@@ -69,8 +69,7 @@ function grants(kind: Kind, name: string, role: string): readonly Finding[] {
     return finding("problem", "name.denied", { prefix }, command);
   };
   if (kind === "key") return [grant(name, "")];
-  const own = grant(`${name}/`, " --prefix");
-  return kind === "queue" ? [own, grant(`__${name}/`, " --prefix")] : [own];
+  return [grant(`${name}/`, " --prefix")];
 }
 
 /** Returns the user's first role. Users may read their own record. */

@@ -37,7 +37,7 @@ eachTarget(
       const left = async () => [
         ...(await keysBelow(client, `${name}a/`)),
         ...(await keysBelow(client, `${name}b/`)),
-        ...(await keysBelow(client, `__${name}c//writers`)),
+        ...(await keysBelow(client, `${name}c//writers`)),
       ];
       assert.equal((await left()).length, 3);
       await waitFor("they are gone", async () => (await left()).length === 0);
@@ -55,7 +55,7 @@ eachTarget(
       proxy.blackhole("toServer");
       await add("a");
       await add("b");
-      await waitFor("others are gone", async () => (await keysBelow(direct, `__${name}b//writers`)).length === 0);
+      await waitFor("others are gone", async () => (await keysBelow(direct, `${name}b//writers`)).length === 0);
       await using queue = new Queue(direct, `${name}a`);
       await (await queue.take()).done();
       proxy.heal();

@@ -8,12 +8,22 @@ import {
   Queue,
   type QueueItem,
   RecipeError,
+  type WaitOptions,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { ClosedError, CodecError, compare, json, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes } from "./support.ts";
+import { assertDelivers } from "./queue-support.ts";
+import {
+  connectThroughProxy,
+  connectTwoWays,
+  eachTarget,
+  isSettled,
+  keysBelow,
+  lenientLiveness,
+  passes,
+} from "./support.ts";
 
 eachTarget((world) => {
   test("items come in the order in which they were added, lower priorities first, delayed ones when they are due", async () => {
@@ -44,10 +54,74 @@ eachTarget((world) => {
     assert((await rejection(queue.take({ timeout: 50 }))) instanceof WaitTimeoutError);
   });
 
+  test("items with one delay are delivered in FIFO order", async () => {
+    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    const values = ["1", "2", "3", "4", "5", "6", "7", "8"];
+    await queue.addAll(values, { delay: 20 });
+    await Promise.all(values.map((value) => queue.add(value, { delay: 20 })));
+    const taken: QueueItem[] = [];
+    while (taken.length < 2 * values.length) taken.push(await queue.take());
+    assert.deepEqual(
+      taken.map(({ value }) => value),
+      [...values, ...values],
+    );
+    for (const item of taken) await item.release();
+    await assertDelivers(queue, [...values, ...values]);
+  });
+
+  test("producers with stale sequence numbers keep the FIFO order", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}mails`;
+    await using one = new Queue(client, name);
+    await one.add("a");
+    await new Queue(client, name).addAll(["b", "c", "d"]);
+    for (let count = 0; count < 3; count++) await (await one.take()).done();
+    await one.add("e");
+    await one.add("f", { delay: 0 });
+    await assertDelivers(one, ["d", "e", "f"]);
+  });
+
+  test("calls that time out during an outage report their outcome and can be repeated", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const { client, proxy } = proxied;
+    await using queue = new Queue(client, `${world.prefix()}mails`, { session: { ttl: "120s" } });
+    await queue.add("a");
+    const item = await queue.take();
+    proxy.blackhole("toClient");
+    const stop = new AbortController();
+    const unconfirmed = assert.rejects(item.done({ signal: stop.signal }), { code: "UNCONFIRMED" });
+    const direct = new Queue(await world.connect(), queue.name);
+    await waitFor("the acknowledgment is applied", async () => (await direct.inspect()).claimed === 0);
+    stop.abort();
+    await unconfirmed;
+    proxy.heal();
+    await item.done();
+
+    await queue.add("b");
+    const held = await queue.take();
+    await proxy.refuse();
+    await waitFor("the client is disconnected", () => client.inspect().status !== "connected");
+    const calls = [
+      (options: WaitOptions) => queue.add("never", options),
+      (options: WaitOptions) => held.done(options),
+      (options: WaitOptions) => held.done(client.txn(), options),
+      (options: WaitOptions) => held.fail("no", options),
+      (options: WaitOptions) => held.release(options),
+    ];
+    for (const call of calls) {
+      await assert.rejects(call({ timeout: 20 }), { code: "WAIT_TIMEOUT", outcome: "notApplied" });
+      await assert.rejects(call({ signal: AbortSignal.timeout(20) }), { name: "AbortError" });
+    }
+    const pending = queue.add("c", { timeout: "120s" });
+    await proxy.accept();
+    await Promise.all([pending, held.done({ timeout: "120s" })]);
+    await assertDelivers(queue, ["c"]);
+  });
+
   test("ready items use the layout of Go's priority queue", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name);
+    await using queue = new Queue(client, name, { keyLayout: "go" });
     await queue.addAll(["a", "b"], { priority: 7 });
     assert.deepEqual(await keysBelow(client, `${name}/`), [
       `${name}/00007/0000000000000000`,
@@ -129,11 +203,11 @@ eachTarget((world) => {
     assert.equal(attempts[3], 1);
     assert.equal(await queue.deadLetters.discard(poison!.id), false);
     assert.equal(failures.length, 3);
-    assert.deepEqual(await keysBelow(client, `__${name}//reasons/`), []);
+    assert.deepEqual(await keysBelow(client, `${name}//reasons/`), []);
   });
 
   test("done() commits atomically, and a failed condition leaves the item claimed", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const { client } = cut;
     const prefix = world.prefix();
     await using queue = new Queue(client, `${prefix}mails`, { session: { ttl: "60s" } });
@@ -155,7 +229,7 @@ eachTarget((world) => {
   });
 
   test("adding and taking with lost answers neither loses nor doubles an item", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     await using queue = new Queue(cut.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
     await queue.add("first");
     for (const value of ["a", "b", "c"]) {
@@ -269,7 +343,7 @@ eachTarget((world) => {
     const item = await queue.take({ timeout: 0 });
     const waiting = queue.take({ timeout: "60s" });
     await waitFor("it waits", () => client.inspect().watches.length >= 3);
-    await client.lease.revoke((await client.kv.list({ prefix: `__${name}//claims/` })).items[0]!.leaseId);
+    await client.lease.revoke((await client.kv.list({ prefix: `${name}//claims/` })).items[0]!.leaseId);
     const again = await waiting;
     assert.deepEqual([again.id, again.attempt], [item.id, 2]);
     await again.done();

@@ -11,11 +11,13 @@ import {
   Locks,
   Mutex,
   once,
+  Queue,
   ReadWriteLock,
   Semaphore,
   SharedValue,
   schedule,
   sharedSession,
+  Topic,
   type WaitOptions,
 } from "../../recipes/index.ts";
 import { type Client, connect } from "../../sdk/index.ts";
@@ -40,6 +42,15 @@ const waitsForCluster: Calls = {
   "SharedValue.get": (client, options) => new SharedValue(client, "n").get(options),
   "SharedValue.set": (client, options) => new SharedValue(client, "n").set("v", options),
   "Group.members": (client, options) => new Group(client, "n").members(options),
+  "Queue.add": (client, options) => new Queue(client, "n").add("v", options),
+  "Queue.addAll": (client, options) => new Queue(client, "n").addAll(["v"], { ...options, delay: "1s" }),
+  "Queue.cancel": (client, options) => new Queue(client, "n").cancel("id", options),
+  "Queue.inspect": (client, options) => new Queue(client, "n").inspect(options),
+  "DeadLetterQueue.list": (client, options) => new Queue(client, "n").deadLetters.list(options),
+  "DeadLetterQueue.retry": (client, options) => new Queue(client, "n").deadLetters.retry("id", options),
+  "DeadLetterQueue.discard": (client, options) => new Queue(client, "n").deadLetters.discard("id", options),
+  "Topic.publish": (client, options) => new Topic(client, "n").publish("v", options),
+  "Topic.read": (client, options) => new Topic(client, "n").read(options).ready,
   once: (client, options) => once(client, "n", () => undefined, options),
   sharedSession: (client, options) => sharedSession(client, options),
   "Schedule.last": async (client, options) => {
@@ -53,6 +64,7 @@ const waitsForOthers: Calls = {
   "Mutex.acquire": (client, options) => new Mutex(client, "n").acquire(options),
   acquireAll: (client, options) => acquireAll([new Mutex(client, "n")], options),
   "Election.campaign": (client, options) => new Election(client, "n").campaign("v", options),
+  "Queue.take": (client, options) => new Queue(client, "n").take(options),
   "Barrier.wait": (client, options) => new Barrier(client, "n").wait(options),
   "DoubleBarrier.enter": (client, options) => new DoubleBarrier(client, "n", { count: 2 }).enter(options),
 };

@@ -6,7 +6,7 @@ import { Topic, type TopicReader } from "../../recipes/index.ts";
 import { json } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
+import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
 
 async function take<T>(reader: TopicReader<T>, count: number): Promise<readonly T[]> {
   const values: T[] = [];
@@ -107,6 +107,47 @@ eachTarget((world) => {
     await reader.close();
     assert((await rejection(topic.publish({ article: 1n as unknown as number }))) instanceof Error);
     assert.throws(() => new Topic(client, name, { retention: "1s" }), RangeError);
+  });
+
+  test("a named reader that restarts before its first next() misses nothing", async () => {
+    const topic = new Topic(await world.connect(), `${world.prefix()}prices`);
+    const first = topic.read({ name: "index" });
+    await first.ready;
+    await first.close();
+    await topic.publish("a");
+    await using second = topic.read({ name: "index" });
+    await second.ready;
+    await topic.publish("b");
+    assert.deepEqual(await take(second, 1), ["a"]);
+  });
+
+  test("a next() that times out skips no message", async () => {
+    const topic = new Topic(await world.connect(), `${world.prefix()}prices`);
+    await using reader = topic.read();
+    await reader.ready;
+    await assert.rejects(reader.next({ timeout: 10 }), { code: "WAIT_TIMEOUT" });
+    await assert.rejects(reader.next({ signal: AbortSignal.abort() }), { name: "AbortError" });
+    for (const value of ["a", "b"]) await topic.publish(value);
+    assert.deepEqual(await take(reader, 2), ["a", "b"]);
+  });
+
+  test("a position is saved after an outage, and close is bounded", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const direct = await world.connect();
+    const name = `${world.prefix()}prices`;
+    const positions = [await new Topic(direct, name).publish("a"), await new Topic(direct, name).publish("b")];
+    const reader = new Topic(proxied.client, name).read({ name: "index", from: "oldest" });
+    await reader.next();
+    await proxied.proxy.refuse();
+    await reader.next();
+    await proxied.proxy.accept();
+    const saved = async () => (await direct.kv.get(`${name}/readers/index`))?.value;
+    await waitFor("the position is saved", async () => (await saved()) === String(positions[0]));
+    await proxied.proxy.refuse();
+    const pending = reader.next();
+    await reader.close({ timeout: 20 });
+    assert.equal((await pending).done, true);
+    assert.equal(await saved(), String(positions[0]));
   });
 
   test("reading starts at read(), not at the first next()", async () => {

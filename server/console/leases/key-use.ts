@@ -15,7 +15,7 @@ const forms: readonly (readonly [KeyUse, string])[] = [
   ["semaphore", "(.+)/holders/LEASE-.+"],
   ["barrier", "(.+)/waiters/LEASE-.+"],
   ["message", "(.+)/messages/LEASE-.+"],
-  ["item", "__(.+)//claims/.+"],
+  ["item", "(?:__)?(.+)//claims/.+"],
   ["receipt", "_*([^_].*?)(?://writers)?/LEASE-.+"],
 ];
 

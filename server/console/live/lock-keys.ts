@@ -36,12 +36,9 @@ export const isFlatLock = (name: string): boolean =>
 /** Returns the key that stores a semaphore's permit count as a 4-byte integer. */
 export const permitsKey = (name: string): string => `${name}/permits`;
 
-/** Key range in which queues store their internal state. */
-export const queueRoot = { from: "__", to: "_`" } as const;
-
-/**
- * Returns the name of the queue that owns a key in {@link queueRoot}. Counters and shared values also use that range.
- */
+/** Returns the name of the queue whose state a key belongs to, in either key layout. Ready items are not state. */
 export function parseQueueKey(key: string): string | undefined {
-  return /^__(.+?)(?:\/\/(?:delayed|claimed|claims|poison|reasons)\/.*|\/\d{5})$/s.exec(key)?.[1];
+  const state = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids)\/)/s.exec(key);
+  // Go's producers write only a key per priority.
+  return (state ?? /^__(.+)\/\d{5}$/s.exec(key))?.[1];
 }

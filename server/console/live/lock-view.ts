@@ -51,7 +51,7 @@ export class LockView implements PooledView {
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
     this.all = new ThrottledQuery(clock, () => this.#scanAll());
-    this.queues = new ThrottledQuery(clock, () => scanQueues(client, this.#abort.signal));
+    this.queues = new ThrottledQuery(clock, () => scanQueues(client, user, this.#abort.signal));
   }
 
   /** Scans one name, bypassing the cache. */

@@ -23,12 +23,12 @@ interface Guess {
 }
 
 const lockForm = /^(.+)\/(?:holders\/[^/]+|(read|write)(?:-|\/\2-)[^/]*)$/;
-const readyForm = /^(.+)\/\d{5}\/\d{16}$/;
-const hiddenForm = /^__(.+?)\/\/(?:delayed|claimed|claims|poison|reasons)\//;
+const readyForm = /^(.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/;
+const stateForm = /^(?:__)?(.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/;
 
 function guess(info: KeyWithLease): Guess {
   const { key, leaseId } = info;
-  const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? hiddenForm.exec(key);
+  const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? stateForm.exec(key);
   if (queue !== null) return { name: queue[1]!, kind: "queue", info };
   if (leaseId === 0n) return { name: key, kind: "key", info };
   const lock = lockForm.exec(key);

@@ -1,7 +1,9 @@
 // Explains a work queue: item counts, active consumers and dead letters.
 import { Queue } from "../../../recipes/index.ts";
-import { QueueLayout } from "../../../recipes/queue/layout.ts";
-import { bytes } from "../../../sdk/index.ts";
+import { noResponseError, waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { readDeadLetters } from "../../../recipes/queue/dead-letter-queue.ts";
+import { LayoutSelector } from "../../../recipes/queue/layout-selector.ts";
+import { bytes, type KeyValue } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -23,31 +25,42 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
   const items = await queue.inspect({ signal, timeout: waitMs });
   const { ready, claimed, delayed, deadLetters } = items;
   if (ready + claimed + delayed + deadLetters === 0) return undefined;
-  const layout = new QueueLayout(name);
-  const claims = await client.kv.list({ prefix: layout.claims }, { limit: maxListed, codec: bytes, signal });
-  const workers = claims.items.map(({ key, leaseId, createRevision: token, value }) => {
+  const { claims, failed, dueTimes } = await readState(context);
+  const workers = claims.map(({ key, leaseId, createRevision: token, value }) => {
     // A claim's label is only a unique ID, so it is not displayed.
     const { label: _, ...info } = holderOf(value) ?? { host: undefined };
     return participantOf("present", { key, leaseId, token, info: info.host === undefined ? undefined : info });
   });
-  const failed = await queue.deadLetters.list({ limit: maxListed, ...(signal === undefined ? {} : { signal }) });
-  const [next] = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, signal });
-  const dueSeconds = next === undefined ? undefined : Math.max(0, layout.dueMsOf(next.key) - nowMs) / 1000;
+  const dueSeconds = dueTimes.length === 0 ? undefined : Math.max(0, Math.min(...dueTimes) - nowMs) / 1000;
   const findings = [
     finding("good", "queue.items", { name, ready, claimed, delayed, deadLetters }),
     ...workers.map((worker) => workerFinding(worker, nowMs)),
     ...(ready > 0 && claimed === 0 ? [finding("warning", "queue.idle", {})] : []),
     ...(dueSeconds === undefined ? [] : [finding("note", "queue.due", { dueSeconds })]),
-    ...failed.map(({ id, failures, reason }) =>
-      finding(
-        "warning",
-        "queue.deadLetter",
-        { failures, reason },
-        `quorate get ${shellQuotePositional(layout.reasonKey(id))}`,
-      ),
+    ...failed.map(({ record: { failures }, reason, reasonKey }) =>
+      finding("warning", "queue.deadLetter", { failures, reason }, `quorate get ${shellQuotePositional(reasonKey)}`),
     ),
   ];
   return { kind: "queue", name, isThere: true, findings, parties: workers, items };
+}
+
+/** Reads the claims, the dead letters and the first due time of each key layout. */
+function readState({ client, name, signal }: ExplainContext) {
+  return waitForCluster(`queue ${name}`, { signal, timeout: waitMs }, noResponseError(client), (deadline) =>
+    new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
+      const call = { signal: deadline.signal };
+      const claims: KeyValue<Uint8Array>[] = [];
+      const dueTimes: number[] = [];
+      for (const layout of layouts.all) {
+        const { items } = await client.kv.list({ prefix: layout.claims }, { limit: maxListed, codec: bytes, ...call });
+        claims.push(...items);
+        const next = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, ...call });
+        dueTimes.push(...next.map(({ key }) => layout.dueMsOf(key)));
+      }
+      const failed = await readDeadLetters(client, layouts, maxListed, deadline.signal);
+      return { claims: claims.slice(0, maxListed), failed, dueTimes };
+    }),
+  );
 }
 
 function workerFinding({ who, since }: Participant, nowMs: number): Finding {

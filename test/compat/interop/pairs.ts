@@ -8,6 +8,7 @@ import {
   type Lockable,
   Mutex,
   Queue,
+  type QueueKeyLayout,
   ReadWriteLock,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
@@ -119,7 +120,8 @@ const experimental: Pairs = (client, peer) => {
     ["we wait at the barrier of Go", () => waitAtTheirs(client, peer)],
     ["both enter and leave a double barrier", () => meet(client, peer)],
     ["Go takes what we add to a queue", () => theyTake(client, peer)],
-    ["we take what Go adds to a queue", () => weTake(client, peer)],
+    ["we take what Go adds to a queue", () => weTake(client, peer, "go")],
+    ["we take what Go adds to a queue in the prefix layout", () => weTake(client, peer, "prefix")],
     ["both count on one counter", () => count(client, peer)],
   ];
 };
@@ -174,18 +176,19 @@ async function meet(client: Client, peer: Peer): Promise<void> {
 }
 
 async function theyTake(client: Client, peer: Peer): Promise<void> {
-  await using queue = new Queue(client, "pairs/go/queue");
+  await using queue = new Queue(client, "pairs/go/queue", { keyLayout: "go" });
   const waiting = peer.ask("dequeue", queue.name);
   await queue.add("a", { priority: 5 });
   assert.equal(await waiting, "a");
-  await queue.addAll(["b", "c"], { priority: 5 });
+  await queue.add("b", { priority: 5, id: "custom" });
+  await queue.add("c", { priority: 5 });
   await queue.add("first", { priority: 1 });
   const taken = [await peer.ask("dequeue", queue.name), await peer.ask("dequeue", queue.name)];
   assert.deepEqual([...taken, await peer.ask("dequeue", queue.name)], ["first", "b", "c"]);
 }
 
-async function weTake(client: Client, peer: Peer): Promise<void> {
-  await using queue = new Queue(client, "pairs/go/queue");
+async function weTake(client: Client, peer: Peer, keyLayout: QueueKeyLayout): Promise<void> {
+  await using queue = new Queue(client, `pairs/go/queue-${keyLayout}`, { keyLayout });
   const waiting = queue.take();
   await peer.ask("enqueue", queue.name, "a", "5");
   const values: string[] = [];

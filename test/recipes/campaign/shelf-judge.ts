@@ -164,7 +164,9 @@ export class ShelfJudge {
     await consumer.close();
     const marks = await client.kv.keys({ prefix: shelfKey("queue", "") });
     const doneItems = new Set(marks.map(({ key }) => key.slice(shelfKey("queue", "").length)));
-    this.violations.queue += this.#confirmed.queue.filter((id) => !doneItems.has(id)).length;
+    // A confirmed addition must have been processed, and a confirmed cancellation must not.
+    const isWrong = (value: string): boolean => doneItems.has(value) === value.startsWith("canceled-");
+    this.violations.queue += this.#confirmed.queue.filter(isWrong).length;
     const numbers = this.#confirmed.counter;
     const total = Number((await client.kv.get(shelfName("counter", 0)))?.value ?? 0);
     const isCounted = total >= numbers.length && total <= numbers.length + this.#openAdditions;

@@ -99,11 +99,19 @@ const uses: readonly Use[] = [
     }
   },
   async function queue(user, random) {
-    await using queue = new Queue(user.client, shelfName("queue", 0), { session: user.sessions, maxAttempts: 1000 });
+    // Workers disagree about the key layout, as in a rolling deploy.
+    const keyLayout = random.below(2) === 0 ? "prefix" : "go";
+    const options = { session: user.sessions, maxAttempts: 1000, idRetention: "1h", keyLayout } as const;
+    await using queue = new Queue(user.client, shelfName("queue", 0), options);
     if (random.below(2) === 0) {
-      const id = randomUUID();
-      await queue.add(id, { priority: random.below(3) });
-      user.say({ recipe: "queue", value: id });
+      // Workers add the same custom IDs at about the same time, and each must be processed once.
+      const id = random.below(2) === 0 ? `slot-${Math.floor(Date.now() / 400)}` : undefined;
+      const value = id ?? randomUUID();
+      await queue.add(value, { id, priority: random.below(3) });
+      user.say({ recipe: "queue", value });
+      if (id !== undefined || random.below(4) > 0) return;
+      const canceled = await queue.add(`canceled-${value}`, { priority: 2 });
+      if ((await queue.cancel(canceled.id)) === "canceled") user.say({ recipe: "queue", value: `canceled-${value}` });
       return;
     }
     await using item = await queue.take({ signal: user.signal, timeout: "1s" });

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { parseLockKey, parseQueueKey } from "../../../server/console/live/lock-keys.ts";
+import { scanQueues } from "../../../server/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../server/console/shared/coordination.ts";
 import type { LeasePage } from "../../../server/console/shared/leases.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
@@ -37,6 +38,30 @@ test("recognizes the lock key layouts of all clients and ignores other keys", ()
   for (const [key, found] of Object.entries(expected)) assert.equal(read(key), found, key);
   const queues = ["__a/b/00100", "__a//claimed/x", "__a//writers/x", "__a/b"].map(parseQueueKey);
   assert.deepEqual(queues, ["a/b", "a", undefined, undefined]);
+  assert.deepEqual(["a/b//queue", "a//delayed/1/x", "a/00100", "http://queue/a"].map(parseQueueKey), [
+    "a/b",
+    "a",
+    undefined,
+    undefined,
+  ]);
+});
+
+testEachStore("finds queues of both layouts behind bulk data and backlogs", async (member) => {
+  await using client = await connect(member.endpoint);
+  await fill(client, "app/data/", 2600);
+  await new Queue(client, "app/mails").addAll(Array.from({ length: 600 }, String));
+  await new Queue(client, "app/mails/urgent").add("a", { delay: "1h" });
+  await new Queue(client, "go", { keyLayout: "go" }).add("a");
+  const { queues, isTruncated } = await scanQueues(client, "", new AbortController().signal);
+  assert.deepEqual(
+    queues.map(({ name, ready, delayed }) => [name, ready, delayed]),
+    [
+      ["app/mails", 600, 0],
+      ["app/mails/urgent", 0, 1],
+      ["go", 1, 0],
+    ],
+  );
+  assert.equal(isTruncated, true);
 });
 
 async function contend(one: Client, two: Client): Promise<void> {

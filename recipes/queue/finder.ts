@@ -1,0 +1,158 @@
+// Reads the items that are next in a queue. The server counts every key of a range, even with a limit, so consecutive
+// reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
+import { bytes, type Client, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
+import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
+import type { ItemRecord, QueueLayout } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+
+/** An item that can be claimed. */
+export interface Candidate {
+  readonly kv: KeyValue<Uint8Array>;
+  readonly record: ItemRecord;
+  /** The layout in which the item was found. */
+  readonly layout: QueueLayout;
+}
+
+/** A {@link Candidate} whose value has not been read yet. */
+interface Entry extends Omit<Candidate, "kv"> {
+  readonly key: string;
+}
+
+export interface Search {
+  readonly layouts: Layouts;
+  /** Maximum number of candidates. */
+  readonly count: number;
+  readonly includeSuspects: boolean;
+  readonly deadline: WaitDeadline;
+}
+
+export interface SearchResult {
+  /** In delivery order. */
+  readonly candidates: readonly Candidate[];
+  /** Milliseconds after which to search again, even if no key changes. */
+  readonly sleepMs: number;
+}
+
+/** Size of the windows. Priorities apply among this many due items. */
+const pageSize = 500;
+/** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
+const maxSleepMs = 10_000;
+
+export class Finder {
+  readonly #client: Client;
+  /** The end of the window in each range that has a backlog, by the start of the range. */
+  readonly #windows = new Map<string, string>();
+  /** Items to ignore, as `key@modRevision`. */
+  readonly #skipped = new Set<string>();
+
+  constructor(client: Client) {
+    this.#client = client;
+  }
+
+  /** Ignores this version of an item from now on. */
+  skip({ key, modRevision }: KeyInfo): void {
+    this.#skipped.add(`${key}@${modRevision}`);
+  }
+
+  async find(search: Search): Promise<SearchResult> {
+    const { layouts, count, deadline } = search;
+    const { own, all } = layouts;
+    const horizonMs = Date.now() + maxSleepMs;
+    const windowOf = (from: string, to: string) => ({ from, to: this.#windows.get(from) ?? to });
+    const read = this.#client
+      .txn()
+      .then(
+        op.list(windowOf(own.ready.from, own.ready.to), { limit: count, codec: bytes }),
+        ...all.map((layout) => op.keys(windowOf(layout.delayed, layout.delayedStart(horizonMs)), { limit: pageSize })),
+      );
+    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
+    const nowMs = Date.now();
+    const ready = this.#toCandidates(head.items, own);
+    const due = all.map((layout, index) => this.#dueEntries(pages[index] ?? [], layout, nowMs, search));
+
+    // A window that is exhausted may hide further items.
+    const exhausted = [
+      ...(ready.length < count ? [own.ready.from] : []),
+      ...all.filter((_, index) => due[index]!.length < count).map(({ delayed }) => delayed),
+    ];
+    if (exhausted.filter((from) => this.#windows.delete(from)).length > 0) return this.find(search);
+    const last = ready[count - 1];
+    if (last !== undefined && head.count > 2 * pageSize) {
+      const end = own.numberOf(last.kv.key) + BigInt(pageSize);
+      this.#windows.set(own.ready.from, own.readyStart(last.record.priority, end));
+    }
+    for (const [index, { delayed }] of all.entries()) {
+      if (due[index]!.length === pageSize) this.#windows.set(delayed, `${due[index]!.at(-1)!.key}\0`);
+    }
+
+    if (ready.length < count && head.more) {
+      ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
+    }
+    // Sorting is stable: within a priority, due items come first, then ready items, each in key order.
+    const first = <T extends Omit<Candidate, "kv">>(items: T[]): T[] =>
+      items.sort((a, b) => a.record.priority - b.record.priority).slice(0, count);
+    const urgent = first(due.flat());
+    const candidates = first([...(await this.#withValues(urgent, deadline)), ...ready]);
+    const dueTimes = all.flatMap((layout, index) => (pages[index] ?? []).map(({ key }) => layout.dueMsOf(key)));
+    const nextMs = Math.min(horizonMs, ...dueTimes.filter((dueMs) => dueMs > nowMs));
+    // If other consumers took all the due items that were read, more may follow, and no event would announce them.
+    if (candidates.length === 0 && urgent.length > 0) return this.find(search);
+    return { candidates, sleepMs: Math.max(0, nextMs - nowMs) + 1 };
+  }
+
+  #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
+    return items.flatMap((kv) => {
+      const record = layout.isReady(kv) ? this.#recordOf(kv, layout) : undefined;
+      return record === undefined ? [] : [{ kv, record, layout }];
+    });
+  }
+
+  #dueEntries(page: readonly KeyInfo[], layout: QueueLayout, nowMs: number, search: Search): readonly Entry[] {
+    const due = page.filter(({ key }) => layout.dueMsOf(key) <= nowMs);
+    return this.#toEntries(due, layout).filter(({ record }) => search.includeSuspects || !record.isSuspect);
+  }
+
+  #toEntries(keys: readonly KeyInfo[], layout: QueueLayout): Entry[] {
+    return keys.flatMap((info) => {
+      const record = this.#recordOf(info, layout);
+      return record === undefined ? [] : [{ key: info.key, record, layout }];
+    });
+  }
+
+  #recordOf(info: KeyInfo, layout: QueueLayout): ItemRecord | undefined {
+    return this.#skipped.has(`${info.key}@${info.modRevision}`) ? undefined : layout.recordOf(info);
+  }
+
+  /** Scans for ready items after `key`, skipping unrelated keys. */
+  async #readyAfter(key: string, count: number, { layouts, deadline }: Search): Promise<readonly Candidate[]> {
+    const { own } = layouts;
+    const found: Candidate[] = [];
+    for (let last: string | undefined = key; last !== undefined && found.length < count; ) {
+      const range = { ...own.ready, from: own.afterReady(last) };
+      const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
+        this.#client.kv.keys(range, { limit: pageSize, signal }),
+      );
+      const entries = this.#toEntries(keys, own);
+      // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
+      while (entries.length > 0 && found.length < count) {
+        const read = await this.#withValues(entries.splice(0, count - found.length), deadline);
+        const items = read.map(({ kv }) => kv);
+        found.push(...this.#toCandidates(items, own));
+      }
+      last = keys.length < pageSize ? undefined : keys.at(-1)?.key;
+    }
+    return found;
+  }
+
+  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
+    if (entries.length === 0) return [];
+    const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytes })));
+    const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
+    // A missing key was claimed by another consumer in the meantime.
+    return entries.flatMap(({ record, layout }, index) => {
+      const kv = responses[index];
+      return kv === undefined ? [] : [{ kv, record, layout }];
+    });
+  }
+}

@@ -1,0 +1,132 @@
+// Finds items by ID and removes them, for deduplication, `cancel` and the dead-letter queue.
+import { type Client, compare, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
+import {
+  noResponseError,
+  retryDelayMs,
+  retryRead,
+  type WaitDeadline,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
+import { connectedWriter, type QueueContext } from "./context.ts";
+import { generatedIdForm, type ItemRecord, type ItemState, type QueueLayout } from "./layout.ts";
+import type { Layouts } from "./layout-selector.ts";
+
+export interface StoredItem {
+  readonly layout: QueueLayout;
+  readonly info: KeyInfo;
+  readonly record: ItemRecord;
+  readonly state: ItemState;
+}
+
+export interface IndexEntry {
+  readonly entry: KeyValue<string>;
+  /**
+   * `undefined` if the item is done and its ID is retained, or if the entry is stale: a Go consumer or an operator
+   * deleted the item, or a consumer moved it to the other layout.
+   */
+  readonly item: StoredItem | undefined;
+  readonly isStale: boolean;
+}
+
+const pageSize = 2000;
+/** The IDs that version 0.1 generated for delayed items. They exist only in the `go` layout. */
+const uuidForm = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+
+function toStoredItem(layout: QueueLayout, info: KeyInfo | undefined): StoredItem | undefined {
+  const record = info && layout.recordOf(info);
+  return info && record && { layout, info, record, state: layout.stateOf(info.key) };
+}
+
+/** Reads the index entries of a custom ID, at most one per layout, and their items at the same revision. */
+export async function readIndex(
+  client: Client,
+  { all }: Layouts,
+  id: string,
+  signal: AbortSignal,
+): Promise<readonly IndexEntry[]> {
+  const read = client.txn().then(...all.map((layout) => op.get(layout.idKey(id))));
+  const { responses, revision } = await read.commit({ signal });
+  const entries: IndexEntry[] = [];
+  for (const [index, entry] of responses.entries()) {
+    if (entry === undefined) continue;
+    const isRetained = entry.value === "";
+    const [info] = isRetained ? [] : await client.kv.keys(entry.value, { revision, signal });
+    entries.push({ entry, item: toStoredItem(all[index]!, info), isStale: !isRetained && info === undefined });
+  }
+  return entries;
+}
+
+/** Scans for a generated ID. All pages are read at one revision, so an item cannot be missed while it moves. */
+async function scan(
+  client: Client,
+  { own, all }: Layouts,
+  { id, states }: ItemQuery,
+  signal: AbortSignal,
+): Promise<StoredItem | undefined> {
+  const isUuid = uuidForm.test(id);
+  if (!isUuid && !generatedIdForm.test(id)) return undefined;
+  const ranges = all
+    .filter(({ kind }) => !isUuid || kind === "go")
+    .flatMap((layout) =>
+      [layout.claimed, layout.delayed, layout.deadLetters]
+        .filter((prefix) => states.includes(layout.stateOf(prefix)))
+        // "0" is the byte after "/".
+        .map((prefix) => ({ layout, from: prefix, to: `${prefix.slice(0, -1)}0` })),
+    );
+  if (!isUuid && states.includes("ready")) ranges.push({ layout: own, ...own.ready });
+  const { revision } = await client.txn().then(op.keys(own.marker)).commit({ signal });
+  for (const { layout, from: start, to } of ranges) {
+    for (let from: string | undefined = start; from !== undefined; ) {
+      const page: readonly KeyInfo[] = await client.kv.keys({ from, to }, { limit: pageSize, revision, signal });
+      const found = page.find((info) => layout.recordOf(info)?.id === id);
+      if (found !== undefined) return toStoredItem(layout, found);
+      from = page.length < pageSize ? undefined : `${page.at(-1)!.key}\0`;
+    }
+  }
+  return undefined;
+}
+
+export interface ItemQuery {
+  readonly id: string;
+  /** Items in other states are treated as missing. */
+  readonly states: readonly ItemState[];
+}
+
+async function find(client: Client, layouts: Layouts, query: ItemQuery, signal: AbortSignal) {
+  const entries = await readIndex(client, layouts, query.id, signal);
+  const indexed = entries.find(({ item }) => item !== undefined)?.item;
+  if (indexed === undefined) return scan(client, layouts, query, signal);
+  return query.states.includes(indexed.state) ? indexed : undefined;
+}
+
+/**
+ * Deletes an item exactly once, unless it is claimed, together with the writes that `getWrites` returns.
+ *
+ * @returns The state in which the item was found, or `undefined` if it does not exist.
+ */
+export function removeItem(
+  context: QueueContext,
+  query: ItemQuery,
+  options: WaitOptions,
+  getWrites: (item: StoredItem, signal: AbortSignal) => Promise<readonly Op<unknown>[]>,
+): Promise<ItemState | undefined> {
+  const { client, name } = context;
+  const remove = async (layouts: Layouts, deadline: WaitDeadline): Promise<ItemState | undefined> => {
+    for (let attempt = 1; ; attempt++) {
+      const item = await retryRead(deadline, (signal) => find(client, layouts, query, signal));
+      if (item === undefined || item.state === "claimed") return item?.state;
+      const { key, modRevision } = item.info;
+      const writes = [op.delete(key), ...(await retryRead(deadline, (signal) => getWrites(item, signal)))];
+      const conditions = [compare(key).modRevision("==", modRevision)];
+      const writer = await connectedWriter(context, layouts.own, deadline);
+      const { kind } = await writer.write({ conditions, writes, otherwise: [] }, deadline);
+      if (kind === "written") return item.state;
+      await sleep(retryDelayMs(attempt), deadline.signal);
+    }
+  };
+  return waitForCluster(`queue ${name}`, options, noResponseError(client), (deadline) =>
+    context.layouts.run("write", deadline, (layouts) => remove(layouts, deadline)),
+  );
+}

@@ -1,0 +1,122 @@
+// Tests of item IDs, deduplication and cancellation.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Queue } from "../../recipes/index.ts";
+import { assertDelivers, emptyCounts } from "./queue-support.ts";
+import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
+
+eachTarget((world) => {
+  for (const keyLayout of ["prefix", "go"] as const) {
+    test(`an ID is in use in every state of its item, and free afterwards (${keyLayout} layout)`, async () => {
+      const client = await world.connect();
+      const prefix = world.prefix();
+      await using queue = new Queue(client, `${prefix}mails`, { keyLayout, maxAttempts: 2 });
+      const id = "order/7 ü=%-1";
+      const assertInUse = async () => assert.deepEqual(await queue.add("again", { id }), { id, isDuplicate: true });
+      assert.deepEqual(await queue.add("first", { id }), { id, isDuplicate: false });
+      await assertInUse();
+      let item = await queue.take();
+      assert.deepEqual([item.id, item.value], [id, "first"]);
+      await assertInUse();
+      await item.release();
+      await assertInUse();
+      await (await queue.take()).fail("once", { delayMs: 0 });
+      await assertInUse();
+      await (await queue.take()).fail("twice");
+      await assertInUse();
+      assert.deepEqual(await queue.deadLetters.list(), [
+        { id, value: "first", priority: 100, failures: 2, reason: "twice" },
+      ]);
+      assert.equal(await queue.deadLetters.retry(id), true);
+      await assertInUse();
+      assert.equal(await queue.deadLetters.discard(id), false);
+      item = await queue.take();
+      await item.done();
+      const left = [...(await keysBelow(client, prefix)), ...(await keysBelow(client, `__${prefix}`))];
+      assert.deepEqual(
+        left.filter((key) => key.includes("order")),
+        [],
+      );
+      assert.equal((await queue.add("second", { id })).isDuplicate, false);
+      await assertDelivers(queue, ["second"]);
+    });
+
+    test(`cancel removes an item unless it is in flight (${keyLayout} layout)`, async () => {
+      await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { keyLayout, maxAttempts: 1 });
+      for (const isCustom of [true, false]) {
+        const add = async (value: string, delay = 0) =>
+          (await queue.add(value, { delay, id: isCustom ? value : undefined })).id;
+        const [dead, held, ready, delayed] = [await add("a"), await add("b"), await add("c"), await add("d", 1e7)];
+        await add("kept");
+        await (await queue.take()).fail("no");
+        const item = await queue.take();
+        assert.equal(item.id, held);
+        assert.equal(await queue.cancel(held), "inFlight");
+        await item.done();
+        assert.equal(await queue.cancel(held), "notFound");
+        for (const id of [dead, ready, delayed]) {
+          assert.deepEqual([await queue.cancel(id), await queue.cancel(id)], ["canceled", "notFound"]);
+        }
+        await assertDelivers(queue, ["kept"]);
+        assert.deepEqual(await queue.inspect(), emptyCounts);
+      }
+      assert.equal((await queue.add("c", { id: "c" })).isDuplicate, false);
+    });
+  }
+
+  test("concurrent producers add each ID once, in order", async () => {
+    const name = `${world.prefix()}mails`;
+    const values = Array.from({ length: 70 }, (_, index) => String(index));
+    const queues = [new Queue(await world.connect(), name), new Queue(await world.connect(), name)];
+    const adding = [...queues, ...queues].map((queue) => queue.addAll(["0", ...values], { id: (value) => value }));
+    const added = (await Promise.all(adding)).flat().filter(({ isDuplicate }) => !isDuplicate);
+    assert.deepEqual(added.map(({ id }) => id).sort(), [...values].sort());
+    await using queue = queues[0]!;
+    await assertDelivers(queue, values);
+  });
+
+  test("a lost response does not make an item a duplicate of itself", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const direct = await world.connect();
+    const name = `${world.prefix()}mails`;
+    await using queue = new Queue(proxied.client, name, { session: { ttl: "60s" } });
+    await queue.add("first");
+    proxied.proxy.cutNext("toClient");
+    assert.equal((await queue.add("a", { id: "a" })).isDuplicate, false);
+    assert.deepEqual(await new Queue(direct, name).inspect(), { ...emptyCounts, ready: 2 });
+  });
+
+  test("idRetention keeps the ID of an acknowledged item until its lease expires", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}mails`;
+    await using queue = new Queue(client, name, { idRetention: "1h" });
+    for (const value of ["first", "after the expiry"]) {
+      assert.equal((await queue.add(value, { id: "a" })).isDuplicate, false);
+      await assertDelivers(queue, [value]);
+      assert.equal((await queue.add("again", { id: "a" })).isDuplicate, true);
+      assert.equal(await queue.cancel("a"), "notFound");
+      await client.lease.revoke((await client.kv.get(`${name}//ids/a`))!.leaseId);
+    }
+  });
+
+  test("the ID of an item that another client deleted is free", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}mails`;
+    await using queue = new Queue(client, name, { keyLayout: "go" });
+    await queue.add("first", { id: "a" });
+    await client.kv.delete({ prefix: `${name}/` });
+    assert.equal(await queue.cancel("a"), "notFound");
+    assert.equal((await queue.add("second", { id: "a" })).isDuplicate, false);
+    await assertDelivers(queue, ["second"]);
+  });
+
+  test("the longest ID can be used, and an invalid ID adds nothing", async () => {
+    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`);
+    for (const id of ["", "x".repeat(257), "\ud800", 7 as never]) {
+      await assert.rejects(queue.addAll(["a", "b"], { id: (value) => (value === "a" ? "a" : id) }), /invalid id/);
+    }
+    await assert.rejects(queue.addAll(["a"], { id: "a" as never }), /expects a function/);
+    await queue.add("x".repeat(2 ** 20), { id: "/".repeat(256) });
+    await assertDelivers(queue, ["x".repeat(2 ** 20)]);
+  });
+});
