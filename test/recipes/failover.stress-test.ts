@@ -93,6 +93,7 @@ async function runLoad(t: TestContext, world: World, client: Client, signal: Nod
   const unique = new Set(executed);
   const counts = stats.map(({ kind, started, failures }) => `${kind}: ${failures.length} of ${started} failed`);
   t.diagnostic(`${signal}: ${counts.join(", ")}; retries: ${JSON.stringify(retries)}`);
+  for (const message of new Set(stats.flatMap(({ failures }) => failures))) t.diagnostic(message);
   assert.equal(executed.length - unique.size, 0, "calls that were executed twice");
   assert.deepEqual(
     succeeded.filter((id) => /^(POST|Charge)/.test(id) && !unique.has(id)),
