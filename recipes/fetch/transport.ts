@@ -9,6 +9,8 @@ import { type RequestBody, StreamedBody } from "./request-body.ts";
 
 /** Shorter than the 5 s after which Node.js servers close an idle connection, so that no request races with that. */
 const keepAliveMs = 4000;
+/** Deno's node:http silently resends even a POST when a reused connection breaks: findings/deno-http-resends-post.sh. */
+const keepAlive = !("Deno" in globalThis);
 /** How long a response body may make no progress, as in the global fetch. It also frees bodies that are never read. */
 const bodyTimeoutMs = 300_000;
 
@@ -37,11 +39,11 @@ export type Exchange = { readonly failure?: undefined; readonly message: Incomin
 
 /** Connection pools for HTTP and HTTPS. Idle connections do not keep the process alive. */
 export class Transport {
-  readonly #plain = new http.Agent({ keepAlive: true, timeout: keepAliveMs });
+  readonly #plain = new http.Agent({ keepAlive, timeout: keepAliveMs });
   readonly #secure: https.Agent;
 
   constructor(tls: ConnectionOptions | undefined) {
-    this.#secure = new https.Agent({ ...(tls as https.AgentOptions), keepAlive: true, timeout: keepAliveMs });
+    this.#secure = new https.Agent({ ...(tls as https.AgentOptions), keepAlive, timeout: keepAliveMs });
   }
 
   /** Resolves when the response headers arrive or the attempt fails. The signal also aborts the response body. */

@@ -150,8 +150,8 @@ export class Registry {
    *
    * @example
    * import * as grpc from "@grpc/grpc-js";
-   * declare const definition: grpc.ServiceDefinition;
-   * const channel = registry.createGrpcChannel(grpc, "billing", { definition });
+   * const definition = { get: { path: "/shop.Billing/Get", requestStream: false, responseStream: false } };
+   * const channel = registry.createGrpcChannel(grpc, "billing", { definition, idempotent: ["Get"] });
    * const billing = new grpc.Client("billing", grpc.credentials.createInsecure(), { channelOverride: channel });
    */
   createGrpcChannel<C>(grpc: GrpcChannelModule<C>, service: string, options: GrpcChannelOptions): C {
