@@ -193,6 +193,7 @@ export {
   type ServicesChange,
 } from "./registry/service-list.ts";
 export type { Stoppable } from "./registry/stoppable.ts";
+export { connectService, QuorateService, type ServiceOptions } from "./service/service.ts";
 export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
 export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
 export { collectMetrics, type MetricsOptions, type PrometheusModule } from "./telemetry/metrics.ts";

@@ -16,6 +16,12 @@ export const entries = {
   recipes: "recipes/index",
 };
 
+/** Entry points that need an optional peer dependency. Each is a bundle of its own, which imports the main one. */
+export const frameworkEntries = {
+  nestjs: "recipes/nestjs/index",
+  fastify: "recipes/fastify/index",
+};
+
 /**
  * The dependencies of `quorate-client`. The protobuf runtime is bundled instead, because only 30 kB of its 3 MB are
  * used.
@@ -73,6 +79,18 @@ const testServerPlugin = {
       const url = `require("node:url").pathToFileURL(${home}).href`;
       return { contents: readFileSync(path, "utf8").replaceAll("import.meta.url", url) };
     });
+  },
+};
+
+/** An esbuild plugin for a framework's bundle. Any other import from outside its directory would duplicate classes. */
+const frameworkPlugin = {
+  name: "frameworkPlugin",
+  setup(build) {
+    build.onResolve({ filter: /^\.\.\// }, ({ path }) =>
+      path === "../everything.js"
+        ? { path: "./index.js", external: true }
+        : { errors: [{ text: `failed to bundle ${path}: import it through ../everything.ts` }] },
+    );
   },
 };
 
@@ -135,12 +153,15 @@ export async function buildCommonjs() {
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   await bundle(entries.index, "index.js", { external });
   await bundle(testing, `${testing}.js`, { packages: "external", plugins: [testServerPlugin] });
+  for (const [name, module] of Object.entries(frameworkEntries)) {
+    await bundle(module, `${name}.js`, { packages: "external", plugins: [frameworkPlugin] });
+  }
   await writeEntries();
   writeNotice();
   stubForeignTypes();
   const done = new Set();
   copyTypes(`${testing}.d.ts`, done);
-  for (const [name, module] of Object.entries(entries)) {
+  for (const [name, module] of Object.entries({ ...entries, ...frameworkEntries })) {
     copyTypes(`${module}.d.ts`, done);
     writeFileSync(join(target, `${name}.d.ts`), `export * from "./${module}.js";\n`);
   }

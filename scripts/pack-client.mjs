@@ -5,18 +5,19 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statS
 import { createRequire } from "node:module";
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
-import { entries, external } from "./build-commonjs.mjs";
+import { entries, external, frameworkEntries } from "./build-commonjs.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "quorate-client");
+const entryNames = Object.keys({ ...entries, ...frameworkEntries });
 const readme = "sdk/README.md";
 
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 function writeManifest() {
-  const { version, license, engines, dependencies } = manifest;
+  const { version, license, engines, dependencies, peerDependencies, peerDependenciesMeta } = manifest;
   const exports = Object.fromEntries(
-    Object.keys(entries).map((name) => [
+    entryNames.map((name) => [
       name === "index" ? "." : `./${name}`,
       {
         import: { types: `./${name}.d.mts`, default: `./${name}.mjs` },
@@ -36,13 +37,15 @@ function writeManifest() {
     types: "./index.d.ts",
     exports: { ...exports, "./package.json": "./package.json" },
     dependencies: Object.fromEntries(external.map((name) => [name, dependencies[name]])),
+    peerDependencies,
+    peerDependenciesMeta,
   };
   writeFileSync(join(target, "package.json"), `${JSON.stringify(own, null, 2)}\n`);
 }
 
 function writeModules() {
   const require = createRequire(import.meta.url);
-  for (const name of Object.keys(entries)) {
+  for (const name of entryNames) {
     const names = Object.keys(require(join(target, `${name}.js`))).sort();
     const lines = [
       `import all from "./${name}.js";`,
@@ -62,7 +65,7 @@ const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
 const examples = "recipes/examples";
 
 /** Rewrites imports of `quorate` to `quorate-client`. */
-const renamed = (text) => text.replace(/"quorate(\/sdk|\/recipes)?"/g, '"quorate-client$1"');
+const renamed = (text) => text.replace(/"quorate(\/(?:sdk|recipes|nestjs|fastify))?"/g, '"quorate-client$1"');
 
 const isPackaged = (path) => /^(?:sdk|recipes)\//.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
 

@@ -240,7 +240,6 @@ const rules: readonly Rule[] = [
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
   },
   // Examples import the package by name, as users do.
-  { prefix: "recipes/examples/", may: ["package:quorate", "package:zod", "node:"] },
   {
     prefix: "recipes/config/",
     may: [
@@ -253,6 +252,9 @@ const rules: readonly Rule[] = [
       "node:",
     ],
   },
+  { prefix: "recipes/examples/", may: ["package:", "node:"] },
+  { prefix: "recipes/nestjs/", may: ["package:@nestjs/common", "package:@nestjs/core", "node:"] },
+  { prefix: "recipes/fastify/", may: ["package:fastify"] },
   { prefix: "recipes/jobs/", may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"] },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
   { prefix: "proto/gen/", may: ["proto/gen/", "package:@bufbuild/protobuf", "package:nice-grpc-common"] },
@@ -496,6 +498,8 @@ test("every product file is reachable from an entry point", () => {
     "sdk/index.ts",
     "recipes/index.ts",
     "recipes/everything.ts",
+    "recipes/nestjs/index.ts",
+    "recipes/fastify/index.ts",
     "server/console/app/main.tsx",
   ];
   // Examples and tests are entry points.

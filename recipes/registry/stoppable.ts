@@ -22,9 +22,9 @@ export type Stoppable =
   | ((done: (error?: unknown) => void) => unknown)
   | AsyncDisposable
   | Disposable
-  | { readonly close: (done: never) => unknown }
-  | { readonly tryShutdown: (done: never) => unknown }
-  | { readonly shutdown: (done: never) => unknown };
+  | Record<"close", (done: never) => unknown>
+  | Record<"tryShutdown", (done: never) => unknown>
+  | Record<"shutdown", (done: never) => unknown>;
 
 /** Interval at which idle connections are closed once their server has stopped. */
 const idleSweepMs = 100;

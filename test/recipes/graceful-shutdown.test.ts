@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
-import { connect as connectTcp } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
@@ -16,18 +15,9 @@ import { launchNode, run } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { waitFor } from "../support/wait.ts";
 import { call } from "./bytes-method.ts";
-import { eachTarget } from "./support.ts";
+import { eachTarget, isRefused } from "./support.ts";
 
 const program = join(repositoryRoot, "dist", "test", "recipes", "orderly-service.js");
-
-const isRefused = (port: number): Promise<boolean> =>
-  new Promise((resolve) => {
-    const socket = connectTcp(port, "127.0.0.1", () => {
-      socket.destroy();
-      resolve(false);
-    });
-    socket.on("error", () => resolve(true));
-  });
 
 eachTarget((world) => {
   test("Nest, Fastify, HTTP/2 and gRPC servers and a consumer finish their work, and the process exits with 0", async (t) => {

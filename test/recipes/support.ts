@@ -1,5 +1,6 @@
 // Helpers for the recipe tests: target servers, proxied clients, event loop stalls and call counting.
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
 import { type CallDiagnostics, type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
@@ -100,3 +101,13 @@ export async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   );
   return (await Promise.race([settled, Promise.resolve(pending)])) !== pending;
 }
+
+/** Whether nothing listens on a loopback port. */
+export const isRefused = (port: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    const socket = connectTcp(port, "127.0.0.1", () => {
+      socket.destroy();
+      resolve(false);
+    });
+    socket.on("error", () => resolve(true));
+  });

@@ -42,7 +42,8 @@ describe("guide examples", { concurrency: 4 }, () => {
         .filter(({ language }) => language === "ts")
         .map((block) => [sourceName(page, block), sourceOf(block)] as const),
     );
-    compiled = compile(new Map(sources));
+    // NestJS programs use parameter properties.
+    compiled = compile(new Map(sources), { erasableSyntaxOnly: false });
   });
   after(() => {
     compiled?.[Symbol.dispose]();

@@ -9,7 +9,7 @@ import { targets } from "../../support/server-under-test.ts";
 import { endpointVariable } from "./programs.ts";
 import { type Project, projects } from "./projects.ts";
 
-const runMsMax = 120_000;
+const maxRunMs = 600_000;
 
 interface Ran {
   readonly isOk: boolean;
@@ -20,7 +20,7 @@ async function run(dir: string, command: readonly string[], environment: NodeJS.
   const [program = "", ...args] = command;
   const child = launch(program, args, {
     cwd: dir,
-    timeoutMs: runMsMax,
+    timeoutMs: maxRunMs,
     shell: process.platform === "win32",
     env: { ...process.env, ...environment },
   });

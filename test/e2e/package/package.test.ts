@@ -11,6 +11,7 @@ import { launchNode } from "../../support/process.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import {
   endpointVariable,
+  frameworkIdentities,
   identities,
   importLine,
   mainFunction,
@@ -32,6 +33,9 @@ before(async () => {
   symlinkSync(repositoryRoot, join(scratch, "node_modules", "quorate"));
   symlinkSync(clientPackage, join(scratch, "node_modules", "quorate-client"));
   symlinkSync(join(repositoryRoot, "node_modules", "@types", "node"), join(scratch, "node_modules", "@types", "node"));
+  for (const name of ["@nestjs", "fastify"]) {
+    symlinkSync(join(repositoryRoot, "node_modules", name), join(scratch, "node_modules", name));
+  }
   server = await targets()[0]!.start();
 });
 
@@ -58,6 +62,13 @@ for (const name of packages) {
       run(`${name}.mjs`, importLine(name) + program),
       run(`${name}.cjs`, requireLine(name) + program),
       run(`${name}-identities.cjs`, identities(name)),
+    ]);
+  });
+
+  test(`${name}: the NestJS and Fastify entry points use the classes of the main one`, async () => {
+    await Promise.all([
+      run(`${name}-frameworks.mjs`, frameworkIdentities(name, true)),
+      run(`${name}-frameworks.cjs`, frameworkIdentities(name, false)),
     ]);
   });
 

@@ -70,3 +70,95 @@ export const addressOf = (endpoint: Endpoint): string => endpoint.address;
 export const wrong: number = new IndeterminateError("lost").code;
 export const classes = [Registry, Session];
 `;
+
+/**
+ * Checks that the framework entry points use the classes of the main one, however each is loaded. A second copy of a
+ * class would be a different injection token.
+ */
+export const frameworkIdentities = (name: PackageName, isEsm: boolean): string => {
+  const load = (binding: string, specifier: string): string =>
+    isEsm ? `import ${binding} ${from(specifier)};` : `const ${binding} = require(${JSON.stringify(specifier)});`;
+  return `
+${load("{ QuorateModule }", `${name}/nestjs`)}
+${load("{ Module }", "@nestjs/common")}
+${load("{ fastifyQuorate }", `${name}/fastify`)}
+${load("{ fastify }", "fastify")}
+${load("{ Client, QuorateService }", name)}
+(async () => {
+  if (!QuorateModule.forRoot().exports.includes(Client) || !Module) throw new Error("NestJS has a second copy");
+  const app = fastify();
+  await app.register(fastifyQuorate, { connection: { endpoints: process.env[${JSON.stringify(endpointVariable)}] } });
+  if (!(app.quorate instanceof QuorateService)) throw new Error("Fastify has a second copy");
+  await app.close();
+  console.log("done");
+})();
+`;
+};
+
+/** A NestJS application in the usual style. `main` registers it, calls it by name, runs a job and closes it. */
+export const nestProgram = (name: PackageName, adapter: "express" | "fastify"): string => `
+import assert ${from("node:assert")};
+import { Controller, Get, Injectable, Module, Param } ${from("@nestjs/common")};
+import { NestFactory } ${from("@nestjs/core")};
+import { ${adapter === "express" ? "Express" : "Fastify"}Adapter as Adapter } ${from(`@nestjs/platform-${adapter}`)};
+import { Client, QuorateService, type ScheduleContext } ${from(name)};
+import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } ${from(`${name}/nestjs`)};
+
+const prefix = "nest-" + process.pid + "/";
+
+@Injectable()
+class Jobs {
+  onRun: (slot: Date) => void = () => undefined;
+  instancesAtDestroy: number | undefined;
+  constructor(private readonly client: Client, @InjectFetch() readonly fetch: typeof globalThis.fetch) {}
+  @ClusterCron(prefix + "job", "* * * * * *")
+  run({ slot }: ScheduleContext): void {
+    this.onRun(slot);
+  }
+  async onModuleDestroy(): Promise<void> {
+    this.instancesAtDestroy = await this.client.kv.count({ prefix: prefix + "app/" });
+  }
+}
+
+@Controller()
+class Locked {
+  @Get(":id")
+  @WithLock((id: string) => prefix + "locks/" + id)
+  async get(@Param("id") id: string): Promise<string> {
+    return id + " " + typeof currentLock().token;
+  }
+}
+
+const connection = { endpoints: process.env[${JSON.stringify(endpointVariable)}] ?? "" };
+@Module({
+  imports: [QuorateModule.forRoot({ name: prefix + "app", connection, fetch: { prefix }, drainDelay: 0 })],
+  controllers: [Locked],
+  providers: [Jobs],
+})
+class AppModule {}
+
+async function main(): Promise<void> {
+  const app = await NestFactory.create(AppModule, new Adapter(), { logger: ["error", "warn"] });
+  await app.listen(0, "127.0.0.1");
+  await app.get(QuorateService).waitForRegistration();
+  const [jobs, client] = [app.get(Jobs), app.get(Client)];
+  assert.strictEqual(await (await jobs.fetch("http://app/7")).text(), "7 bigint");
+  await new Promise((resolve) => (jobs.onRun = resolve));
+  await app.close();
+  assert.deepStrictEqual([jobs.instancesAtDestroy, client.status].join(), "0,closed");
+}
+`;
+
+/** A Fastify application that compiles only if the decorator and the declared configuration are typed. */
+export const fastifyProgram = (name: PackageName): string => `
+import { fastify } ${from("fastify")};
+import { fastifyQuorate } ${from(`${name}/fastify`)};
+declare module ${JSON.stringify(`${name}/fastify`)} {
+  interface QuorateTypes { config: { limit: number } }
+}
+export const app = fastify();
+app.register(fastifyQuorate, { name: "typed" });
+export const limit = (): number => app.quorate.config.current.limit;
+// @ts-expect-error The configuration has no such field.
+export const wrong = (): unknown => app.quorate.config.current.other;
+`;

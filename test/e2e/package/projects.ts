@@ -1,7 +1,9 @@
 // Sample user projects. Each runs or compiles the program in programs.ts.
 import {
+  fastifyProgram,
   identities,
   importLine,
+  nestProgram,
   type PackageName,
   packages,
   program,
@@ -172,4 +174,63 @@ const typescript = (version: string): readonly Project[] =>
       command: ["tsc", "-p", "."],
     }));
 
-export const projects: readonly Project[] = [...packages.flatMap(runners), ...compilers.flatMap(typescript)];
+const nestPackages = (versions: readonly string[]): readonly string[] => [
+  ...["common", "core", "platform-express", "platform-fastify"].map(
+    (part, index) => `@nestjs/${part}@${versions[index]}`,
+  ),
+  ...["reflect-metadata@0.2.2", "rxjs@7.8.2", "fastify@5.12.10", "typescript@5.9.3", nodeTypes],
+  ...[jest, "ts-jest@29.4.15", "@types/jest@30.0.0"],
+];
+const oldestNest = nestPackages(["11.0.5", "11.0.5", "11.0.5", "11.0.5"]);
+const nest11 = nestPackages(["11.2.14", "11.2.14", "11.2.14", "11.2.8"]);
+const nest12 = nestPackages(["12.7.2", "12.7.0", "12.6.3", "12.6.3"]);
+
+const decoratorConfig = (module: string): string =>
+  json({
+    compilerOptions: {
+      ...{ module, target: "es2022", strict: true, esModuleInterop: true, skipLibCheck: true },
+      ...{ experimentalDecorators: true, emitDecoratorMetadata: true },
+    },
+  });
+
+function frameworks(name: PackageName): readonly Project[] {
+  const compiled = (
+    version: "11.0" | "11" | "12",
+    type: "commonjs" | "module",
+    adapter: "express" | "fastify",
+  ): Project => ({
+    name: `${name}: NestJS ${version} on ${adapter}, type ${type}`,
+    packages: { "11.0": oldestNest, "11": nest11, "12": nest12 }[version],
+    files: {
+      "package.json": json({ type, scripts: { start: "tsc -p . && node main.js" } }),
+      "tsconfig.json": decoratorConfig("nodenext"),
+      "main.ts": `${nestProgram(name, adapter)}void main();`,
+      "typed.ts": fastifyProgram(name),
+    },
+    command: ["npm", "start"],
+  });
+  return [
+    compiled("11.0", "commonjs", "express"),
+    compiled("11", "commonjs", "fastify"),
+    compiled("11", "module", "express"),
+    compiled("12", "commonjs", "fastify"),
+    compiled("12", "module", "express"),
+    {
+      // NestJS 12 consists of ES modules, which Jest cannot require on Node.js 20.
+      name: `${name}: NestJS 11 with Jest and ts-jest`,
+      packages: nest11,
+      files: {
+        "jest.config.js": `module.exports = { preset: "ts-jest" };`,
+        "tsconfig.json": decoratorConfig("commonjs"),
+        "app.test.ts": `${nestProgram(name, "express")}test("works", main, 60_000);`,
+      },
+      command: ["jest"],
+    },
+  ];
+}
+
+export const projects: readonly Project[] = [
+  ...packages.flatMap(runners),
+  ...packages.flatMap(frameworks),
+  ...compilers.flatMap(typescript),
+];

@@ -1,0 +1,65 @@
+// Entry point of `quorate/fastify`. Values are imported only through `everything.ts`, which the CommonJS build replaces
+// with the main bundle, so that each class exists once.
+
+import type { FastifyInstance, FastifyPluginAsync } from "fastify";
+import { connectService, type QuorateService, type ServiceOptions } from "../everything.ts";
+
+/**
+ * Declares the type of `app.quorate.config`, by augmentation:
+ * `declare module "quorate/fastify" { interface QuorateTypes { config: Settings } }`.
+ */
+// biome-ignore lint/suspicious/noEmptyInterface: applications augment it
+export interface QuorateTypes {}
+
+/** The configuration type that the application declared in {@link QuorateTypes}; `unknown` without a declaration. */
+export type DeclaredConfig = QuorateTypes extends { config: infer T } ? T : unknown;
+
+declare module "fastify" {
+  interface FastifyInstance {
+    /** The client, `fetch`, locks and configuration of the Quorate plugin. */
+    readonly quorate: QuorateService<DeclaredConfig>;
+  }
+}
+
+/** The boot loader's own method, which `addHook("onClose")` calls. Unlike `addHook`, it works after startup. */
+interface BootLoader {
+  onClose(hook: () => Promise<void>): void;
+}
+
+async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConfig>): Promise<void> {
+  const service = await connectService({ logger: app.log, ...options });
+  // Close hooks run in reverse order, so those of later plugins can still use the client.
+  app.addHook("onClose", () => service.close());
+  app.decorate("quorate", service);
+  app.addHook("onReady", async () => {
+    // `preClose` is too late for the drain: Fastify already responds with 503 then. This hook is added after Fastify's
+    // own, and therefore runs before it.
+    (app as unknown as BootLoader).onClose(async () => service.drain());
+  });
+  app.addHook("onListen", async () => {
+    service.handleSignals(app);
+    service.registerInBackground(app.server);
+  });
+}
+
+/**
+ * The Fastify 5 plugin. It connects, adds `app.quorate`, and registers the instance once the app listens.
+ * `app.close()` first deregisters and drains, while requests are still served. SIGTERM and SIGINT close the app and exit.
+ *
+ * If the registration fails permanently, for example with permission denied, `app.server` emits `error`, which ends the
+ * process unless it is handled.
+ *
+ * @example
+ * import { fastify } from "fastify";
+ * import { fastifyQuorate } from "quorate/fastify";
+ * const app = fastify();
+ * await app.register(fastifyQuorate, { name: "billing" });
+ * app.get("/total", async () => (await app.quorate.fetch("http://prices/total")).json());
+ * await app.listen({ port: 8080, host: "0.0.0.0" });
+ */
+export const fastifyQuorate: FastifyPluginAsync<ServiceOptions<DeclaredConfig>> = Object.assign(plugin, {
+  // What `fastify-plugin` would set: no encapsulation, so the decorator is visible to the caller.
+  [Symbol.for("skip-override")]: true,
+  [Symbol.for("fastify.display-name")]: "quorate",
+  [Symbol.for("plugin-meta")]: { name: "quorate", fastify: ">=5" },
+});

@@ -1,0 +1,105 @@
+// Decorators for NestJS providers and controllers. They follow TypeScript's `experimentalDecorators`, as NestJS does.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { Inject } from "@nestjs/common";
+import {
+  type HeldLock,
+  InvalidArgumentError,
+  QuorateService,
+  type ScheduleContext,
+  type ScheduleOptions,
+  type WaitOptions,
+} from "../everything.ts";
+
+/** The injection token of {@link QuorateService.fetch}. Override it in tests to replace the other services. */
+export const QUORATE_FETCH = "QUORATE_FETCH";
+
+/** Injects {@link QuorateService.fetch}, which calls other services by name. Declare its type as `typeof fetch`. */
+export const InjectFetch = (): PropertyDecorator & ParameterDecorator => Inject(QUORATE_FETCH);
+
+/** A decorator for methods that are assignable to `Method`. */
+export type DecoratorOf<Method> = (
+  prototype: object,
+  key: string | symbol,
+  descriptor: Pick<TypedPropertyDescriptor<Method>, "value">,
+) => void;
+
+/** The arguments of {@link ClusterCron}. */
+export interface CronJob {
+  readonly name: string;
+  readonly pattern: string;
+  readonly options: ScheduleOptions;
+}
+
+const cronJobsKey = Symbol("quorate:cron");
+
+/** The jobs are metadata of the function, which decorators that wrap a method copy by convention. */
+export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMetadata(cronJobsKey, method) ?? [];
+
+/**
+ * Runs a method of a provider or controller on a cron schedule, once per slot in the whole cluster; see
+ * `schedule`. The method receives a {@link ScheduleContext}. The job starts when the application has
+ * bootstrapped, and stops before any `onModuleDestroy` hook runs. Failures go to the NestJS logger.
+ *
+ * The class must have the default scope, and no two methods may share a name; otherwise the application fails to start.
+ *
+ * @param name The job's name, under which its keys are stored.
+ * @param pattern Five cron fields, or six with leading seconds.
+ */
+export function ClusterCron(
+  name: string,
+  pattern: string,
+  options: ScheduleOptions = {},
+): DecoratorOf<(context: ScheduleContext) => unknown> {
+  return (_prototype, _key, { value }) => {
+    Reflect.defineMetadata(cronJobsKey, [...cronJobsOf(value!), { name, pattern, options }], value!);
+  };
+}
+
+const serviceKey = Symbol("quorate:service");
+const heldLocks = new AsyncLocalStorage<HeldLock>();
+
+/**
+ * Runs an async method of a provider or controller under a cluster-wide mutex; see `Mutex.runExclusive`, whose
+ * errors the method then rejects with. {@link currentLock} returns the lock, for fencing. The lock is not reentrant.
+ *
+ * @param name The lock's name, or a function that derives it from the method's arguments.
+ * @param options.timeout How long to wait for the lock. Default: indefinitely.
+ */
+export function WithLock<Args extends unknown[]>(
+  name: string | ((...args: Args) => string),
+  options: Pick<WaitOptions, "timeout"> = {},
+): DecoratorOf<(...args: never[]) => Promise<unknown>> {
+  return (prototype, key, descriptor) => {
+    const method = descriptor.value!;
+    // Property injection gives each instance the service of its own application, in any scope.
+    Inject(QuorateService)(prototype, serviceKey);
+    async function locked(this: { readonly [serviceKey]?: QuorateService }, ...args: unknown[]): Promise<unknown> {
+      const service = this?.[serviceKey];
+      if (service === undefined) {
+        throw new InvalidArgumentError(
+          `failed to lock ${prototype.constructor.name}.${String(key)}: NestJS has not injected the instance; ` +
+            "get it from the application, and do not call the method from a constructor",
+        );
+      }
+      const body = (lock: HeldLock): unknown => heldLocks.run(lock, () => Reflect.apply(method, this, args));
+      return service.locks.runExclusive(typeof name === "string" ? name : name(...(args as Args)), body, options);
+    }
+    // Routes, guards and cron jobs that were declared below this decorator are metadata of the original function.
+    for (const metadataKey of Reflect.getOwnMetadataKeys(method)) {
+      Reflect.defineMetadata(metadataKey, Reflect.getOwnMetadata(metadataKey, method), locked);
+    }
+    descriptor.value = Object.defineProperty(locked, "name", { value: method.name });
+  };
+}
+
+/**
+ * Returns the lock of the innermost {@link WithLock} method that is running, with its `token`, `signal` and `commit`.
+ *
+ * @throws {InvalidArgumentError} No such method is running.
+ */
+export function currentLock(): HeldLock {
+  const lock = heldLocks.getStore();
+  if (lock !== undefined) return lock;
+  throw new InvalidArgumentError("failed to get the current lock: the caller is not inside a @WithLock method");
+}

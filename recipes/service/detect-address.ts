@@ -1,0 +1,65 @@
+// Chooses the address that a listening server advertises.
+
+import { createSocket } from "node:dgram";
+import { type AddressInfo, isIPv6 } from "node:net";
+import { networkInterfaces } from "node:os";
+import { splitAddress } from "../registry/address.ts";
+
+/** A documentation address (RFC 5737), which only the default route matches. */
+const defaultRouteProbe = "192.0.2.1";
+
+export const isLoopback = (host: string): boolean => /^(127\.|::1$|::ffff:127\.|localhost$)/.test(host);
+
+/** Returns the hosts of the cluster's endpoint URLs that are on other machines. */
+export const remoteHosts = (urls: readonly string[]): readonly string[] =>
+  urls
+    .filter((url) => url.startsWith("http"))
+    .map((url) => splitAddress(url.replace(/^https?:\/\//, "")).host)
+    .filter((host) => !isLoopback(host));
+
+/**
+ * Returns the `address` and `port` to register for a server.
+ *
+ * @param bound The result of `server.address()`.
+ * @param configured The user's choice: `host`, `host:port` or `unix:PATH`.
+ * @param clusterHosts See {@link remoteHosts}. Callers most likely share the network that leads to the cluster.
+ */
+export async function detectAddress(
+  bound: AddressInfo | string,
+  configured: string | undefined,
+  clusterHosts: readonly string[],
+): Promise<{ readonly address: string; readonly port?: number }> {
+  if (typeof bound === "string") return { address: configured ?? `unix:${bound}` };
+  const { address, port } = bound;
+  if (configured !== undefined) {
+    const isComplete = configured.startsWith("unix:") || splitAddress(configured).port !== undefined;
+    return isComplete ? { address: configured } : { address: configured, port };
+  }
+  if (address !== "0.0.0.0" && address !== "::") return { address, port };
+  // A server on `::` also accepts IPv4 connections.
+  const types = address === "::" ? (["udp4", "udp6"] as const) : (["udp4"] as const);
+  const isUsable = (host: string): boolean =>
+    !isLoopback(host) && !/^(fe80:|169\.254\.)/i.test(host) && (address === "::" || !isIPv6(host));
+  // A loopback address would be wrong even if the cluster is local, since that may be a proxy or one of many members.
+  for (const destination of [...clusterHosts, defaultRouteProbe]) {
+    for (const type of types) {
+      const source = await sourceAddress(type, destination);
+      if (source !== undefined && isUsable(source)) return { address: source, port };
+    }
+  }
+  const own = Object.values(networkInterfaces()).flatMap((entries = []) => entries.map((entry) => entry.address));
+  return { address: own.find(isUsable) ?? "127.0.0.1", port };
+}
+
+/** Returns the local address of the route to `host`, if there is one. Connecting a UDP socket sends nothing. */
+async function sourceAddress(type: "udp4" | "udp6", host: string): Promise<string | undefined> {
+  const socket = createSocket(type);
+  try {
+    return await new Promise((resolve) => {
+      socket.on("error", () => resolve(undefined));
+      socket.connect(9, host, (error?: Error) => resolve(error ? undefined : socket.address().address));
+    });
+  } finally {
+    socket.close();
+  }
+}
