@@ -1,29 +1,53 @@
-// Runs the example shop: an in-memory server (unless SHOP_ENDPOINT is set) and two processes of each program. Start
-// order does not matter, because each program waits for its dependencies.
+// Runs the example shop: an in-memory server with auth enabled, and two processes of each program.
+//
+//   shop (NestJS) --HTTP--> prices (Fastify) --gRPC--> stock (Express)
+//   shop --HTTP--> stock;  shop --queue--> worker
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { extname } from "node:path";
-import { fileURLToPath } from "node:url";
+import { Registry } from "quorate/recipes";
+import { clientOptionsFromEnv, connect } from "quorate/sdk";
+import { startTestServer } from "quorate/testing";
+import { enableAuth, type Program } from "./roles.ts";
 
-const given = process.env["SHOP_ENDPOINT"];
-const server = given === undefined ? await (await import("quorate/testing")).startTestServer() : undefined;
-const endpoint = given ?? server?.endpoint;
-console.log(`connecting to ${endpoint}`);
+const server = await startTestServer();
+const anonymous = await connect(server.endpoint);
+const logins = await enableAuth(anonymous);
+await anonymous.close();
+const envOf = (user: Program | "root") => ({ QUORATECTL_ENDPOINTS: server.endpoint, QUORATECTL_USER: logins[user] });
+// The user's own settings are meant for another cluster.
+const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(QUORATE|ETCDCTL)/.test(name)));
 
-const isCompiled = extname(fileURLToPath(import.meta.url)) === ".js";
-const start = (program: string): ChildProcess =>
-  fork(fileURLToPath(new URL(`${program}${isCompiled ? ".js" : ".ts"}`, import.meta.url)), {
-    env: { ...process.env, SHOP_ENDPOINT: endpoint },
-  });
-const programs = ["shop", "prices", "worker", "shop", "prices", "worker"].map(start);
-
-async function end(signal: NodeJS.Signals): Promise<void> {
-  const running = programs.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
-  const ended = running.map((program) => once(program, "exit"));
-  // The terminal sends SIGINT to the whole process group. A second signal would skip the graceful shutdown.
-  if (signal !== "SIGINT") for (const program of running) program.kill(signal);
-  await Promise.all(ended);
-  await server?.close();
-  console.log("shutdown complete");
+function start(program: Program): ChildProcess {
+  const child = fork(new URL(`${program}.js`, import.meta.url), { env: { ...inherited, ...envOf(program) } });
+  console.log(`started ${program} (process ${child.pid})`);
+  return child;
 }
-for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => void end(signal));
+const children = (["shop", "prices", "stock", "worker"] as const).flatMap((program) => [
+  start(program),
+  start(program),
+]);
+
+const operator = await connect(clientOptionsFromEnv({}, envOf("root")));
+const catalog = await new Registry(operator).catalog();
+
+async function stop(signal: NodeJS.Signals): Promise<void> {
+  const running = children.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
+  const exits = running.map((child) => once(child, "exit"));
+  // The terminal sends SIGINT to the whole process group. A second signal would skip the graceful shutdown.
+  if (signal !== "SIGINT") for (const child of running) child.kill(signal);
+  const failures = (await Promise.all(exits)).filter(([code]) => code !== 0).length;
+  await operator.close();
+  await server.close();
+  console.log(failures === 0 ? "shutdown complete" : `${failures} processes failed to shut down`);
+  process.exit(failures === 0 ? 0 : 1);
+}
+for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => void stop(signal));
+
+while (["shop", "prices", "stock"].some((name) => catalog.endpoints(name).length < 2)) await once(catalog, "change");
+console.log(`
+The shop is ready. Try:
+  curl -X POST http://${catalog.endpoints("shop")[0]?.address}/orders/apple
+  export QUORATECTL_ENDPOINTS=${server.endpoint} QUORATECTL_USER=${logins.root}
+  npx quorate service list
+  echo 'discountPercent: 20' | npx quorate config publish config/prices -
+`);

@@ -1,20 +1,27 @@
-// The prices service. GET /prices/ARTICLE returns the current price, which rises with the sales reported by the shop.
-import { Registry } from "quorate/recipes";
-import { connect } from "quorate/sdk";
-import { read, serve } from "./service.ts";
-import { loadSettings } from "./settings.ts";
+// The prices service, on Fastify. GET /prices/ARTICLE returns the current price, which rises with each sale.
+import * as grpc from "@grpc/grpc-js";
+import { fastify } from "fastify";
+import { createClient } from "nice-grpc";
+import { loadConfig, releases } from "quorate";
+import { fastifyQuorate } from "quorate/fastify";
+import { z } from "zod";
+import { stockApi } from "./stock-api.ts";
 
 const basePrice = 100;
+const schema = z.object({ discountPercent: z.number().min(0).max(100).default(0) });
+const app = fastify({ logger: { level: "warn" } });
 
-const client = await connect(process.env["SHOP_ENDPOINT"] ?? "http://127.0.0.1:2379");
-const settings = await loadSettings(client);
-const shop = await new Registry(client).resolve("shop");
+await app.register(fastifyQuorate, { name: "prices" });
+const settings = await loadConfig({ schema, sources: [releases(app.quorate.client, "config/prices")] });
+const channel = app.quorate.registry.createGrpcChannel(grpc, "stock", { definition: stockApi });
+app.quorate.addResource(settings);
+app.quorate.addResource(channel);
 
-await serve(client, "prices", async (route) => {
-  const article = /^GET \/prices\/(\w+)$/.exec(route)?.[1];
-  if (article === undefined) return undefined;
-  const { sold } = await read<{ sold: number }>(shop, `/sold/${article}`);
-  // Read on every request, because the configuration can change at any time.
+const stock = createClient(stockApi, channel);
+app.get<{ Params: { article: string } }>("/prices/:article", async ({ params: { article } }) => {
+  const { sold } = await stock.getSold({ article });
+  // Read on every request, because a release can arrive at any time.
   const { discountPercent } = settings.current;
   return { article, price: ((basePrice + sold) * (100 - discountPercent)) / 100 };
 });
+await app.listen({ port: 0, host: "127.0.0.1" });

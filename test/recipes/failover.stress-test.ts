@@ -8,15 +8,15 @@ import * as grpc from "@grpc/grpc-js";
 import { Registry, type RequestDiagnostics } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { World } from "../sdk/harness.ts";
-import { isLongRun, iterations } from "../support/iterations.ts";
+import { iterations } from "../support/iterations.ts";
 import { launchNode } from "../support/process.ts";
 import { callUnary, ledgerDefinition } from "./backends.ts";
+import { sendLoad } from "./failover-load.ts";
 import { eachTarget } from "./support.ts";
 
 const program = fileURLToPath(new URL("./ledger-service.js", import.meta.url));
 /** For each of the four kinds of call. */
 const callCount = iterations(150, 5000);
-const concurrency = 8;
 
 /** Enables auth and returns a client that may only read the services. */
 async function connectCaller(world: World): Promise<Client> {
@@ -60,38 +60,17 @@ async function runLoad(t: TestContext, world: World, client: Client, signal: Nod
   subscribe("quorate:request", onRequest);
   t.after(() => unsubscribe("quorate:request", onRequest));
 
-  const stats = Object.entries(kinds).map(([kind, call]) => ({ kind, call, started: 0, failures: [] as string[] }));
-  const succeeded: string[] = [];
-  // The signal arrives when every kind of call has warm connections and most of its calls still ahead.
-  const warmUpCount = callCount / 5;
-  let remaining: number[] | undefined;
-  const hasMore = (index: number): boolean => {
-    if (remaining === undefined && stats.every(({ started }) => started >= warmUpCount)) {
-      victim.signal(signal);
-      remaining = stats.map(() => callCount - warmUpCount);
-    }
-    if (remaining === undefined || remaining[index]!-- > 0) return true;
-    // A short run does not wait for the timeout of the last probe.
-    if (!isLongRun && remaining.every((count) => count <= 0)) victim.resume();
-    return signal === "SIGTERM" && victim.isRunning;
-  };
-  const work = async (index: number): Promise<void> => {
-    const own = stats[index]!;
-    while (hasMore(index)) {
-      const id = `${own.kind}-${own.started++}`;
-      const reply = await own.call(id).catch((error: Error) => error.message);
-      if (reply === id) succeeded.push(id);
-      else own.failures.push(reply);
-    }
-  };
-  await Promise.all(stats.flatMap((_, index) => Array.from({ length: concurrency }, () => work(index))));
+  const echoing = (call: (id: string) => Promise<string>) => async (id: string) => assert.equal(await call(id), id);
+  const calls = Object.fromEntries(Object.entries(kinds).map(([kind, call]) => [kind, echoing(call)]));
+  const stats = await sendLoad({ calls, count: callCount, victim, signal });
+  const succeeded = stats.flatMap((result) => result.succeeded);
 
   // A frozen instance executes the requests in its socket buffers when it resumes.
   await Promise.all(instances.map((instance) => instance.stop()));
   await Promise.all(instances.map((instance) => instance.closed));
   const executed = instances.flatMap(({ stdout }) => [...stdout.matchAll(/^executed (.*)$/gm)].map(([, id]) => id));
   const unique = new Set(executed);
-  const counts = stats.map(({ kind, started, failures }) => `${kind}: ${failures.length} of ${started} failed`);
+  const counts = stats.map(({ kind, sent, failures }) => `${kind}: ${failures.length} of ${sent} failed`);
   t.diagnostic(`${signal}: ${counts.join(", ")}; retries: ${JSON.stringify(retries)}`);
   for (const message of new Set(stats.flatMap(({ failures }) => failures))) t.diagnostic(message);
   assert.equal(executed.length - unique.size, 0, "calls that were executed twice");

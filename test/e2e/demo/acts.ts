@@ -10,10 +10,10 @@ import {
   loadConfig,
   Mutex,
   Registry,
-  registerGrpcResolver,
 } from "../../../recipes/index.ts";
 import { type Client, op } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
+import { startShop } from "../example/running-shop.ts";
 import type { Actor, Cast } from "./cast.ts";
 import { greet } from "./greeting.ts";
 import { electionName, lockName, serviceName } from "./messages.ts";
@@ -39,29 +39,15 @@ async function comesTrue(condition: () => boolean | Promise<boolean>): Promise<b
 
 const nameOf = ({ metadata }: Endpoint): string => (metadata as { readonly name: string }).name;
 
-/**
- * Enables gRPC retries, so that a call to a dead instance is retried on another. A dead instance stays listed until its
- * lease expires.
- */
-const serviceConfig = {
-  loadBalancingConfig: [{ round_robin: {} }],
-  methodConfig: [
-    {
-      name: [{ service: "demo.Greeter" }],
-      retryPolicy: {
-        maxAttempts: 5,
-        initialBackoff: "0.05s",
-        maxBackoff: "0.5s",
-        backoffMultiplier: 2,
-        retryableStatusCodes: ["UNAVAILABLE"],
-      },
-    },
-  ],
-};
-
 /** A gRPC client that finds the service by name. */
 class Greetings implements Disposable {
-  readonly #client = new grpc.Client(`quorate:///${serviceName}`, grpc.credentials.createInsecure());
+  readonly #client: grpc.Client;
+
+  constructor(registry: Registry) {
+    // A dead instance stays listed until its lease expires. Until then, idempotent calls are retried on another one.
+    const channel = registry.createGrpcChannel(grpc, serviceName, { definition: { greet }, idempotent: ["greet"] });
+    this.#client = new grpc.Client(serviceName, grpc.credentials.createInsecure(), { channelOverride: channel });
+  }
 
   call(from: string): Promise<string> {
     // While the channel connects, a call waits instead of failing.
@@ -88,7 +74,6 @@ class Greetings implements Disposable {
 export async function discovery({ stage, client, cast }: Scene): Promise<void> {
   stage.act("Service discovery: two instances, and a client that knows only the service name");
   const registry = new Registry(client);
-  registerGrpcResolver(grpc, registry, { serviceConfig });
   const greeters = [cast.start("greeter", "greeter-1"), cast.start("greeter", "greeter-2")] as const;
   let ttlMs = 0;
   for (const greeter of greeters) {
@@ -100,11 +85,11 @@ export async function discovery({ stage, client, cast }: Scene): Promise<void> {
   stage.line("client", `resolves ${serviceName}: ${greeterList.endpoints.map(({ address }) => address).join(", ")}`);
   stage.claim("the client sees both", greeterList.endpoints.length === 2);
 
-  using greetings = new Greetings();
+  using greetings = new Greetings(registry);
   const answers = new Set<string>();
   const heardBoth = await comesTrue(async () => answers.add(await greetings.call("client")).size === 2);
   for (const answer of answers) stage.line("client", `calls over gRPC and receives "${answer}"`);
-  stage.claim(`calls to quorate:///${serviceName} reach both`, heardBoth);
+  stage.claim(`calls to ${serviceName} reach both`, heardBoth);
   await oneDies({ stage, client, cast }, greeters, greeterList, greetings, ttlMs);
   stage.claim("the other instance deregisters gracefully", await greeters[1].leaves());
 }
@@ -269,4 +254,21 @@ export async function config({ stage, client }: Scene): Promise<void> {
   await client.kv.put(`${prefix}http/timeoutMs`, "500");
   const isTaken = await comesTrue(() => settings.current.http.timeoutMs === 500);
   stage.claim("the next valid update is applied", isTaken && settings.rejected === undefined);
+}
+
+/** Frameworks: the example application, whose services call each other by name. */
+export async function frameworks({ stage }: Scene): Promise<void> {
+  stage.act("Frameworks: the example shop on NestJS, Fastify and Express, with its own member and RBAC");
+  await using shop = await startShop();
+  for (const program of ["shop", "prices", "stock"]) {
+    for (const pid of shop.pids(program)) stage.line(program, `is registered (process ${pid})`);
+  }
+  const prices = [(await shop.order("apple")).price];
+  process.kill(shop.pids("prices")[0]!, "SIGKILL");
+  stage.line("prices", "loses one instance (SIGKILL)");
+  for (let count = 0; count < 2; count++) prices.push((await shop.order("apple")).price);
+  stage.claim(`three orders passed through all services, at ${prices.join(", ")}`, prices.join() === "100,101,102");
+  await shop.client.close();
+  const [status] = await shop.main.stop();
+  stage.claim("on SIGTERM, the other processes drain and exit with code 0", status === 0);
 }

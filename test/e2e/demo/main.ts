@@ -1,14 +1,14 @@
 // `npm run demo`: a tour of Quorate in under a minute, on members that it starts itself. Every step is verified, and
 // the exit status is 0 only if all checks pass.
 import { connect } from "../../../sdk/index.ts";
-import { config, discovery, election, lock, type Scene } from "./acts.ts";
+import { config, discovery, election, frameworks, lock, type Scene } from "./acts.ts";
 import { Cast } from "./cast.ts";
 import { cluster } from "./cluster-act.ts";
 import { Member } from "./member.ts";
 import { Stage, seconds } from "./stage.ts";
 
-/** The scenarios, in order. They share one member, except the last, which starts its own cluster. */
-const acts: readonly ((scene: Scene) => Promise<void>)[] = [discovery, lock, election, config, cluster];
+/** The scenarios, in order. They share one member, except the last two, which start their own. */
+const acts: readonly ((scene: Scene) => Promise<void>)[] = [discovery, lock, election, config, frameworks, cluster];
 /** The time limit. Tests raise it for busy machines. */
 const limitMs = Number(process.env["QUORATE_DEMO_LIMIT_MS"] ?? 58_000);
 /** Runs all scenarios and stops every process that they started. */
