@@ -1,12 +1,12 @@
 // The client: wires the components together, tracks the connection status and shuts everything down.
 
 import { EventEmitter } from "node:events";
-import { MaintenanceDefinition, StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
+import { StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
 import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
-import { authMethods, methodsByPath } from "./call/methods.ts";
+import { authMethods, maintenanceMethods, methodsByPath } from "./call/methods.ts";
 import { ProcessRef } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { isBehind, linearizableHeader, StoreGuard } from "./call/store-guard.ts";
@@ -26,7 +26,7 @@ import { maxTimerMs } from "./internal/sleep.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
-import { type CollectionOptions, endWatches, Keyspace } from "./keyspace.ts";
+import { type CollectionOptions, Keyspace } from "./keyspace.ts";
 import { Leases } from "./lease/lease.ts";
 import { formatLeaseId } from "./lease/lease-handle.ts";
 import { childLogger, type Logger, silentLogger } from "./logger.ts";
@@ -63,7 +63,6 @@ export interface CloseOptions {
   readonly release?: boolean;
 }
 
-const statusPath = `/${MaintenanceDefinition.fullName}/${MaintenanceDefinition.methods.status.name}`;
 const empty = new Uint8Array(0);
 
 /**
@@ -306,7 +305,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   async #close(options: CloseOptions): Promise<void> {
     const timeoutMs = toMs(options.timeout ?? 2000, "timeout");
-    endWatches(this.#watches, undefined);
+    for (const watch of [...this.#watches]) watch.endWith(undefined);
     if (options.release ?? true) await this.#releaseLeases(timeoutMs);
     this.lease.close();
     this.#mux.close();
@@ -337,7 +336,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const revisionSeen = this.#guard.revision;
     let bytes: Uint8Array;
     try {
-      bytes = await connection.unary(statusPath, empty, { timeoutMs: this.#connectTimeoutMs });
+      bytes = await connection.unary(maintenanceMethods.status.path, empty, { timeoutMs: this.#connectTimeoutMs });
     } catch (error) {
       // The member responds, but Status is unimplemented or needs auth. The first real response will verify the cluster
       // ID.

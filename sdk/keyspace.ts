@@ -1,14 +1,13 @@
 // Key operations within a namespace.
 
-import type { ClientError } from "./errors.ts";
 import { checkOptions } from "./internal/options.ts";
 import type { Codec } from "./keys/codec.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, withPrefix } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
 import { Txn } from "./keys/txn.ts";
 import { Collection } from "./watch/collection.ts";
+import type { WatchHost } from "./watch/watch.ts";
 import { Watch } from "./watch/watch.ts";
-import type { WatchHost } from "./watch/watch-host.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
 /** Options of a {@link Collection}. */
@@ -83,9 +82,4 @@ export class Keyspace {
   namespace(prefix: Key): Keyspace {
     return new Keyspace(this.#host, withPrefix(this.#prefix, keyBytes(prefix)));
   }
-}
-
-/** Ends the watches, with `failure` if it is given. */
-export function endWatches(watches: Iterable<Watch<unknown>>, failure: ClientError | undefined): void {
-  for (const watch of [...watches]) watch.endWith(failure);
 }

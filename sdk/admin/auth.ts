@@ -1,5 +1,7 @@
 // The Auth service: users, roles and permissions (RBAC).
+
 import { Permission_Type } from "../../proto/gen/authpb/auth.ts";
+import type { ResponseWithHeader } from "../call/methods.ts";
 import { authMethods } from "../call/methods.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
@@ -36,6 +38,8 @@ const fromWireType = new Map<number, PermissionType>([
 ]);
 const noNamespace = new Uint8Array(0);
 
+const headerOnly = ({ header }: ResponseWithHeader): AuthResponse => ({ header: toHeader(header) });
+
 /** Authentication and RBAC, available as `client.auth`. Once auth is enabled, changes require the `root` role. */
 export class Auth {
   readonly #invoker: UnaryInvoker;
@@ -57,14 +61,12 @@ export class Auth {
    * @throws {ClientError} `FAILED_PRECONDITION` unless the user `root` exists and has the role `root`.
    */
   async enable(options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.enable, {}, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.enable, {}, options));
   }
 
   /** Disables authentication (`AuthDisable`). Users and roles are kept. */
   async disable(options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.disable, {}, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.disable, {}, options));
   }
 
   /**
@@ -100,8 +102,7 @@ export class Users {
       options: { noPassword: password === undefined },
       hashedPassword: "",
     };
-    const { header } = await this.#invoker.unary(authMethods.userAdd, request, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.userAdd, request, options));
   }
 
   /**
@@ -126,8 +127,7 @@ export class Users {
    * @throws {ClientError} `NOT_FOUND` if the user does not exist.
    */
   async remove(name: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.userDelete, { name }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.userDelete, { name }, options));
   }
 
   /**
@@ -137,8 +137,7 @@ export class Users {
    */
   async changePassword(name: string, password: string, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { name, password, hashedPassword: "" };
-    const { header } = await this.#invoker.unary(authMethods.userChangePassword, request, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.userChangePassword, request, options));
   }
 
   /**
@@ -147,8 +146,7 @@ export class Users {
    * @throws {ClientError} `NOT_FOUND` if the user or the role does not exist.
    */
   async grantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.userGrantRole, { user, role }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.userGrantRole, { user, role }, options));
   }
 
   /**
@@ -157,8 +155,7 @@ export class Users {
    * @throws {ClientError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it does not have the role.
    */
   async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.userRevokeRole, { name: user, role }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.userRevokeRole, { name: user, role }, options));
   }
 }
 
@@ -177,8 +174,7 @@ export class Roles {
    * @throws {ClientError} `ALREADY_EXISTS` if the name is taken.
    */
   async add(name: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.roleAdd, { name }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.roleAdd, { name }, options));
   }
 
   /**
@@ -212,8 +208,7 @@ export class Roles {
    * @throws {ClientError} `NOT_FOUND` if the role does not exist.
    */
   async remove(role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#invoker.unary(authMethods.roleDelete, { role }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.roleDelete, { role }, options));
   }
 
   /**
@@ -229,8 +224,7 @@ export class Roles {
     options: CallOptions = {},
   ): Promise<AuthResponse> {
     const perm = { permType: toWireType[type], ...toWireRange(keys, noNamespace) };
-    const { header } = await this.#invoker.unary(authMethods.roleGrantPermission, { name: role, perm }, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.roleGrantPermission, { name: role, perm }, options));
   }
 
   /**
@@ -240,7 +234,6 @@ export class Roles {
    */
   async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { role, ...toWireRange(keys, noNamespace) };
-    const { header } = await this.#invoker.unary(authMethods.roleRevokePermission, request, options);
-    return { header: toHeader(header) };
+    return headerOnly(await this.#invoker.unary(authMethods.roleRevokePermission, request, options));
   }
 }

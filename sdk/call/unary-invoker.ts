@@ -96,10 +96,6 @@ export class UnaryInvoker {
     return this.#options.processRef;
   }
 
-  get backoff(): Backoff {
-    return this.#options.backoff;
-  }
-
   /** Returns the metadata for opening a stream, with the auth token if there is one. */
   async metadata(options: CallOptions): Promise<{ readonly metadata: Metadata; readonly token: string | undefined }> {
     const token = await this.#tokens?.current(options);

@@ -5,7 +5,9 @@
 // custom resolver and custom credentials provide that control. Both APIs are experimental, so grpc-js is pinned.
 
 import { once } from "node:events";
-import type { Socket } from "node:net";
+import { type IncomingMessage, request } from "node:http";
+import { isIP, type Socket } from "node:net";
+import { checkServerIdentity, connect as connectTls } from "node:tls";
 import {
   CallCredentials,
   Channel,
@@ -18,11 +20,11 @@ import {
 import { onAbort } from "../internal/abort.ts";
 import { maxTimerMs } from "../internal/sleep.ts";
 import type { TlsOptions } from "../options.ts";
-import type { Address } from "./address.ts";
+import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
 import { onGoaway, onSession, pipelineWrites } from "./http2-session.ts";
-import { openTunnel, startTls } from "./socket.ts";
+import { secureContextOptions } from "./tls-source.ts";
 
 const scheme = "quorate-endpoint";
 const addressOption = "quorate.address";
@@ -196,5 +198,39 @@ function readLastError(channel: Channel, onDetails: (details: string) => void): 
     onReceiveMetadata: () => undefined,
     onReceiveMessage: () => undefined,
     onReceiveStatus: ({ details }) => onDetails(details),
+  });
+}
+
+/** Asks the HTTP proxy at the other end of `socket` for a tunnel to `address`. */
+async function openTunnel(socket: Socket, address: Address, proxy: HttpProxy): Promise<void> {
+  const authorization = proxy.authorization === undefined ? {} : { "proxy-authorization": proxy.authorization };
+  const connecting = request({
+    method: "CONNECT",
+    path: address.authority,
+    headers: { host: address.authority, ...authorization },
+    createConnection: () => socket,
+  });
+  const [response, , head] = (await once(connecting.end(), "connect")) as [IncomingMessage, Socket, Buffer];
+  if (response.statusCode !== 200) {
+    throw new Error(`CONNECT rejected with HTTP status ${response.statusCode} ${response.statusMessage}`);
+  }
+  // The server's SETTINGS frame may arrive together with the proxy's response.
+  if (head.length > 0) socket.unshift(head);
+}
+
+/** Starts a TLS handshake on `socket`. */
+function startTls(socket: Socket, address: Address, tls: TlsOptions | undefined): Socket {
+  // Certificates list IPv6 addresses without a zone.
+  const host = "host" in address.target ? address.target.host.replace(/%.*$/, "") : undefined;
+  // SNI does not allow IP addresses.
+  const servername = tls?.serverName ?? (host === undefined || isIP(host) ? undefined : host);
+  return connectTls({
+    socket,
+    ALPNProtocols: ["h2"],
+    ...(servername === undefined ? {} : { servername }),
+    ...secureContextOptions(tls ?? {}),
+    // Node would take the name from the socket, which may be connected to a proxy.
+    checkServerIdentity: (_, certificate) => checkServerIdentity(servername ?? host ?? "localhost", certificate),
+    rejectUnauthorized: tls?.rejectUnauthorized ?? true,
   });
 }

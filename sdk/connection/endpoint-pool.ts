@@ -209,8 +209,7 @@ export class EndpointPool {
   }
 
   #onClosed(endpoint: Endpoint): void {
-    if (this.#current === endpoint) this.#leave();
-    else if (this.#options.policy === "roundRobin") this.#leave();
+    if (this.#current === endpoint || this.#options.policy === "roundRobin") this.#leave();
   }
 
   /** Abandons the current endpoint and looks for another immediately, because watches and leases need a connection. */

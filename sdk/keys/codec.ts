@@ -1,6 +1,6 @@
 // Codecs convert between stored bytes and application values.
 import { CodecError } from "../errors.ts";
-import { isWellFormed } from "../text.ts";
+import { isWellFormed } from "./keys.ts";
 
 /**
  * Converts values to bytes and back. `decode` may return a promise, for asynchronous schemas. The SDK wraps errors from

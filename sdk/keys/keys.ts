@@ -1,6 +1,5 @@
 // Keys, key ranges and their wire format. Keys are ordered bytewise.
 import { InvalidArgumentError } from "../errors.ts";
-import { isWellFormed } from "../text.ts";
 
 /** A non-empty key: a string, stored as UTF-8, or bytes. */
 export type Key = string | Uint8Array;
@@ -101,4 +100,12 @@ export function keyAfter(key: Uint8Array): Uint8Array {
   const next = new Uint8Array(key.length + 1);
   next.set(key);
   return next;
+}
+
+/**
+ * False if the string has a lone surrogate, which UTF-8 cannot encode. The cast is needed because the ES2023 types lack
+ * the method.
+ */
+export function isWellFormed(text: string): boolean {
+  return (text as unknown as { isWellFormed(): boolean }).isWellFormed();
 }

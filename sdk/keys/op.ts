@@ -233,57 +233,32 @@ export const op = {
   /** Reads one key. The result is `undefined` if it does not exist. */
   get<T = string>(key: Key, options: GetOptions<T> = {}): Op<KeyValue<T> | undefined> {
     checkOptions(options, opOptionNames.get);
-    const own = copyOfKeys(key);
-    return new Op(
-      true,
-      (context) => ({ request: { $case: "requestRange", value: rangeRequest(own, options, {}, context) } }),
-      (response, _header, context) => {
-        const first = unwrapResponse(response, "responseRange").kvs[0];
-        return first === undefined ? undefined : toKeyValue(first, readContext(options.codec, context));
-      },
+    return rangeOp(key, options, {}, ({ kvs: [first] }, _header, context) =>
+      first === undefined ? undefined : toKeyValue(first, readContext(options.codec, context)),
     );
   },
 
   /** Reads a range of keys. */
   list<T = string>(keys: KeyOrRange, options: ListOptions<T> = {}): Op<ListResult<T>> {
     checkOptions(options, opOptionNames.list);
-    const own = copyOfKeys(keys);
-    return new Op(
-      true,
-      (context) => ({ request: { $case: "requestRange", value: rangeRequest(own, options, {}, context) } }),
-      (response, header, context) => {
-        const { kvs, count, more } = unwrapResponse(response, "responseRange");
-        const items = toKeyValues(kvs, readContext(options.codec, context));
-        const revision = options.revision ?? header.revision;
-        return mapMaybe(items, (list) => ({ header, revision, items: list, count: Number(count), more }));
-      },
-    );
+    return rangeOp(keys, options, {}, ({ kvs, count, more }, header, context) => {
+      const items = toKeyValues(kvs, readContext(options.codec, context));
+      const revision = options.revision ?? header.revision;
+      return mapMaybe(items, (list) => ({ header, revision, items: list, count: Number(count), more }));
+    });
   },
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   keys(keys: KeyOrRange, options: Omit<ListOptions<never>, "codec"> = {}): Op<readonly KeyInfo[]> {
     checkOptions(options, opOptionNames.list);
-    const own = copyOfKeys(keys);
-    return new Op(
-      true,
-      (context) => ({
-        request: { $case: "requestRange", value: rangeRequest(own, options, { keysOnly: true }, context) },
-      }),
-      (response, _header, context) =>
-        unwrapResponse(response, "responseRange").kvs.map((kv) => toKeyInfo(kv, context.namespace.length)),
+    return rangeOp(keys, options, { keysOnly: true }, ({ kvs }, _header, context) =>
+      kvs.map((kv) => toKeyInfo(kv, context.namespace.length)),
     );
   },
 
   /** Counts the keys of a range. */
   count(keys: KeyRange): Op<number> {
-    const own = copyOfKeys(keys);
-    return new Op(
-      true,
-      (context) => ({
-        request: { $case: "requestRange", value: rangeRequest(own, {}, { countOnly: true }, context) },
-      }),
-      (response) => Number(unwrapResponse(response, "responseRange").count),
-    );
+    return rangeOp(keys, {}, { countOnly: true }, ({ count }) => Number(count));
   },
 
   /** Writes one key. */
@@ -320,4 +295,18 @@ export function toPutResult<Out>(
   const base = { header, revision: header.revision };
   if (previous === undefined) return { ...base, previous: undefined };
   return mapMaybe(toKeyValue(previous, readContext(codec, context)), (kv) => ({ ...base, previous: kv }));
+}
+
+function rangeOp<Result>(
+  keys: KeyOrRange,
+  options: ListOptions<unknown>,
+  flags: RangeFlags,
+  toResult: (response: ValueOf<"responseRange">, header: Header, context: OpContext) => Result | Promise<Result>,
+): Op<Result> {
+  const own = copyOfKeys(keys);
+  return new Op(
+    true,
+    (context) => ({ request: { $case: "requestRange", value: rangeRequest(own, options, flags, context) } }),
+    (response, header, context) => toResult(unwrapResponse(response, "responseRange"), header, context),
+  );
 }

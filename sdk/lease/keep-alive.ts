@@ -4,6 +4,7 @@
 //
 // To scale to thousands of leases, they share one timer and each response touches only its own lease. All leases are
 // visited only when a stream opens or fails, or the wall clock jumps.
+
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRejected, isTransient } from "../call/server-errors.ts";
@@ -17,7 +18,6 @@ import { monotonicMs, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { maxTimerMs, sleep } from "../internal/sleep.ts";
 import type { Logger } from "../logger.ts";
-import { nextDueMs } from "./keep-alive-interval.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
 import { TimerQueue } from "./timer-queue.ts";
 
@@ -397,4 +397,23 @@ export async function renewOnce(
     waiting.abort();
     call?.cancel();
   }
+}
+
+/** The largest fraction of the interval by which jitter and rounding together may advance a keepalive. */
+const maxEarlyShare = 0.2;
+const gridShare = 1 / 16;
+
+/**
+ * Returns when the next keepalive is due: a third of the TTL after the last one, or sooner with a wide margin. Jitter
+ * (`random`, from 0 to 1) spreads clients out, and rounding to a grid batches the leases of one client.
+ */
+export function nextDueMs(
+  { ttlMs, marginMs }: Pick<LeaseHandle, "ttlMs" | "marginMs">,
+  sentMs: number,
+  random: number,
+): number {
+  const intervalMs = Math.min(ttlMs / 3, (ttlMs - marginMs) / 2);
+  const gridMs = intervalMs * gridShare;
+  const drawnMs = sentMs + intervalMs * (1 - random * (maxEarlyShare - gridShare));
+  return Math.floor(drawnMs / gridMs) * gridMs;
 }

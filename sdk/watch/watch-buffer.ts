@@ -43,10 +43,6 @@ export class WatchBuffer {
     return this.#events;
   }
 
-  get isEmpty(): boolean {
-    return this.#batches.length === 0;
-  }
-
   push(batch: RawBatch): void {
     this.#batches.push(batch);
     this.#count(batch, 1);

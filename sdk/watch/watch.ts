@@ -2,10 +2,12 @@
 //
 // Invariant: every event before revision `#next` has been delivered or buffered, and none from `#next` on. The watch
 // always resumes at `#next`, so events are never duplicated, skipped or reordered.
+
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest_FilterType } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { watchChannel } from "../diagnostics.ts";
 import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
 import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
@@ -14,11 +16,12 @@ import { sleep } from "../internal/sleep.ts";
 import { type Codec, string } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
+import type { OpContext } from "../keys/op.ts";
 import { type Page, pagesOf } from "../keys/scan.ts";
+import type { Logger } from "../logger.ts";
 import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
-import type { WatchHost } from "./watch-host.ts";
-import type { MuxWatcher } from "./watch-mux.ts";
+import type { MuxWatcher, WatchMux } from "./watch-mux.ts";
 import { checkWatchOptions, defaultMaxBufferedEvents, type WatchOptions } from "./watch-options.ts";
 import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
 
@@ -477,4 +480,13 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       watchChannel.publish({ event, key: this.#name, revision: this.#next === 0n ? 0n : this.#next - 1n });
     }
   }
+}
+
+/** The parts of the client that a watch uses. */
+export interface WatchHost<Watch> {
+  readonly invoker: UnaryInvoker;
+  readonly mux: WatchMux;
+  readonly context: OpContext;
+  readonly logger: Logger;
+  readonly onEnd: (watch: Watch) => void;
 }

@@ -1,4 +1,5 @@
 // The web console's HTTP server: the UI and its JSON API. It reads the cluster as a client, with each user's credentials.
+import { once } from "node:events";
 import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo } from "node:net";
@@ -103,10 +104,7 @@ export class ConsoleServer {
     const assets = new Assets(options.assetsDir);
     const server = tls === undefined ? createServer({ maxHeaderSize }) : createTlsServer({ maxHeaderSize, ...tls });
     server.maxConnections = maxConnections;
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen(port, host, resolve);
-    });
+    await once(server.listen(port, host), "listening");
     return new ConsoleServer(server, assets, options);
   }
 

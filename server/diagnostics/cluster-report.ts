@@ -1,5 +1,6 @@
 // Collects the status of every member concurrently. An unreachable member is reported with the cause. The report is
 // JSON-serializable, and IDs are hexadecimal, as in etcdctl.
+
 import {
   type CallOptions,
   type Client,
@@ -12,6 +13,7 @@ import {
 } from "../../sdk/index.ts";
 import { httpGet } from "../lib/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
+import type { Failure } from "./port.ts";
 import { connectFailureOf } from "./port.ts";
 
 export interface ReportOptions {
@@ -48,12 +50,6 @@ export interface ClusterReport {
 export interface AlarmReport {
   readonly memberId: string;
   readonly alarm: "NOSPACE" | "CORRUPT";
-}
-
-export interface Failure {
-  /** A {@link ClientError} code or a Node.js system error code. */
-  readonly code: string;
-  readonly reason: string;
 }
 
 export interface AddressReport {

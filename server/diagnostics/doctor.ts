@@ -1,12 +1,11 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
 import { type Client, readTls } from "../../sdk/index.ts";
 import { type ClusterReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
-import { checkAddresses } from "./doctor/addresses.ts";
 import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
-import { checkQuorum, checkReachability } from "./doctor/reachability.ts";
+import { checkAddresses, checkQuorum, checkReachability } from "./doctor/reachability.ts";
 import { checkAlarms, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";

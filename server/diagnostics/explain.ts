@@ -30,8 +30,6 @@ const explainers: { readonly [kind in Kind]: Explainer } = {
   key: explainKey,
 };
 
-export const kinds = Object.keys(explainers) as readonly Kind[];
-
 /**
  * Explains the object with the given name. A missing object and a missing permission are reported as findings.
  *

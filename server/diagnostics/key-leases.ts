@@ -1,7 +1,9 @@
 // Lists keys with their lease IDs. etcd 3.7 omits leases from keys-only reads, and a full read of an arbitrary prefix can
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
+
 import type { KeyWithLease } from "../../recipes/internal/ownership/waiter-spec.ts";
-import { bytes, type Client, compare, type KeyInfo, type KeyOrRange } from "../../sdk/index.ts";
+import { bytes, type Client, compare, type KeyInfo, type KeyOrRange, type LeaseInfo } from "../../sdk/index.ts";
+import { isDenied } from "./explain/explanation.ts";
 
 const maxKeysPerRead = 64;
 
@@ -34,3 +36,16 @@ export async function listKeyLeases(
   const listed = await client.kv.keys(range, { limit: limit + 1, signal });
   return { keys: await withLeases(listed.slice(0, limit)), next: listed[limit]?.keyBytes };
 }
+
+/** Listing the attached keys requires read permission on all of them, so fall back to the TTL alone. */
+export async function readLease(client: Client, id: bigint, signal?: AbortSignal): Promise<VisibleLease | undefined> {
+  try {
+    return await client.lease.timeToLive(id, { keys: true, signal });
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    const lease = await client.lease.timeToLive(id, { signal });
+    return lease === undefined ? undefined : { ...lease, areKeysHidden: true };
+  }
+}
+
+export type VisibleLease = LeaseInfo & { readonly areKeysHidden?: true };

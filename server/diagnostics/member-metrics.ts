@@ -31,11 +31,7 @@ export interface MemberMetrics {
   readonly descriptorsOpen: number | undefined;
   readonly descriptorsMax: number | undefined;
   readonly keys: number | undefined;
-  readonly watchers: number | undefined;
-  readonly memoryBytes: number | undefined;
   readonly quotaBytes: number | undefined;
-  readonly receivedBytes: number | undefined;
-  readonly sentBytes: number | undefined;
 }
 
 export interface FeatureVersions {
@@ -84,11 +80,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     descriptorsOpen: first("os_fd_used", "process_open_fds"),
     descriptorsMax: first("os_fd_limit", "process_max_fds"),
     keys: first("etcd_debugging_mvcc_keys_total"),
-    watchers: first("etcd_debugging_mvcc_watcher_total"),
-    memoryBytes: first("process_resident_memory_bytes"),
     quotaBytes: first("etcd_server_quota_backend_bytes"),
-    receivedBytes: first("etcd_network_client_grpc_received_bytes_total"),
-    sentBytes: first("etcd_network_client_grpc_sent_bytes_total"),
   };
 }
 

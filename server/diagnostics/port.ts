@@ -1,15 +1,10 @@
 // Tests whether an address accepts connections from this host.
+
 import { connect } from "node:net";
+import { ClientError } from "../../sdk/index.ts";
 
 /** The TCP address or Unix socket of a URL. */
 export type Target = { readonly host: string; readonly port: number } | { readonly path: string };
-
-export interface PortFailure {
-  /** A Node.js system error code, such as `ECONNREFUSED`. */
-  readonly code: string;
-  /** A description of the code. */
-  readonly reason: string;
-}
 
 const reasons: { readonly [code: string]: string } = {
   ECONNREFUSED: "connection refused",
@@ -24,7 +19,7 @@ const reasons: { readonly [code: string]: string } = {
 };
 
 /** Describes a connection error. Returns `undefined` for errors that occurred after the connection was established. */
-export function connectFailureOf(error: unknown): PortFailure | undefined {
+export function connectFailureOf(error: unknown): Failure | undefined {
   const { code = "" } = error as NodeJS.ErrnoException;
   const reason = reasons[code];
   // A reset can mean that the server expects TLS or another protocol. The gRPC client reports that more precisely.
@@ -51,15 +46,15 @@ export function targetOf(url: string): Target | undefined {
 export async function tryPort(
   url: string,
   { signal, timeoutMs }: { readonly signal?: AbortSignal | undefined; readonly timeoutMs: number },
-): Promise<PortFailure | undefined> {
+): Promise<Failure | undefined> {
   signal?.throwIfAborted();
   const target = targetOf(url);
   if (target === undefined) return { code: "ERR_INVALID_URL", reason: "invalid URL" };
   const limit = AbortSignal.timeout(timeoutMs);
   const socket = connect(target);
   try {
-    return await new Promise<PortFailure | undefined>((resolve, reject) => {
-      const failure = (code: string, message: string): PortFailure => ({ code, reason: reasons[code] ?? message });
+    return await new Promise<Failure | undefined>((resolve, reject) => {
+      const failure = (code: string, message: string): Failure => ({ code, reason: reasons[code] ?? message });
       const onAbort = (): void => reject(signal?.reason);
       signal?.addEventListener("abort", onAbort, { once: true });
       limit.addEventListener("abort", () => resolve(failure("ETIMEDOUT", "")), { once: true });
@@ -70,4 +65,10 @@ export async function tryPort(
   } finally {
     socket.destroy();
   }
+}
+
+export interface Failure {
+  /** A {@link ClientError} code or a Node.js system error code. */
+  readonly code: string;
+  readonly reason: string;
 }

@@ -7,9 +7,6 @@ export interface MemberRates {
   /** Time between the two samples. */
   readonly seconds: number;
   readonly requestsPerSecond: number | undefined;
-  readonly receivedBytesPerSecond: number | undefined;
-  readonly sentBytesPerSecond: number | undefined;
-  readonly leaderChanges: number | undefined;
   /** Latency of unary calls during the interval. */
   readonly latencySeconds: { readonly p50: number; readonly p99: number } | undefined;
   readonly diskSyncSeconds: { readonly p50: number; readonly p99: number } | undefined;
@@ -29,19 +26,11 @@ export function ratesBetween(before: ClusterReport, after: ClusterReport): reado
 
 function ratesOf(id: string, before: MemberMetrics, after: MemberMetrics): MemberRates {
   const seconds = (after.readAtMs - before.readAtMs) / 1000;
-  const grown = (name: "requestsHandled" | "receivedBytes" | "sentBytes" | "leaderChanges"): number | undefined => {
-    const [from, to] = [before[name], after[name]];
-    return from === undefined || to === undefined ? undefined : growth(from, to);
-  };
-  const perSecond = (amount: number | undefined): number | undefined =>
-    amount === undefined ? undefined : amount / seconds;
+  const [from, to] = [before.requestsHandled, after.requestsHandled];
   return {
     id,
     seconds,
-    requestsPerSecond: perSecond(grown("requestsHandled")),
-    receivedBytesPerSecond: perSecond(grown("receivedBytes")),
-    sentBytesPerSecond: perSecond(grown("sentBytes")),
-    leaderChanges: grown("leaderChanges"),
+    requestsPerSecond: from === undefined || to === undefined ? undefined : growth(from, to) / seconds,
     latencySeconds: times(before.latency, after.latency),
     diskSyncSeconds: times(before.diskSync, after.diskSync),
   };

@@ -1,7 +1,6 @@
 // The server represents keys as byte strings: JavaScript strings with one character (code 0 to 255) per byte. They are
 // immutable, compare in byte order with `<`, work as Map keys and are much cheaper than Buffers, since V8 stores one
 // byte per character. They are converted only at the boundaries: wire codecs, WAL and storage engine.
-
 /** A Latin-1 string with one character per byte. `length` is the size in bytes, and `<` compares in byte order. */
 export type ByteString = string;
 
@@ -74,4 +73,13 @@ export function uint32FromByteString(text: ByteString, offset: number): number {
       text.charCodeAt(offset + 3)) >>>
     0
   );
+}
+
+export function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+/** Compares keys in byte order. */
+export function compareKeys(a: ByteString, b: ByteString): number {
+  return a < b ? -1 : a > b ? 1 : 0;
 }

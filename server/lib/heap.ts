@@ -9,10 +9,6 @@ export class Heap<T> {
   readonly #slots: Slot<T>[] = [];
   readonly #positions = new Map<T, number>();
 
-  get size(): number {
-    return this.#slots.length;
-  }
-
   /** Returns the item with the lowest rank without removing it. */
   peek(): { readonly item: T; readonly rank: number } | undefined {
     return this.#slots[0];

@@ -19,10 +19,6 @@ export class OrderedMap<V> {
     return this.#values.get(key);
   }
 
-  has(key: ByteString): boolean {
-    return this.#values.has(key);
-  }
-
   set(key: ByteString, value: V): void {
     const before = this.#values.size;
     this.#values.set(key, value);
@@ -66,14 +62,6 @@ export class OrderedMap<V> {
     const chunkIndex = this.#chunkFor(from);
     const chunk = this.#chunks[chunkIndex] as ByteString[];
     return chunk[lowerBound(chunk, from)] ?? this.#chunks[chunkIndex + 1]?.[0];
-  }
-
-  /** The greatest key < `to`, or undefined. */
-  below(to: ByteString): ByteString | undefined {
-    if (this.#chunks.length === 0) return undefined;
-    const chunkIndex = this.#chunkFor(to);
-    const chunk = this.#chunks[chunkIndex] as ByteString[];
-    return chunk[lowerBound(chunk, to) - 1] ?? this.#chunks[chunkIndex - 1]?.at(-1);
   }
 
   /** Returns the index of the chunk for `key`: the last one whose first key is <= `key`, or 0. */

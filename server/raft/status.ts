@@ -10,9 +10,6 @@ export type ProgressStatus = {
   readonly next: number;
   readonly pendingSnapshot: number;
   readonly inflightMessages: number;
-  readonly inflightBytes: number;
-  /** Ticks since the last message from the member. 0 for the leader itself. */
-  readonly silentTicks: number;
 };
 
 export type Status = {
@@ -34,8 +31,6 @@ export type Status = {
   readonly transferee: MemberId | undefined;
   /** Bytes that count against `uncommittedBytesMax`. 0 except on the leader. */
   readonly uncommittedBytes: number;
-  /** Number of pending reads. On the leader, this includes those of followers. */
-  readonly waitingReads: number;
   readonly ignoredMessages: number;
   /** One element per member, sorted by ID. Empty except on the leader. */
   readonly progress: readonly ProgressStatus[];
@@ -60,7 +55,6 @@ export function statusOf(raft: RaftState): Status {
     installing: log.installing,
     transferee: leadership?.transferee,
     uncommittedBytes: leadership?.uncommittedBytes ?? 0,
-    waitingReads: leads ? raft.reads.length : raft.localReads.openCount,
     ignoredMessages: raft.ignoredMessages,
     progress: !leads
       ? []
@@ -71,8 +65,6 @@ export function statusOf(raft: RaftState): Status {
           next: progress.next,
           pendingSnapshot: progress.pendingSnapshot,
           inflightMessages: progress.inflights.count,
-          inflightBytes: progress.inflights.bytes,
-          silentTicks: progress.id === raft.id ? 0 : raft.nowTicks - progress.contactTicks,
         })),
   };
 }

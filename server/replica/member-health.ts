@@ -10,7 +10,6 @@ import type { StateMachine } from "../state/state-machine.ts";
 import { DiskSpace, type DiskSpaceOptions } from "./disk-space.ts";
 import { ReplicaError } from "./errors.ts";
 import { SpaceAlarm, type SpaceAlarmOptions } from "./space-alarm.ts";
-import { type Stall, StallDetector } from "./stall-detector.ts";
 import type { PeerResponse, Transport } from "./transport.ts";
 
 export interface MemberHealthOptions extends DiskSpaceOptions, Omit<SpaceAlarmOptions, "alarms"> {
@@ -231,3 +230,46 @@ export class MemberHealth {
 }
 
 const isQuorum = (peers: readonly Peer[], { confState }: Status): boolean => peers.length > confState.voters.length / 2;
+
+// Detects that this member's WAL or apply has stalled.
+//
+// The WAL is compared with the other members rather than with a deadline: it has stalled if entries that a quorum
+// committed without this member remain unsynced here. Equally slow disks therefore never count as stalled.
+//
+// Time is counted in checks, so that a process pause is not mistaken for a disk stall.
+
+type Stall = "wal" | "apply";
+
+interface StorageProgress {
+  readonly commit: number;
+  /** The last index that is synced to this member's WAL. */
+  readonly durable: number;
+  /** Whether committed entries wait because the store's flush is too far behind. A long command is not a stall. */
+  readonly isApplyPaused: boolean;
+  readonly applied: number;
+}
+
+class StallDetector {
+  readonly #maxChecks: number;
+  /** A commit index that the WAL has yet to reach, and the number of checks since it was recorded. */
+  #awaitedIndex = 0;
+  #walChecks = 0;
+  #applied = 0;
+  #applyChecks = 0;
+
+  /** @param maxChecks Number of consecutive checks without progress that count as a stall. */
+  constructor(maxChecks: number) {
+    this.#maxChecks = maxChecks;
+  }
+
+  check({ commit, durable, applied, isApplyPaused }: StorageProgress): Stall | undefined {
+    if (durable >= this.#awaitedIndex) {
+      this.#awaitedIndex = commit;
+      this.#walChecks = 0;
+    } else this.#walChecks++;
+    this.#applyChecks = isApplyPaused && applied === this.#applied ? this.#applyChecks + 1 : 0;
+    this.#applied = applied;
+    if (this.#walChecks >= this.#maxChecks) return "wal";
+    return this.#applyChecks >= this.#maxChecks ? "apply" : undefined;
+  }
+}

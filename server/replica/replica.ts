@@ -1,10 +1,13 @@
 // One replica of the replicated state machine. Wires up the components in this directory and exposes the operations
 // that the services use. The logic is in the components.
+
 import type { Counter, Gauge } from "../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
-import type { Command, MembershipCommand } from "../state/command.ts";
+import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
+import type { ProposalId } from "../state/command-codec.ts";
+import { encodeInternalCommand, encodeWireCommand } from "../state/command-codec.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { ApplyLoop } from "./apply-loop.ts";
@@ -20,16 +23,13 @@ import { MembershipChanges } from "./membership/changes.ts";
 import { LeaderTransfer } from "./membership/leader-transfer.ts";
 import { OperationCounts } from "./operation-counts.ts";
 import type { InternalCommand, ReplicaOptions, WireCommand } from "./options.ts";
-import { createPeerHandler } from "./peer-handler.ts";
 import { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import { Admission } from "./proposals/admission.ts";
-import { Proposer } from "./proposals/proposer.ts";
 import { ProposalRoute } from "./proposals/route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals/table.ts";
-import { ReadBarriers } from "./read-barriers.ts";
+import { ReadIndex } from "./read-index.ts";
 import { ReadyLoop } from "./ready-loop.ts";
 import { SimpleTokenTable } from "./simple-token-table.ts";
-import { withNewestSnapshot } from "./snapshot/newest-snapshot.ts";
 import { SnapshotInstaller } from "./snapshot/snapshot-installer.ts";
 import { Snapshotter } from "./snapshot/snapshotter.ts";
 import type { PeerHandler } from "./transport.ts";
@@ -53,8 +53,9 @@ export class Replica {
   readonly #node: RawNode;
   readonly #proposals: ProposalTable;
   readonly #route: ProposalRoute;
-  readonly #proposer: Proposer;
-  readonly #barriers: ReadBarriers;
+  readonly #linearizable: ReadIndex;
+  /** Resolves as soon as a quorum has confirmed the leader, without waiting for apply. */
+  readonly #leadership: ReadIndex;
   readonly #pendingLeaseChanges = new PendingLeaseChanges();
   readonly #readyLoop: ReadyLoop;
   readonly #applyLoop: ApplyLoop;
@@ -86,7 +87,14 @@ export class Replica {
     this.#node = new RawNode({
       ...options.memory?.raft,
       id: options.memberId,
-      log: withNewestSnapshot(wal, () => this.#snapshotMeta()),
+      log: {
+        firstIndex: () => wal.firstIndex(),
+        lastIndex: () => wal.lastIndex(),
+        term: (index) => wal.term(index),
+        entries: (low, high, maxBytes) => wal.entries(low, high, maxBytes),
+        // Snapshots are not stored; the one to send is always the current state.
+        snapshot: () => this.#snapshotMeta(),
+      },
       random: options.random,
       hardState: wal.hardState,
       confState: options.confState,
@@ -109,107 +117,91 @@ export class Replica {
       isRemoved: () => machine.members.wasRemoved(options.memberId),
       schedule: () => this.#readyLoop.schedule(),
     });
-    this.#proposer = new Proposer({
-      auth: machine.auth,
-      nextId: () => this.#proposals.nextId(),
-      admit: (command, sizeBytes) => this.#admit(command, sizeBytes),
-      route: this.#route,
-    });
-    this.#barriers = new ReadBarriers({
-      node: this.#node,
-      clock,
-      metrics,
-      timeoutMs,
-      appliedIndex: () => machine.appliedIndex,
-      leadsAlone: () => this.#leadsAlone,
-      schedule: () => this.#readyLoop.schedule(),
-    });
-    this.#flusher = new Flusher({
-      memoryBytesMax: options.memory?.writeBufferBytesMax,
-      backend: options.backend,
-      clock,
-      logger: logger.child("replica/flusher"),
-      onSeal: () => this.#onSeal().index,
-      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
-      onFlushed: (index) => this.#onFlushed(index),
-      onFailed: (error) => this.fail(error),
-    });
-    this.health = new MemberHealth({
+    // What most components need from the replica.
+    const shared = {
       ...options,
       node: this.#node,
+      timeoutMs,
+      roleState: () => this.#roleState,
+      storeBytes: () => this.#storeInUseBytes,
+      schedule: () => this.#readyLoop.schedule(),
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
+      raiseAlarm: (alarm: Alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
+      onFailed: (error: unknown) => this.fail(error),
+    };
+    const reads = { ...shared, leadsAlone: () => this.#leadsAlone };
+    this.#linearizable = new ReadIndex({ ...reads, appliedIndex: () => machine.appliedIndex });
+    this.#leadership = new ReadIndex({ ...reads, appliedIndex: () => Number.POSITIVE_INFINITY });
+    this.#flusher = new Flusher({
+      ...shared,
+      memoryBytesMax: options.memory?.writeBufferBytesMax,
+
+      logger: logger.child("replica/flusher"),
+      onSeal: () => this.#onSeal().index,
+
+      onFlushed: (index) => this.#onFlushed(index),
+    });
+    this.health = new MemberHealth({
+      ...shared,
       isWriteFailing: () => this.#flusher.isDiskFull || wal.isOutOfSpace,
       isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
       onFull: () => this.#flusher.flushSoon(),
       transferLeadership: (to) => this.leaderTransfer.moveTo(to),
       proposeAlarm: (alarm, isRaised) => this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
-      onFailed: (error) => this.fail(error),
     });
     const { diskSpace } = this.health;
     this.#walRetention = new WalRetention({
-      ...options,
-      node: this.#node,
+      ...shared,
       logger: logger.child("replica/wal-retention"),
-      storeBytes: () => this.#storeInUseBytes,
+
       isDiskFull: () => this.#flusher.isDiskFull,
       isLowOnSpace: () => diskSpace.isFull,
-      onFailed: (error) => this.fail(error),
     });
     this.maintenance = new Maintenance({
-      ...options,
+      ...shared,
       diskSpace,
       times: options.maintenanceIntervals ?? maintenanceIntervals,
-      roleState: () => this.#roleState,
-      storeBytes: () => this.#storeInUseBytes,
-      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
+
       handOver: () => this.leaderTransfer.transferToBest(),
-      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
+
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
       onWrites: () => this.#flusher.noteWrites(),
       flush: () => this.#flusher.flush(),
-      onFailed: (error) => this.fail(error),
     });
     this.snapshotter = new Snapshotter({
-      ...options,
+      ...shared,
       logger: logger.child("replica/snapshotter"),
-      onFailed: (error) => this.fail(error),
+
       onSeal: () => this.#onSeal(),
-      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
+
       report: (id, status) => {
         this.#node.reportSnapshot(id, status);
         this.#readyLoop.schedule();
       },
     });
     this.#membership = new MembershipChanges({
-      memberId: options.memberId,
-      machine,
-      node: this.#node,
-      transport,
-      clock,
+      ...shared,
       logger: logger.child("replica/membership"),
-      timeoutMs,
+
       isStrict: options.strictReconfigCheck,
-      confState: options.confState,
-      initialPeers: options.initialPeers,
+
       nextId: () => this.#proposals.nextId(),
       admit: (command, sizeBytes) => this.#admit(command, sizeBytes),
       awaitOutcome: (id, command, outcome) => outcomeOf((waiter) => this.#route.wait(id, command, outcome, waiter)),
     });
     this.#admission = new Admission({
-      memberId: options.memberId,
-      wal,
+      ...shared,
       alarms: machine.alarms,
       featureVersion: () => machine.featureVersion,
       logger: logger.child("replica/admission"),
-      maxRequestBytes: options.maxRequestBytes,
-      quotaBytes: options.quotaBytes,
+
       storeBytes: () => this.#storeInUseBytes + options.backend.memoryBytes,
       backlog: () => this.#applyLoop.backlog,
       isDiskFull: () => diskSpace.isFull,
       health: this.health,
-      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
     });
     this.#applyLoop = new ApplyLoop({
-      ...options,
+      ...shared,
       proposals: this.#proposals,
       onOutcome: (outcome) => this.#onOutcome(outcome),
       applyConfChange: (entry) => this.#membership.apply(entry),
@@ -218,11 +210,9 @@ export class Replica {
       isPaused: () => this.#flusher.isOverfull || this.#installer.isInstalling,
       slowMs: options.slowApplyMs,
       logger: logger.child("replica/apply-loop"),
-      onFailed: (error) => this.fail(error),
     });
     this.#installer = new SnapshotInstaller({
-      ...options,
-      node: this.#node,
+      ...shared,
       snapshotter: this.snapshotter,
       applyLoop: this.#applyLoop,
       step: (message) => {
@@ -231,39 +221,30 @@ export class Replica {
         this.#readyLoop.run();
       },
       onInstalled: (snapshot) => this.#onSnapshotInstalled(snapshot),
-      onFailed: (error) => this.fail(error),
     });
     this.lessor = new Lessor({
+      ...shared,
       leases: machine.leases,
-      clock,
       logger: logger.child("replica/lessor"),
-      metrics,
-      electionTimeoutMs: options.electionTimeoutMs,
+
       slack: options.leaseSlack,
       revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
       checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
     });
     this.simpleTokens = new SimpleTokenTable(clock, options.authTokenTtlMs);
     this.leaderForwarder = new LeaderForwarder({
+      ...shared,
       lessor: this.lessor,
-      transport,
-      clock,
-      timeoutMs,
-      roleState: () => this.#roleState,
       readBarrier: () => this.readBarrier(),
       leadershipBarrier: () => this.leadershipBarrier(),
       pendingLeaseChanges: this.#pendingLeaseChanges,
       promote: (id) => this.#membership.promote(id),
     });
     this.leaderTransfer = new LeaderTransfer({
-      memberId: options.memberId,
-      node: this.#node,
-      clock,
+      ...shared,
       logger: logger.child("replica/leader-transfer"),
-      electionTimeoutMs: options.electionTimeoutMs,
-      roleState: () => this.#roleState,
+
       voters: () => this.#membership.confState.voters,
-      schedule: () => this.#readyLoop.schedule(),
     });
     this.#readyLoop = new ReadyLoop({
       node: this.#node,
@@ -271,30 +252,57 @@ export class Replica {
       transport,
       clock,
       tickMs,
-      beforeReady: () => this.#barriers.request(),
+      beforeReady: () => {
+        this.#linearizable.request();
+        this.#leadership.request();
+      },
       onSnapshotMessage: (message) => this.snapshotter.send(message),
       installSnapshot: (snapshot) => this.#installer.begin(snapshot),
       onRoleState: (state) => this.#onRoleState(state),
       onAppended: (entries) => this.#pendingLeaseChanges.onAppended(entries),
       onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
-      onReadStates: (states) => this.#barriers.onReadStates(states),
+      onReadStates: (states) => {
+        this.#linearizable.onReadStates(states);
+        this.#leadership.onReadStates(states);
+      },
       onForwarded: (message) => this.#route.onForwarded(message),
       onRejections: (rejections) => this.#route.onRejections(rejections),
     });
-    this.peerHandler = createPeerHandler({
-      node: this.#node,
-      readyLoop: this.#readyLoop,
-      route: this.#route,
-      membership: this.#membership,
-      leaderForwarder: this.leaderForwarder,
-      health: this.health,
-      checks: this.maintenance.checks,
-      snapshotter: this.snapshotter,
-      installer: this.#installer,
-      isClosed: () => this.#isClosed,
-      onRemoved: options.onRemoved,
-      onFailed: (error) => this.fail(error),
-    });
+    this.peerHandler = this.#createPeerHandler();
+  }
+
+  /** If Raft throws, its state may be half updated. That fails the replica, never just the connection. */
+  #createPeerHandler(): PeerHandler {
+    return {
+      onMessage: (message) => {
+        if (this.#isClosed) return;
+        try {
+          this.#node.step(message);
+        } catch (error) {
+          this.fail(error);
+        }
+        this.#readyLoop.schedule();
+      },
+      onRequest: async (request) => {
+        if (request.kind === "health") return this.health.handleProbe();
+        if (request.kind === "snapshot-offer") return this.snapshotter.handleOffer();
+        return "revision" in request ? this.maintenance.checks.handle(request) : this.leaderForwarder.handle(request);
+      },
+      openSnapshot: (message) => this.snapshotter.openIncoming(message),
+      onSnapshot: (message, file) => {
+        try {
+          this.#installer.onReceived(message, file);
+        } catch (error) {
+          this.fail(error);
+        }
+      },
+      onUnreachable: (id) => {
+        if (!this.#isClosed) this.#node.reportUnreachable(id);
+      },
+      onConnected: (id) => this.#route.onConnected(id),
+      onRemoved: this.#options.onRemoved,
+      isRemoved: (id) => this.#membership.isRemoved(id),
+    };
   }
 
   #snapshotMeta(): SnapshotMeta {
@@ -346,13 +354,13 @@ export class Replica {
   readBarrier(): Promise<void> | undefined {
     this.#assertRunning();
     if (this.health.isStalledFollower) return Promise.reject(new ReplicaError("stalled"));
-    return this.#barriers.linearizable.barrier();
+    return this.#linearizable.barrier();
   }
 
   /** Like {@link Replica.readBarrier}, but only waits for a quorum to confirm the leader, not for apply. */
   leadershipBarrier(): Promise<void> | undefined {
     this.#assertRunning();
-    return this.#barriers.leadership.barrier();
+    return this.#leadership.barrier();
   }
 
   /**
@@ -377,14 +385,30 @@ export class Replica {
 
   /** Callback variant of {@link Replica.propose}. Avoids allocating messagesAfterAppend on the write path. */
   submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, author?: Principal): void {
-    this.#proposer.submit(command, request, author, waiter);
+    const id = this.#proposals.nextId();
+    const data = encodeWireCommand(id, this.machine.auth.principalToLog(author), command.kind, request);
+    this.#propose(id, command, data, waiter);
   }
 
   /**
    * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
    */
   proposeInternal(command: InternalCommand, author?: Principal): Promise<ApplyOutcome> {
-    return outcomeOf((waiter) => this.#proposer.submitInternal(command, author, waiter));
+    return outcomeOf((waiter) => {
+      const id = this.#proposals.nextId();
+      this.#propose(id, command, encodeInternalCommand(id, this.machine.auth.principalToLog(author), command), waiter);
+    });
+  }
+
+  #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
+    try {
+      this.#admit(command, data.length);
+    } catch (error) {
+      if (!(error instanceof ReplicaError)) throw error;
+      waiter.onFailure(error);
+      return;
+    }
+    this.#route.propose(id, command, data, waiter);
   }
 
   #admit(command: Command, sizeBytes: number): void {
@@ -440,7 +464,7 @@ export class Replica {
     this.#node.onApplied(index);
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
-    this.#barriers.onApplied(index);
+    this.#linearizable.onApplied(index);
     if (this.#membership.isAlone) this.#options.wal.forget(index);
     this.#flusher.noteWrites();
     this.#readyLoop.schedule();
@@ -453,7 +477,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#node.onApplied(snapshot.index);
     this.#readyLoop.schedule();
-    this.#barriers.onApplied(snapshot.index);
+    this.#linearizable.onApplied(snapshot.index);
     this.maintenance.onStateReplaced();
   }
 
@@ -495,7 +519,8 @@ export class Replica {
     this.maintenance.close();
     this.#route.close();
     this.#proposals.close();
-    this.#barriers.close();
+    this.#linearizable.close();
+    this.#leadership.close();
     await Promise.all([this.health.close(), this.#options.transport.close()]);
     await this.snapshotter.close();
     await this.#flusher.close();

@@ -36,12 +36,8 @@ export class SimpleTokenTable {
   onResult(result: CommandResult): void {
     if (result.kind !== "login") return;
     const { name, passwordHash, tokenDigest } = result.login;
-    if (this.#logins.size >= loginsMax) {
-      for (const oldest of this.#logins.keys()) {
-        this.#logins.delete(oldest);
-        break;
-      }
-    }
+    // The map iterates in insertion order, so this evicts the oldest login.
+    if (this.#logins.size >= loginsMax) this.#logins.delete(this.#logins.keys().next().value!);
     const endsMs = this.#clock.nowMs() + this.#ttlMs;
     this.#logins.set(tokenDigest, { name, passwordHash, index: result.index, endsMs });
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());

@@ -7,6 +7,7 @@
 // The numbers are sizes in bytes. `proposer` and `sequence` identify the proposal, so that the proposing member can
 // match the applied entry to its waiting client. This is an on-disk format: never renumber a kind, and add a new
 // feature version (feature-version.ts) for a new one.
+
 import {
   AlarmCommand,
   FeatureVersionCommand,
@@ -18,7 +19,7 @@ import {
   MemberPublishCommand,
 } from "../../proto/gen/quoratepb/command.ts";
 import { assert } from "../lib/assert.ts";
-import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
+import { asBuffer, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { WireReader } from "../lib/wire-reader.ts";
 import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
@@ -272,8 +273,4 @@ function decodeMemberChange(kindNumber: number, body: Uint8Array): Command {
   }
   if (kindNumber === kindNumbers["member-update"]) return { kind: "member-update", id, peerUrls };
   return { kind: kindNumber === kindNumbers["member-remove"] ? "member-remove" : "member-promote", id };
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -5,7 +5,7 @@ import { StateError } from "./errors.ts";
 
 /** @throws StateError `corrupt`, `no-space` */
 export function checkAlarms(alarms: AlarmTable, command: Command): void {
-  if (alarms.isRaised("corrupt") && changesKeysOrLeases(command)) throw new StateError("corrupt");
+  if (alarms.isRaised("corrupt") && changing.has(command.kind)) throw new StateError("corrupt");
   if (alarms.isRaised("no-space") && addsToStore(command)) throw new StateError("no-space");
 }
 
@@ -17,10 +17,6 @@ const changing: ReadonlySet<Command["kind"]> = new Set([
   "lease-grant",
   "lease-revoke",
 ]);
-
-function changesKeysOrLeases(command: Command): boolean {
-  return changing.has(command.kind);
-}
 
 /** Whether a command may grow the store. True for a txn if either branch contains a put. */
 export function addsToStore(command: Command): boolean {

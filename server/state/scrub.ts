@@ -3,9 +3,8 @@
 import { type ByteString, uint48FromByteString } from "../lib/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
-import { decodeCheckedRow } from "./checked-row.ts";
+import { checkKeyRow, decodeCheckedRow } from "./checked-row.ts";
 import { CorruptRecordError } from "./errors.ts";
-import { checkKeyRow } from "./key-row.ts";
 import { decodeLeaseRow } from "./lease/lease-store.ts";
 import {
   readAuthPosition,

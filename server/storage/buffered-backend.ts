@@ -4,10 +4,12 @@
 //
 // Reads merge the store with in-memory layers: `active` receives writes, and `sealed` is immutable while it is being
 // flushed. A layer is dropped only once its rows are visible in the store.
+
 import { assert, InvariantError } from "../lib/assert.ts";
-import type { ByteString } from "../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, compareKeys } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { putBytes } from "../lib/wire-put.ts";
+import type { TableChange, TableDump } from "./backend.ts";
 import {
   type Backend,
   type Row,
@@ -15,14 +17,13 @@ import {
   type RowSpace,
   type RowSpan,
   StorageError,
-  type TableDump,
   type TableReader,
   type TableStore,
   type WaitForCommandBoundary,
 } from "./backend.ts";
+import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
 import { DeletedRanges, deletedRangeRowsMin } from "./deleted-ranges.ts";
 import { type MemoryMeter, Memtable, type MemtableCursor } from "./memtable.ts";
-import { overlayDump } from "./overlay-dump.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** Maximum rows to examine, in the store or in memory, when checking whether a run of deletes left a range empty. */
@@ -421,5 +422,55 @@ function* mergeRows(
     }
     for (const walk of walks) if (walk.key === smallest) walk.next();
     if (stored.done !== true && stored.value.key === smallest) stored = below.next();
+  }
+}
+
+// A dump of the store together with buffered rows that could not be flushed, so that a backup works on a full disk.
+
+const chunkBytes = 512 * 1024;
+
+/**
+ * @param tables The tables of `base`, in its order.
+ * @param changes Changes in batch format, ordered by table like `base` and then by key. They must not be modified
+ *   later.
+ */
+function overlayDump(base: TableDump, tables: readonly TableName[], changes: readonly Uint8Array[]): TableDump {
+  const compare = (a: TableChange, b: TableChange): number =>
+    a.table === b.table ? compareKeys(a.key, b.key) : tables.indexOf(a.table) - tables.indexOf(b.table);
+  return {
+    async *chunks() {
+      const overlay = changesIn(changes);
+      let next = overlay.next().value;
+      let encoder = new BatchEncoder();
+      /** Emits the overlay up to and including `row`, then `row` unless the overlay replaces it. */
+      function* advanceTo(row: TableChange | undefined): Generator<Uint8Array> {
+        for (let isDone = false; !isDone; ) {
+          const order = next === undefined ? 1 : row === undefined ? -1 : compare(next, row);
+          const newest = order <= 0 ? next : row;
+          if (newest?.value !== undefined) encoder.add(newest);
+          if (order <= 0) next = overlay.next().value;
+          isDone = order >= 0;
+          if (encoder.length < (newest === undefined ? 1 : chunkBytes)) continue;
+          const { buffer, length } = encoder.finish();
+          yield new Uint8Array(buffer, 0, length);
+          encoder = new BatchEncoder(buffer);
+        }
+      }
+      for await (const chunk of base.chunks()) {
+        for (const row of changesIn([chunk])) for (const full of advanceTo(row)) yield full;
+      }
+      yield* advanceTo(undefined);
+    },
+    close: () => base.close(),
+  };
+}
+
+function* changesIn(chunks: readonly Uint8Array[]): Generator<TableChange, undefined> {
+  for (const chunk of chunks) {
+    const changes: TableChange[] = [];
+    decodeBatch(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length), (tableNumber, key, value) => {
+      changes.push({ table: tableNames[tableNumber] as TableName, key: byteStringFrom(key), value });
+    });
+    yield* changes;
   }
 }

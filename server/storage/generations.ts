@@ -4,9 +4,11 @@
 //   store/gen-1/data.mdb                superseded once gen-2 exists
 //   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
 //   store/data.mdb, store/N/data.mdb    legacy: written by lmdb 3.x; only ever opened read-only
+
 import { readdirSync, statSync } from "node:fs";
-import { mkdir, open, rename, rm } from "node:fs/promises";
+import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { systemDisk } from "../lib/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;
@@ -60,7 +62,7 @@ export async function createGeneration(storeDir: string, write: (dir: string) =>
   const next = await stageGeneration(storeDir, write);
   try {
     await rename(`${next}.tmp`, next);
-    await fsyncDir(storeDir);
+    await systemDisk.syncDir(storeDir);
   } catch (cause) {
     throw new StorageError("io", `failed to commit the store in ${next}: ${(cause as Error).message}`, { cause });
   }
@@ -74,7 +76,7 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
     const next = join(storeDir, `gen-${highest(storeDir, generationName) + 1}`);
     await mkdir(`${next}.tmp`, { mode: 0o700 });
     await write(`${next}.tmp`);
-    await fsyncDir(`${next}.tmp`);
+    await systemDisk.syncDir(`${next}.tmp`);
     return next;
   } catch (cause) {
     const cleanup = await removeIncomplete().then(
@@ -105,15 +107,6 @@ async function removeEntries(storeDir: string, matches: (name: string) => boolea
 
 /** Makes the current generation's directory entries durable. LMDB fsyncs only the contents of its file. */
 export async function fsyncCurrentGeneration(storeDir: string): Promise<void> {
-  await fsyncDir(currentGeneration(storeDir));
-  await fsyncDir(storeDir);
-}
-
-async function fsyncDir(path: string): Promise<void> {
-  const dir = await open(path, "r");
-  try {
-    await dir.sync();
-  } finally {
-    await dir.close();
-  }
+  await systemDisk.syncDir(currentGeneration(storeDir));
+  await systemDisk.syncDir(storeDir);
 }

@@ -1,12 +1,14 @@
 // The worker thread that writes to LMDB and reads dumps. Each batch or load arrives in chunks and is committed as one
 // fsynced transaction. Dumps are read in chunks from a read transaction. Ordering, retries and error handling are up to
 // the caller (lmdb-writer.ts).
-import { statfsSync, statSync, truncateSync } from "node:fs";
+
+import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
+import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import type { StorageErrorCode } from "./backend.ts";
 import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
@@ -58,10 +60,7 @@ if (port !== null) {
   lowerThreadPriority();
   const { dir } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(dir);
-  const freeBytes = (): number => {
-    const { bavail, bsize } = statfsSync(dir);
-    return bavail * bsize;
-  };
+  const freeBytes = (): number => systemDisk.freeBytes(dir);
   const byNumber = tableNames.map((name): LmdbTable => tables[name]);
   const dumps = new Map<number, Dump>();
   let writing: Writing | undefined;

@@ -1,5 +1,6 @@
 // A TCP proxy between test clients and the member. It keeps the client-facing port stable across restarts, and can
 // stall or reset connections.
+import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { systemClock } from "../lib/system-clock.ts";
 import { breakOff, type Link, linkSockets } from "../proxy/tcp/link.ts";
@@ -22,10 +23,7 @@ export class FaultProxy {
   static async open(): Promise<FaultProxy> {
     // Allow half-open connections, so that a FIN in one direction is forwarded without closing the other.
     const server = createServer({ allowHalfOpen: true, noDelay: true });
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen({ host, port: 0 }, resolve);
-    });
+    await once(server.listen({ host, port: 0 }), "listening");
     return new FaultProxy(server);
   }
 

@@ -388,12 +388,7 @@ export class WatchHub {
   /** Cancels all unsynced watchers. Called when history cannot be read. */
   cancelUnsynced(reason: string): void {
     this.#endChunkedReplay();
-    for (const watcher of [...this.#unsynced]) {
-      const { id: watchId, stream } = watcher;
-      this.#drop(watcher);
-      const revision = this.#notifiedRevision;
-      stream.push({ kind: "canceled", watchId, isCreation: false, revision, reason, compactRevision: 0 });
-    }
+    for (const watcher of [...this.#unsynced]) this.cancel(watcher.stream, watcher.id, reason);
   }
 
   /**

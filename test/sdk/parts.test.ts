@@ -11,7 +11,7 @@ import { toMs } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
-import { nextDueMs } from "../../sdk/lease/keep-alive-interval.ts";
+import { nextDueMs } from "../../sdk/lease/keep-alive.ts";
 import { ttlSeconds } from "../../sdk/lease/lease.ts";
 import { TimerQueue } from "../../sdk/lease/timer-queue.ts";
 import { RetryBudget } from "../../sdk/retry.ts";

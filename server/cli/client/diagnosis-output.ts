@@ -1,7 +1,6 @@
 // Output of `doctor` and `explain`: text on a terminal, JSON otherwise. Suggested commands can be run unchanged.
-import type { Finding } from "../../diagnostics/index.ts";
+import type { Finding, Level } from "../../diagnostics/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import { findingsText } from "../printers/findings.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { withNpxPrefix } from "../program-name.ts";
@@ -58,4 +57,28 @@ export function adviceWithFlags({ flags }: CommandContext, advice: string): stri
 export const withFlags = (context: CommandContext, findings: readonly Finding[]): readonly Finding[] =>
   findings.map((finding) =>
     finding.advice === undefined ? finding : { ...finding, advice: adviceWithFlags(context, finding.advice) },
+  );
+
+// Formats findings for a terminal: one line per finding, followed by its suggested command.
+
+/** A symbol for each level, so that the output does not depend on color. */
+const signs: { readonly [level in Level]: string } = { problem: "✖", warning: "!", note: "·", good: "✔" };
+const colors: { readonly [level in Level]: number } = { problem: 31, warning: 33, note: 2, good: 32 };
+const adviceColor = 36;
+
+export function findingsText(findings: readonly Finding[], isColored = false): string {
+  const paint = (text: string, color: number): string => (isColored ? `\u001b[${color}m${text}\u001b[0m` : text);
+  return findings
+    .map(({ level, text, advice }) => {
+      const line = `${paint(signs[level], colors[level])} ${printable(text)}\n`;
+      return advice === undefined ? line : `${line}    ${paint(printable(advice), adviceColor)}\n`;
+    })
+    .join("");
+}
+
+/** Escapes control characters: key names and values are untrusted and must not move the cursor or break the line. */
+const printable = (text: string): string =>
+  text.replace(
+    /[\p{Cc}\p{Cf}\u2028\u2029]/gu,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );

@@ -10,7 +10,7 @@ import { validate } from "../http/validate.ts";
 import { ChangeSet } from "../live/change-set.ts";
 import { isDenied } from "../live/denied.ts";
 import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
-import { readablePrefixes } from "../rbac/readable-prefixes.ts";
+import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type {
   Departure,
   DrainResponse,

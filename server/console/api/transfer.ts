@@ -1,11 +1,14 @@
 // API routes for exporting and importing keys.
+
 import { z } from "zod";
+import { bytes, type Client } from "../../../sdk/index.ts";
+import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { revisionSchema, validate } from "../http/validate.ts";
 import { keyOf } from "../keys/key-id.ts";
-import type { ImportResponse } from "../shared/transfer.ts";
-import { readEntries } from "../transfer/entries.ts";
-import { exportKeys } from "../transfer/export-keys.ts";
+import { rangeOf, spanOf } from "../keys/key-span.ts";
+import type { ImportResponse, TransferFormat } from "../shared/transfer.ts";
+import { readEntries, writeEnd, writeEntry } from "../transfer/entries.ts";
 import { importKeys } from "../transfer/import-keys.ts";
 
 const types = { jsonl: "application/x-ndjson", yaml: "application/yaml" } as const;
@@ -38,4 +41,26 @@ async function handleImport({ client, body, signal }: RequestContext, isApply: b
   const { entries, end } = readEntries(text, format);
   const result = await importKeys(client, entries, { withLeased, ...until, signal });
   return { ...result, ...(end === undefined ? {} : { end }) };
+}
+
+// Exports all keys under a prefix at a single revision.
+
+const chunkLength = 64 * 1024;
+
+async function* exportKeys(
+  client: Client,
+  prefix: ByteString,
+  format: TransferFormat,
+  signal: AbortSignal,
+): AsyncGenerator<string> {
+  let chunk = "";
+  let keys = 0;
+  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(prefix)), { codec: bytes, signal })) {
+    keys += 1;
+    chunk += writeEntry({ key: byteStringFrom(keyBytes), value, isLeased: leaseId !== 0n }, format);
+    if (chunk.length < chunkLength) continue;
+    yield chunk;
+    chunk = "";
+  }
+  yield chunk + writeEnd(keys, format);
 }

@@ -1,6 +1,8 @@
 // Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
 // with the first request and continues for a while after the last one, so a reopened page has recent history.
+
 import type { Client, TlsSource } from "../../../sdk/index.ts";
+import type { MemberReport } from "../../diagnostics/index.ts";
 import {
   type ClusterReport,
   type EndpointProbes,
@@ -8,16 +10,14 @@ import {
   judge,
   probeEndpoints,
   type ReportOptions,
+  ratesBetween,
   reportCluster,
 } from "../../diagnostics/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { Overview } from "../shared/overview.ts";
-import { withKnownMembers } from "./known-members.ts";
-import { MemberClients } from "./member-clients.ts";
 import { HealthRecord } from "./record.ts";
-import { withoutResolved } from "./resolved-findings.ts";
 
 export interface HealthMonitorOptions {
   readonly clock: Clock;
@@ -163,4 +163,92 @@ export class HealthMonitor {
     this.#probes = { ...probes, of, atMs: this.#clock.nowMs() };
     return probes;
   }
+}
+
+/**
+ * Falls back to the previous member list when no member returns one. Each member is marked unreachable, unless its
+ * metrics show that it is running without a leader and therefore cannot authenticate clients.
+ */
+export function withKnownMembers(report: ClusterReport, before: ClusterReport | undefined): ClusterReport {
+  if (report.members.length > 0 || before === undefined) return report;
+  const failures = new Map(report.deadEndpoints.map(({ url, failure }) => [url, failure]));
+  const running = new Set(report.deadEndpoints.filter(({ isLeaderless }) => isLeaderless).map(({ url }) => url));
+  const members = before.members.map((member): MemberReport => {
+    const addresses = member.addresses.map(({ url }) => ({ url, failure: failures.get(url) ?? report.failure }));
+    return {
+      ...member,
+      isLeader: false,
+      endpoint: addresses.find(({ url }) => running.has(url))?.url,
+      failure: addresses[0]?.failure ?? report.failure,
+      addresses,
+      status: undefined,
+      metrics: undefined,
+      clock: undefined,
+    };
+  });
+  const known = new Set(members.flatMap(({ addresses }) => addresses.map(({ url }) => url)));
+  return {
+    ...report,
+    clusterId: before.clusterId,
+    members,
+    deadEndpoints: report.deadEndpoints.filter(({ url }) => !known.has(url) || running.has(url)),
+    failure: undefined,
+  };
+}
+
+/**
+ * Keeps one connection open per member while polling. This avoids a handshake and authentication on each poll, which
+ * would also distort the measured response time.
+ */
+class MemberClients {
+  /** The client whose credentials the per-member clients use. */
+  readonly origin: Client;
+  readonly #clients = new Map<string, Client>();
+
+  constructor(origin: Client) {
+    this.origin = origin;
+  }
+
+  of(url: string): Client {
+    const client = this.#clients.get(url) ?? this.origin.clone({ endpoints: url });
+    this.#clients.set(url, client);
+    return client;
+  }
+
+  /**
+   * Closes the clients of all other URLs. Recreating a failed client is faster than waiting for its reconnect backoff.
+   */
+  keep(urls: ReadonlySet<string>): void {
+    for (const [url, client] of this.#clients) {
+      if (urls.has(url)) continue;
+      this.#clients.delete(url);
+      void client.close();
+    }
+  }
+
+  async close(): Promise<void> {
+    const clients = [...this.#clients.values()];
+    this.#clients.clear();
+    await Promise.all(clients.map((client) => client.close()));
+  }
+}
+
+// Member histograms are cumulative since process start, so `quorate doctor` also reports a disk that was slow a week
+// ago. The console has earlier samples and can drop warnings that no longer apply.
+
+/** Removes findings whose condition has not occurred since the `before` report. */
+export function withoutResolved(
+  findings: readonly Finding[],
+  before: ClusterReport | undefined,
+  now: ClusterReport,
+): readonly Finding[] {
+  if (before === undefined) return findings;
+  const rates = new Map(ratesBetween(before, now).map((rate) => [rate.id, rate]));
+  const isResolved = ({ code, values }: Finding): boolean => {
+    if (code !== "disk.slow") return false;
+    const rate = rates.get(now.members.find(({ id, name }) => (name || id) === values["member"])?.id ?? "");
+    // No fsync in the interval counts as healthy.
+    return rate !== undefined && (rate.diskSyncSeconds?.p99 ?? 0) <= Number(values["limitSeconds"]);
+  };
+  return findings.filter((finding) => !isResolved(finding));
 }

@@ -1,12 +1,13 @@
 // Streams watch events to the UI. Under heavy write load, older events are dropped and the newest are kept.
+
 import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
+import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { KeyChange, WatchUpdate } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { rangeOf, spanOf } from "./key-span.ts";
-import { valueText } from "./stored-key.ts";
 
 /** Maximum number of events per update. */
 const maxChanges = 100;
@@ -73,6 +74,6 @@ function toChange(event: WatchEvent<Uint8Array>): KeyChange {
 function startOf(value: Uint8Array): string {
   let end = Math.min(value.length, maxShownBytes);
   if (end < value.length) while (end > 0 && (value[end]! & 0xc0) === 0x80) end--;
-  const { text, encoding } = valueText(value.subarray(0, end));
+  const { text, encoding } = storedValue(value.subarray(0, end));
   return encoding === "utf-8" ? text : Buffer.from(value.subarray(0, 32)).toString("hex");
 }

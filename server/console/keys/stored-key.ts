@@ -1,19 +1,11 @@
 // Reads a key with its metadata and remaining lease TTL.
+
 import { bytes, type Client, ClientError, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
+import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
-import type { StoredKey, ValueText } from "../shared/keys.ts";
+import type { StoredKey } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { yamlAsJson } from "./yaml-value.ts";
-
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
-export function valueText(value: Uint8Array): ValueText {
-  try {
-    return { text: strict.decode(value), encoding: "utf-8", bytes: value.length };
-  } catch {
-    return { text: Buffer.from(value).toString("base64"), encoding: "base64", bytes: value.length };
-  }
-}
 
 /** Returns `undefined` if the key does not exist. */
 export async function readStoredKey(
@@ -26,7 +18,7 @@ export async function readStoredKey(
 }
 
 export function storedKey(kv: KeyValue<Uint8Array>): StoredKey {
-  const value = valueText(kv.value);
+  const value = storedValue(kv.value);
   const yaml = value.encoding === "utf-8" ? yamlAsJson(value.text) : undefined;
   return {
     ...named(byteStringFrom(kv.keyBytes)),

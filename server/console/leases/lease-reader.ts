@@ -1,8 +1,10 @@
 // Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
 // of the same client, and fetched with bounded concurrency.
-import { bytes, type Client, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
+
+import { bytes, type Client, formatLeaseId } from "../../../sdk/index.ts";
+import type { VisibleLease } from "../../diagnostics/key-leases.ts";
+import { readLease } from "../../diagnostics/key-leases.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { isDenied } from "../live/denied.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 
@@ -20,17 +22,13 @@ interface CacheEntry<T> {
   readonly value: Promise<T>;
 }
 
-interface FoundLease extends LeaseInfo {
-  readonly canReadKeys: boolean;
-}
-
 export class LeaseReader {
   readonly #client: Client;
   readonly #clock: Clock;
   readonly #waiting: (() => void)[] = [];
   #inFlight = 0;
   #ids: CacheEntry<readonly bigint[]> | undefined;
-  readonly #leases = new Map<bigint, CacheEntry<FoundLease | undefined>>();
+  readonly #leases = new Map<bigint, CacheEntry<VisibleLease | undefined>>();
   readonly #uses = new Map<string, { readonly atMs: number; readonly use: LeasedKey }>();
 
   constructor(client: Client, clock: Clock) {
@@ -51,13 +49,13 @@ export class LeaseReader {
     const { atMs, value } = this.#lease(id);
     const found = await value;
     if (found === undefined) return undefined;
-    const { canReadKeys, remainingMs, grantedTtlMs: ttlMs, keys } = found;
+    const { areKeysHidden, remainingMs, grantedTtlMs: ttlMs, keys } = found;
     const ageMs = this.#clock.nowMs() - atMs;
     return {
       id: formatLeaseId(id),
       ttlMs,
       remainingMs: Math.max(0, Math.round(remainingMs - ageMs)),
-      keyCount: canReadKeys ? keys.length : undefined,
+      keyCount: areKeysHidden ? undefined : keys.length,
       keys: await Promise.all(keys.slice(0, maxKeys).map((key) => this.#use(key, id))),
     };
   }
@@ -74,7 +72,7 @@ export class LeaseReader {
     this.#ids = undefined;
   }
 
-  #lease(id: bigint): CacheEntry<FoundLease | undefined> {
+  #lease(id: bigint): CacheEntry<VisibleLease | undefined> {
     const known = this.#leases.get(id);
     if (known !== undefined && this.#isFresh(known)) return known;
     for (const [other, entry] of this.#leases) {
@@ -82,7 +80,7 @@ export class LeaseReader {
       if (this.#isFresh(entry)) break;
       this.#leases.delete(other);
     }
-    const entry = this.#fetch(() => findLease(this.#client, id));
+    const entry = this.#fetch(() => readLease(this.#client, id));
     this.#leases.delete(id);
     this.#leases.set(id, entry);
     return entry;
@@ -123,18 +121,6 @@ export class LeaseReader {
       if (next === undefined) this.#inFlight -= 1;
       else next();
     }
-  }
-}
-
-/** Any user can read a lease's TTL. Listing its keys requires read access to all of them. */
-async function findLease(client: Client, id: bigint): Promise<FoundLease | undefined> {
-  try {
-    const found = await client.lease.timeToLive(id, { keys: true });
-    return found && { ...found, canReadKeys: true };
-  } catch (error) {
-    if (!isDenied(error)) throw error;
-    const found = await client.lease.timeToLive(id);
-    return found && { ...found, canReadKeys: false };
   }
 }
 

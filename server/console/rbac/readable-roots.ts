@@ -2,6 +2,7 @@
 // roles.
 import type { Client } from "../../../sdk/index.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
+import { bytesOf } from "../../lib/byte-string.ts";
 import { keyOf } from "../keys/key-id.ts";
 import { after, type KeySpan, spanOf } from "../keys/key-span.ts";
 import { readRbacState } from "./read-state.ts";
@@ -32,4 +33,10 @@ export async function readableRoots(client: Client, user: string, signal: AbortS
     if (!isCovered) shown.push(root);
   }
   return shown;
+}
+
+/** Returns the prefixes that `user` can read, decoded as UTF-8. */
+export async function readablePrefixes(client: Client, user: string, signal: AbortSignal): Promise<readonly string[]> {
+  const roots = await readableRoots(client, user, signal);
+  return roots.filter(({ isPrefix }) => isPrefix).map(({ key }) => Buffer.from(bytesOf(key)).toString());
 }

@@ -1,10 +1,5 @@
 // Request and response types of the access control API.
-
-/** A key or range bound. `id` is the lossless encoding and `name` is for display. */
-export interface Place {
-  readonly id: string;
-  readonly name: string;
-}
+import type { NamedKey } from "./keys.ts";
 
 export type Access = "read" | "write" | "readwrite";
 
@@ -13,9 +8,9 @@ export interface Permission {
   readonly access: Access;
   /** All keys, the prefix `key`, the single key `key`, or the range from `key` to `end`. */
   readonly scope: "all" | "prefix" | "key" | "range";
-  readonly key: Place;
+  readonly key: NamedKey;
   /** etcd's `range_end`: exclusive, empty for a single key, and a zero byte for an unbounded range. */
-  readonly end: Place;
+  readonly end: NamedKey;
 }
 
 export interface Role {

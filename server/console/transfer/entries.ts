@@ -1,9 +1,10 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
+
 import { type Document, isScalar, parseDocument, stringify, visit } from "yaml";
+import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
-import { valueText } from "../keys/stored-key.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 
 export interface Entry {
@@ -25,7 +26,7 @@ export function writeEntry({ key, value, isLeased }: Entry, format: TransferForm
 }
 
 function written(name: string, bytes: Uint8Array): Fields {
-  const { text, encoding } = valueText(bytes);
+  const { text, encoding } = storedValue(bytes);
   return { [encoding === "utf-8" ? name : `${name}Base64`]: text };
 }
 

@@ -1,6 +1,8 @@
 // The input of the health checks. Each check is a pure function from this context to findings, so tests can use
 // synthetic contexts.
-import type { ClusterReport, Failure, MemberReport } from "../cluster-report.ts";
+
+import type { ClusterReport, MemberReport } from "../cluster-report.ts";
+import type { Failure } from "../port.ts";
 import { targetOf } from "../port.ts";
 
 export interface CheckContext extends EndpointProbes {

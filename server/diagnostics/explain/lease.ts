@@ -1,8 +1,10 @@
 // Explains a lease: its remaining TTL and attached keys.
-import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
+
+import { bytes, formatLeaseId } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
-import { type ExplainContext, type Explanation, isDenied, maxListed } from "./explanation.ts";
+import { readLease } from "../key-leases.ts";
+import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
 import { identify } from "./names.ts";
 
 const idMax = 2n ** 63n;
@@ -18,7 +20,7 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
   if (id === 0n || id >= idMax) {
     return answer(false, [finding("warning", "lease.badName", { name }, "quorate lease list")]);
   }
-  const lease = await readLease(context, id);
+  const lease = await readLease(client, id, signal);
   if (lease === undefined)
     return answer(false, [finding("warning", "lease.none", { lease: name }, "quorate lease list")]);
   const listed = await Promise.all(
@@ -43,18 +45,4 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
     ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
     finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
   ]);
-}
-
-/** Listing the attached keys requires read permission on all of them, so fall back to the TTL alone. */
-async function readLease(
-  { client, signal }: ExplainContext,
-  id: bigint,
-): Promise<(LeaseInfo & { readonly areKeysHidden?: true }) | undefined> {
-  try {
-    return await client.lease.timeToLive(id, { keys: true, signal });
-  } catch (error) {
-    if (!isDenied(error)) throw error;
-    const lease = await client.lease.timeToLive(id, { signal });
-    return lease === undefined ? undefined : { ...lease, areKeysHidden: true };
-  }
 }

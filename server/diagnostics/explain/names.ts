@@ -1,8 +1,10 @@
 // Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
+
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
 import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
+import { editDistance } from "../../lib/edit-distance.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
@@ -109,20 +111,6 @@ function distanceOf(candidate: string, name: string): number | undefined {
   if (a.endsWith(`/${b}`) || a.startsWith(`${b}/`) || b.endsWith(`/${a}`)) return 1;
   const most = Math.max(1, Math.floor(b.length / 4));
   if (Math.abs(a.length - b.length) > most) return undefined;
-  const edits = editsBetween(a, b);
+  const edits = editDistance(a, b);
   return edits <= most ? edits : undefined;
-}
-
-/** Levenshtein distance. */
-function editsBetween(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, index) => index);
-  for (let i = 1; i <= a.length; i++) {
-    const next = [i];
-    for (let j = 1; j <= b.length; j++) {
-      const changed = row[j - 1]! + (a[i - 1] === b[j - 1] ? 0 : 1);
-      next.push(Math.min(changed, row[j]! + 1, next[j - 1]! + 1));
-    }
-    row = next;
-  }
-  return row[b.length]!;
 }

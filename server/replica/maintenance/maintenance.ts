@@ -61,17 +61,12 @@ export class Maintenance {
   #defragmenting: Promise<void> | undefined;
 
   constructor(options: MaintenanceOptions) {
-    const { memberId, machine, clock, logger, times, onWrites, onFailed, isPaused, roleState } = options;
+    const { memberId, machine, logger, times, roleState } = options;
     const { mvcc, alarms } = machine;
     this.#options = options;
     const onDamaged = (error: CorruptRecordError): void => this.reportDamage(error);
     this.keyHashes = new KeyHashes({ ...options, mvcc, onDamaged });
-    this.#physicalCompactor = new PhysicalCompactor(mvcc, clock, onWrites, onFailed, isPaused, (revision, tookMs) => {
-      logger.child("replica/maintenance").log("info", "finished scheduled compaction", {
-        "compact-revision": revision,
-        took: `${Math.round(tookMs)}ms`,
-      });
-    });
+    this.#physicalCompactor = new PhysicalCompactor({ ...options, mvcc, logger: logger.child("replica/maintenance") });
     this.checks = new CorruptionChecks({
       ...options,
       mvcc,

@@ -1,6 +1,8 @@
 // Removes compacted rows from the store in small batches, to keep request latency low.
+
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
+import type { Logger } from "../../lib/logger.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
 
@@ -14,40 +16,29 @@ const waitedPauseMs = 1;
 /** Delay while all remaining rows are pinned by reads. */
 const heldPauseMs = 100;
 
+export interface PhysicalCompactorOptions {
+  readonly mvcc: MvccStore;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called after rows were removed. */
+  readonly onWrites: () => void;
+  /** Called on a storage failure. The process must exit. */
+  readonly onFailed: (error: unknown) => void;
+  /** Whether the store must not be accessed now. Polled. */
+  readonly isPaused: () => boolean;
+}
+
 export class PhysicalCompactor {
-  readonly #mvcc: MvccStore;
-  readonly #clock: Clock;
-  readonly #onWrites: () => void;
-  readonly #onFailed: (error: unknown) => void;
-  readonly #isPaused: () => boolean;
+  readonly #options: PhysicalCompactorOptions;
   #waiting: { readonly revision: number; resolve(): void; reject(error: unknown): void }[] = [];
-  readonly #onSwept: (revision: number, tookMs: number) => void;
   #reportedRevision: number;
   #beganMs: number | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /**
-   * @param onWrites Called after rows were removed.
-   * @param onFailed Called on a storage failure. The process must exit.
-   * @param isPaused Whether the store must not be accessed now. Polled.
-   * @param onSwept Called when all rows compacted up to `revision` have been removed, with the elapsed time.
-   */
-  constructor(
-    mvcc: MvccStore,
-    clock: Clock,
-    onWrites: () => void,
-    onFailed: (error: unknown) => void,
-    isPaused: () => boolean,
-    onSwept: (revision: number, tookMs: number) => void,
-  ) {
-    this.#onSwept = onSwept;
-    this.#reportedRevision = mvcc.position.sweptRevision;
-    this.#isPaused = isPaused;
-    this.#mvcc = mvcc;
-    this.#clock = clock;
-    this.#onWrites = onWrites;
-    this.#onFailed = onFailed;
+  constructor(options: PhysicalCompactorOptions) {
+    this.#options = options;
+    this.#reportedRevision = options.mvcc.position.sweptRevision;
   }
 
   /** Schedules a batch, unless one is already scheduled. */
@@ -57,44 +48,45 @@ export class PhysicalCompactor {
 
   #startIn(delayMs: number): void {
     if (this.#timer !== undefined || this.#isClosed) return;
-    this.#timer = this.#clock.setTimer(delayMs, () => this.#step());
+    this.#timer = this.#options.clock.setTimer(delayMs, () => this.#step());
   }
 
   #step(): void {
+    const { mvcc, clock, logger, isPaused, onWrites, onFailed } = this.#options;
     this.#timer = undefined;
     if (this.#isClosed) return;
-    if (this.#isPaused()) {
+    if (isPaused()) {
       this.start();
       return;
     }
     let isDone = false;
-    this.#beganMs ??= this.#clock.nowMs();
-    const endMs = this.#clock.nowMs() + workMs;
+    this.#beganMs ??= clock.nowMs();
+    const endMs = clock.nowMs() + workMs;
     try {
-      for (let steps = 0; !isDone && steps < stepsMax && this.#clock.nowMs() < endMs; steps++)
-        isDone = this.#mvcc.sweep(stepRows);
+      for (let steps = 0; !isDone && steps < stepsMax && clock.nowMs() < endMs; steps++) isDone = mvcc.sweep(stepRows);
     } catch (error) {
-      this.#onFailed(error);
+      onFailed(error);
       return;
     }
-    this.#onWrites();
-    const swept = this.#mvcc.position.sweptRevision;
+    onWrites();
+    const swept = mvcc.position.sweptRevision;
     const ready = this.#waiting.filter(({ revision }) => revision <= swept);
     this.#waiting = this.#waiting.filter(({ revision }) => revision > swept);
     for (const waiter of ready) waiter.resolve();
-    if (isDone && swept > this.#reportedRevision && swept >= this.#mvcc.compactRevision) {
-      this.#onSwept(swept, this.#clock.nowMs() - this.#beganMs);
+    if (isDone && swept > this.#reportedRevision && swept >= mvcc.compactRevision) {
+      const took = `${Math.round(clock.nowMs() - this.#beganMs)}ms`;
+      logger.log("info", "finished scheduled compaction", { "compact-revision": swept, took });
       this.#reportedRevision = swept;
     }
     if (isDone) this.#beganMs = undefined;
     if (!isDone) this.start();
-    else if (swept < this.#mvcc.compactRevision) this.#startIn(heldPauseMs);
+    else if (swept < mvcc.compactRevision) this.#startIn(heldPauseMs);
   }
 
   /** Resolves once all rows compacted up to `revision` have been removed. */
   async waitFor(revision: number): Promise<void> {
     if (this.#isClosed) throw new ReplicaError("stopped");
-    if (this.#mvcc.position.sweptRevision >= revision) return;
+    if (this.#options.mvcc.position.sweptRevision >= revision) return;
     const deferred = createDeferred<void>();
     this.#waiting.push({ revision, resolve: () => deferred.resolve(), reject: deferred.reject });
     this.start();

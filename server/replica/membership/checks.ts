@@ -1,6 +1,8 @@
 // Safety checks for membership changes (`--strict-reconfig-check`), and their translation to Raft configuration
 // changes.
+
 import type { ConfChangeStep } from "../../raft/conf-change.ts";
+import { majoritySize } from "../../raft/quorum.ts";
 import type { Status } from "../../raft/status.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { MembershipCommand } from "../../state/command.ts";
@@ -53,8 +55,8 @@ function checkNewVoter(options: MembershipCheckOptions): void {
   const size = voters.length + 1;
   // Always allow growing from one member to two; otherwise a single-member cluster could never grow.
   if (started === 1 && size === 2) return;
-  if (started < quorumOf(size)) throw new ReplicaError("not-enough-started");
-  if (workingVoters(options, voters) < quorumOf(size)) throw new ReplicaError("unhealthy");
+  if (started < majoritySize(size)) throw new ReplicaError("not-enough-started");
+  if (workingVoters(options, voters) < majoritySize(size)) throw new ReplicaError("unhealthy");
 }
 
 /**
@@ -68,7 +70,7 @@ function checkPromotion(options: MembershipCheckOptions, promotedId: bigint): vo
   const voters = options.members.filter(({ isLearner }) => !isLearner);
   // The learner counts as started even if it has not published its name, because it has replicated the log.
   const started = 1 + voters.filter(({ name }) => name !== "").length;
-  if (started < quorumOf(voters.length + 1)) throw new ReplicaError("not-enough-started");
+  if (started < majoritySize(voters.length + 1)) throw new ReplicaError("not-enough-started");
   if (options.transport.connectedMs(promotedId) === undefined) throw new ReplicaError("learner-not-ready");
 }
 
@@ -77,19 +79,16 @@ function checkFewerVoters(options: MembershipCheckOptions, removedId: bigint): v
   if (removed === undefined || removed.isLearner) return;
   const remaining = options.members.filter(({ id, isLearner }) => id !== removedId && !isLearner);
   const started = remaining.filter(({ name }) => name !== "").length;
-  if (remaining.length === 0 || started < quorumOf(remaining.length)) throw new ReplicaError("not-enough-started");
+  if (remaining.length === 0 || started < majoritySize(remaining.length)) throw new ReplicaError("not-enough-started");
   // Removing a member that is down does not reduce availability.
   const isDown = removedId !== options.ownId && options.transport.connectedMs(removedId) === undefined;
-  if (!isDown && workingVoters(options, remaining) < quorumOf(remaining.length)) throw new ReplicaError("unhealthy");
+  if (!isDown && workingVoters(options, remaining) < majoritySize(remaining.length))
+    throw new ReplicaError("unhealthy");
 }
 
 function workingVoters(options: MembershipCheckOptions, voters: readonly Member[]): number {
   return voters.filter(({ id }) => id === options.ownId || (options.transport.connectedMs(id) ?? -1) >= connectedForMs)
     .length;
-}
-
-function quorumOf(size: number): number {
-  return Math.floor(size / 2) + 1;
 }
 
 /**

@@ -1,9 +1,10 @@
 // Creates and sends a snapshot of the current state when a follower needs one, and installs received snapshots. At most
 // one is sent and one received at a time.
+
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../lib/metrics.ts";
+import { sleep } from "../../lib/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
 import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
@@ -55,9 +56,7 @@ export class Snapshotter {
    * installed.
    */
   #isAccepted: boolean;
-  /** Interrupts the wait for free disk space, if any. */
-  #endPause: (() => void) | undefined;
-  #isClosed = false;
+  readonly #closed = new AbortController();
 
   constructor(options: SnapshotterOptions) {
     this.#options = options;
@@ -91,18 +90,18 @@ export class Snapshotter {
   /** Sends a snapshot of the current state, which may be newer than the one in `message`. */
   send(message: SnapshotMessage): void {
     this.#sending = this.#sending.then(async () => {
-      if (this.#isClosed) return;
+      if (this.#closed.signal.aborted) return;
       try {
         await this.#makeAndSend(message);
         this.#lastFailure = "";
         this.#options.report(message.to, "finished");
       } catch (error) {
-        if (this.#isClosed) return;
+        if (this.#closed.signal.aborted) return;
         this.#sendFailures.add(1);
         this.#logFailure(message.to, String(error));
         // Delay the retry: creating a snapshot scans the whole store, and the follower is often still busy.
         this.#options.clock.setTimer(retryMs, () => {
-          if (!this.#isClosed) this.#options.report(message.to, "failed");
+          if (!this.#closed.signal.aborted) this.#options.report(message.to, "failed");
         });
       }
     });
@@ -156,7 +155,7 @@ export class Snapshotter {
   }
 
   get #isBusy(): boolean {
-    return this.#isClosed || this.#isReceiving || this.#received !== undefined;
+    return this.#closed.signal.aborted || this.#isReceiving || this.#received !== undefined;
   }
 
   /** Returns the writer for an incoming snapshot, or undefined if none can be accepted now. */
@@ -226,7 +225,7 @@ export class Snapshotter {
         return;
       } catch (error) {
         // A failed load leaves both the old state and the snapshot file intact.
-        if (!(error instanceof StorageError) || error.code !== "no-space" || this.#isClosed) throw error;
+        if (!(error instanceof StorageError) || error.code !== "no-space" || this.#closed.signal.aborted) throw error;
         if (!isWarned) {
           const fields = { index: meta.index, sizeBytes: file.sizeBytes, error: error.message };
           this.#options.logger.log(
@@ -235,25 +234,13 @@ export class Snapshotter {
             fields,
           );
         }
-        await this.#pause();
+        await sleep(this.#options.clock, diskFullRetryMs, this.#closed.signal);
       }
     }
   }
 
-  async #pause(): Promise<void> {
-    const pause = createDeferred<void>();
-    const timer = this.#options.clock.setTimer(diskFullRetryMs, () => pause.resolve());
-    this.#endPause = () => {
-      timer.cancel();
-      pause.resolve();
-    };
-    await pause.promise;
-    this.#endPause = undefined;
-  }
-
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#endPause?.();
+    this.#closed.abort();
     if (this.#isAccepted) await this.#received?.file.close();
     else this.dismiss();
     await this.#sending;

@@ -1,8 +1,6 @@
 // Maps the v2 node tree to v3 keys. The node `/a/b` is stored under the key `/v2/keys/a/b` with its value unchanged, so
 // v2 and v3 clients see each other's writes. A directory's key has a trailing slash, so it sorts before its contents
 // and can exist while empty. A directory without a key of its own exists implicitly while it contains keys.
-import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
-
 export const keyPrefix = "/v2/keys";
 
 /** Maximum path depth. A write checks every ancestor in one txn, so it is bounded by the txn operation limit. */
@@ -20,9 +18,6 @@ export function cleanPath(text: string): NodePath | undefined {
   }
   return parts.length > maxParts ? undefined : parts.map((part) => `/${part}`).join("");
 }
-
-/** Formats a path for display. The root is shown as `/`. */
-export const pathText = (path: NodePath): string => path || "/";
 
 /** Returns a node's ancestor directories, outermost first, excluding the root. */
 export function directoriesAbove(path: NodePath): readonly NodePath[] {
@@ -56,6 +51,3 @@ export function pathOfKey(key: Uint8Array): { readonly path: NodePath; readonly 
 export function keyAfterDirectory(path: NodePath): Uint8Array {
   return toKey(`${path}0`);
 }
-
-export const keyText = (key: Uint8Array): ByteString => byteStringFrom(key);
-export const nextKey = (key: Uint8Array): Uint8Array => bytesOf(`${byteStringFrom(key)}\0`);

@@ -1,8 +1,10 @@
 // The etcd v2 HTTP API, for old clients and tutorials. It is implemented on top of the v3 services; see layout.ts.
+
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
+import { plainText } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
@@ -40,7 +42,7 @@ export function createV2(options: V2Options): HttpHandler {
   const startTime = new Date(clock.wallMs()).toISOString();
   return async (request) => {
     const [, , resource = "", ...rest] = (request.target.split("?", 1)[0] as string).split("/");
-    const { authorization } = { authorization: request.headers.get("authorization") };
+    const authorization = request.headers.get("authorization");
     try {
       const caller = await basicAuth.resolve(callers.callerOf(request), authorization);
       if (resource === "keys")
@@ -51,7 +53,7 @@ export function createV2(options: V2Options): HttpHandler {
         caller,
         startTime,
       );
-      if (response === undefined) return text(404, "404 page not found\n");
+      if (response === undefined) return plainText(404, "404 page not found\n");
       return request.method === "GET" || request.method === "HEAD" ? response : notAllowed(["GET"]);
     } catch (error) {
       if (!isDenied(error)) return toFailure(error, {});
@@ -179,10 +181,4 @@ const fieldsInOrder = [
 const toJson = (event: NodeEvent): string => `${JSON.stringify(event, fieldsInOrder)}\n`;
 
 const notAllowed = (allowed: readonly string[]): HttpResponse =>
-  text(405, "Method Not Allowed\n", { allow: allowed.join(",") });
-
-const text = (status: number, body: string, headers: { readonly [name: string]: string } = {}): HttpResponse => ({
-  status,
-  headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff", ...headers },
-  body,
-});
+  plainText(405, "Method Not Allowed\n", { allow: allowed.join(",") });

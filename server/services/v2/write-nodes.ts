@@ -202,27 +202,30 @@ async function remove(request: KeysRequest, found: ReadSet, { times }: ChangeCon
   const { file, directory, header, isEmpty, inheritedLease } = found;
   const compares = previous.value !== undefined || previous.index !== undefined;
   if (file === undefined && directory === undefined) throw new V2Error(100, found.missing, header.revision);
-  const removed = (createdIndex: number | undefined) => (modifiedIndex: number) => ({ modifiedIndex, createdIndex });
   if (directory !== undefined) {
     if (compares || !(isDirectory || isRecursive)) throw new V2Error(102, path, header.revision);
     if (!isEmpty && !isRecursive) throw new V2Error(108, path, header.revision);
     const prevNode = directoryNode(path, directory, await times.fieldsOf(directory.lease, inheritedLease));
-    const indicesAt = removed(prevNode.createdIndex);
+    const { createdIndex } = prevNode;
     return {
       operations: [operation.deleteRange(contentOf(path))],
-      toEvent: (index) => ({ action: "delete", node: { key: path, dir: true, ...indicesAt(index) } as Node, prevNode }),
+      toEvent: (index) => ({
+        action: "delete",
+        node: { key: path, dir: true, modifiedIndex: index, createdIndex } as Node,
+        prevNode,
+      }),
     };
   }
   if (file === undefined) throw new V2Error(100, path, header.revision);
   if (compares) checkPrevious(previous, found);
   const prevNode = fileNode(file, await times.fieldsOf(file.lease, inheritedLease));
-  const indicesAt = removed(prevNode.createdIndex);
+  const { createdIndex } = prevNode;
   const isLong = prevNode.ttl !== undefined && prevNode.ttl > maxIdleLeaseSeconds && isOwnLease(file.lease);
   return {
     operations: [operation.deleteRange({ key: fileKey(path) })],
     toEvent: (index) => ({
       action: compares ? "compareAndDelete" : "delete",
-      node: { key: path, ...indicesAt(index) } as Node,
+      node: { key: path, modifiedIndex: index, createdIndex } as Node,
       prevNode,
     }),
     ...(isLong ? { oldLease: file.lease } : {}),

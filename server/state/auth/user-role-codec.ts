@@ -1,6 +1,7 @@
 // Encodes users and roles as authpb messages, the format used in both the tables and etcd snapshots.
+
 import { Permission_Type, Role as RoleMessage, User as UserMessage } from "../../../proto/gen/authpb/auth.ts";
-import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, bytesOf, compareKeys } from "../../lib/byte-string.ts";
 import { type KeyRange, keyRangeOf, rangeEndOf } from "../key-range.ts";
 
 export interface User {
@@ -85,15 +86,11 @@ export function permissionTypeOf(number: Permission_Type): PermissionType {
 
 /** Orders permissions by range start, then by range end. */
 export function comparePermissions(a: Permission, b: Permission): number {
-  return compareBytes(startOf(a), startOf(b)) || compareBytes(rangeEndOf(a.range), rangeEndOf(b.range));
+  return compareKeys(startOf(a), startOf(b)) || compareKeys(rangeEndOf(a.range), rangeEndOf(b.range));
 }
 
 function startOf({ range }: Permission): ByteString {
   return range.kind === "key" ? range.key : range.from;
-}
-
-function compareBytes(a: ByteString, b: ByteString): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /** Encodes a user or role name as a UTF-8 byte string. */

@@ -1,8 +1,10 @@
 // The active alarms, by member and type. They are persisted across restarts.
+
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
+import { checkKeyRow, encodeKeyRow } from "../checked-row.ts";
 import type { Alarm, AlarmType } from "../command.ts";
-import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
+import { idOfKey, memberKeyOf } from "./member-table.ts";
 
 const typeBytes: { readonly [T in AlarmType]: string } = { "no-space": "\x01", corrupt: "\x02" };
 
@@ -20,7 +22,7 @@ export class AlarmTable {
     this.#alarms.clear();
     for (const { key, value } of this.#backend.scan("alarms", "", undefined)) {
       checkKeyRow("alarms", key, value);
-      const memberId = Buffer.from(key.slice(0, 8), "latin1").readBigUInt64BE();
+      const memberId = idOfKey(key);
       this.#alarms.set(key, { memberId, type: key.slice(8) === typeBytes["no-space"] ? "no-space" : "corrupt" });
     }
   }
@@ -56,7 +58,5 @@ export class AlarmTable {
 }
 
 function keyOf(alarm: Alarm): ByteString {
-  const bytes = Buffer.allocUnsafe(8);
-  bytes.writeBigUInt64BE(alarm.memberId);
-  return bytes.toString("latin1") + typeBytes[alarm.type];
+  return memberKeyOf(alarm.memberId) + typeBytes[alarm.type];
 }

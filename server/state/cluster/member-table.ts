@@ -1,7 +1,6 @@
 // The replicated member list, which is the source of truth for cluster membership.
 import type { Backend } from "../../storage/backend.ts";
-import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
-import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
+import { checkKeyRow, decodeCheckedRow, encodeCheckedRow, encodeKeyRow } from "../checked-row.ts";
 import { decodeMember, encodeMember, type Member } from "./member-codec.ts";
 
 export class MemberTable {
@@ -67,12 +66,12 @@ export class MemberTable {
   }
 }
 
-function memberKeyOf(id: bigint): string {
+export function memberKeyOf(id: bigint): string {
   const bytes = Buffer.allocUnsafe(8);
   bytes.writeBigUInt64BE(id);
   return bytes.toString("latin1");
 }
 
-function idOfKey(key: string): bigint {
+export function idOfKey(key: string): bigint {
   return Buffer.from(key, "latin1").readBigUInt64BE();
 }

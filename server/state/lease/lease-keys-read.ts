@@ -1,10 +1,12 @@
 // Incrementally reads the keys attached to a lease, as of a single revision, while other commands are applied.
+
 import type { ByteString } from "../../lib/byte-string.ts";
+import { compareKeys } from "../../lib/byte-string.ts";
 import { KeyValueBlocks } from "../mvcc/key-value-blocks.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
-import { compareKeys, type LeaseStore } from "./lease-store.ts";
+import type { LeaseStore } from "./lease-store.ts";
 
 /** Field number of `keys` in LeaseTimeToLiveResponse. */
 const keysField = 5;

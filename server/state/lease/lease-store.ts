@@ -2,14 +2,15 @@
 // (replica/lessor.ts) and proposes a revoke command.
 //
 //     table leases:     granted TTL 8, remaining TTL at the last checkpoint 8, crc 4   (sizes in bytes, TTLs in seconds)
-//     table leaseKeys:  a key-only row; see key-row.ts
+//     table leaseKeys:  a key-only row; see checked-row.ts
+
 import { assert } from "../../lib/assert.ts";
-import { type ByteString, uint48FromByteString, uint48ToByteString } from "../../lib/byte-string.ts";
+import { type ByteString, compareKeys, uint48FromByteString, uint48ToByteString } from "../../lib/byte-string.ts";
 import { crc32, crc32OfByteString } from "../../lib/crc32.ts";
 import type { Backend } from "../../storage/backend.ts";
+import { checkKeyRow, encodeKeyRow } from "../checked-row.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
-import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
 import { clamp, type KeySpace, segmentBytes } from "../mvcc/key-space.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
@@ -196,11 +197,6 @@ function restOf(
 /** Rows are ordered by prefix ID first, so table order equals key order only if there are no long keys. */
 function hasLongKey(keys: readonly ByteString[]): boolean {
   return keys.some(({ length }) => length > segmentBytes);
-}
-
-/** Compares keys in byte order. */
-export function compareKeys(a: ByteString, b: ByteString): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 function leaseKeyOf(id: bigint): ByteString {

@@ -11,25 +11,25 @@
 // A delete is the same, except that it removes the row in `current`. A read at revision 5 finds the first version of k
 // in `history` that was superseded after 5. Physical compaction ("sweeping") to revision 9 scans the events up to 9 and
 // removes the versions they superseded, so its cost does not depend on the size of the store.
+
 import { assert } from "../../lib/assert.ts";
-import { type ByteString, uint48FromByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../lib/byte-string.ts";
+import { uint48FromByteString } from "../../lib/byte-string.ts";
 import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
-import { changedKeys } from "./changed-keys.ts";
 import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
 import { decodeKeyValue } from "./key-value.ts";
-import { PinnedRevisions } from "./pinned-revisions.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
 import { RangeCache } from "./range-cache.ts";
 import { type PendingDeletion, RangeScan, type RangeScanOptions } from "./range-scan.ts";
+import type { KeyVersion } from "./record.ts";
 import {
   decodeEventRow,
   decodeVersionAt,
   decodeVersionRow,
-  type KeyVersion,
   keyOfKeyValue,
   keyValueInEventRow,
   locateKeyValue,
@@ -496,4 +496,63 @@ export class MvccStore {
 function eventOf({ key, value }: Row): Event {
   const { kind, keyValue, previous } = decodeEventRow(key, value);
   return { kind, key: keyOfKeyValue(keyValue), keyValue, previous };
+}
+
+// Finds recently changed keys, so that a count at an older revision can be corrected without reading every row.
+
+/** Limits on the history that is read to find changed keys. */
+const changedRevisionsMax = 2_000;
+const changedBytesMax = 4 * 1024 * 1024;
+
+interface ChangeSource {
+  readonly currentRevision: number;
+  readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): readonly EventBatch[];
+  versionAt(key: ByteString, revision: number): KeyVersion | undefined;
+}
+
+/**
+ * Maps each key that changed after `revision` to whether it existed at revision `existedAt`. Returns undefined if there
+ * are too many changes.
+ */
+function changedKeys(
+  store: ChangeSource,
+  revision: number,
+  existedAt: number,
+): ReadonlyMap<ByteString, boolean> | undefined {
+  const batches = store.readEvents(revision + 1, changedRevisionsMax, changedBytesMax);
+  if (batches.at(-1)?.revision !== store.currentRevision) return undefined;
+  const changed = new Map<ByteString, boolean>();
+  for (const { events } of batches) {
+    if (events === undefined) return undefined;
+    for (const { key } of events) {
+      if (!changed.has(key)) changed.set(key, store.versionAt(key, existedAt) !== undefined);
+    }
+  }
+  return changed;
+}
+
+/** Revisions in use by incremental reads and watchers. Physical compaction does not go past the oldest one. */
+class PinnedRevisions {
+  /** Reference count per revision. */
+  readonly #counts = new Map<number, number>();
+
+  /** Pins a revision. Returns an idempotent function that unpins it. */
+  pin(revision: number): () => void {
+    this.#counts.set(revision, (this.#counts.get(revision) ?? 0) + 1);
+    let isPinned = true;
+    return () => {
+      if (!isPinned) return;
+      isPinned = false;
+      const count = (this.#counts.get(revision) as number) - 1;
+      if (count === 0) this.#counts.delete(revision);
+      else this.#counts.set(revision, count);
+    };
+  }
+
+  /** Returns the minimum of `revision` and all pinned revisions. */
+  oldestUpTo(revision: number): number {
+    let oldest = revision;
+    for (const pinned of this.#counts.keys()) oldest = Math.min(oldest, pinned);
+    return oldest;
+  }
 }

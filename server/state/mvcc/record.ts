@@ -6,7 +6,7 @@
 //
 // The checksum of a version row also covers the user key and, in `history`, the superseding revision. That of an event
 // row also covers the table key, and is little-endian so that the row can be verified in one pass (see `crc32Residue`).
-import { type ByteString, byteStringFrom, uint48ToByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString, byteStringFrom, uint48ToByteString } from "../../lib/byte-string.ts";
 import { crc32, crc32OfByteString, crc32Residue } from "../../lib/crc32.ts";
 import { readUint32, readUint48 } from "../../lib/wire-get.ts";
 import { putUint32, putUint48 } from "../../lib/wire-put.ts";
@@ -165,8 +165,4 @@ export function keyOfKeyValue(keyValue: Uint8Array, start = 0): ByteString {
     if (byte < 0x80) break;
   }
   return byteStringFrom(keyValue, at, at + length);
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

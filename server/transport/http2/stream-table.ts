@@ -5,7 +5,6 @@ import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { writeRstStream, writeWindowUpdate } from "../frame-writer.ts";
 import { type ErrorCode, errorCode } from "../http2-constants.ts";
 import { streamOverheadBytes } from "../limits.ts";
-import { ClosedStreams, type CloseReason } from "./closed-streams.ts";
 import { type AbortCause, H2Stream, type StreamHost } from "./h2-stream.ts";
 import type { Sender } from "./sender.ts";
 
@@ -157,5 +156,38 @@ export class StreamTable implements StreamHost {
     else this.#releaseMemory(stream);
     stream.close();
     if (this.#open.size === 0) this.#onIdle();
+  }
+}
+
+// Records how the most recent streams were closed. This determines whether a frame on a closed stream was already in
+// flight and can be ignored, or is a protocol error.
+
+/** How a stream was closed. */
+type CloseReason =
+  /** The server closed the stream while the client could still send. Frames in flight are ignored. */
+  | "by-us"
+  /** The client sent RST_STREAM. */
+  | "reset-by-client"
+  /** Both sides sent END_STREAM. */
+  | "complete";
+
+const reasons: readonly CloseReason[] = ["by-us", "reset-by-client", "complete"];
+const capacity = 128;
+
+class ClosedStreams {
+  readonly #ids = new Uint32Array(capacity);
+  readonly #reasons = new Uint8Array(capacity);
+  #next = 0;
+
+  add(streamId: number, reason: CloseReason): void {
+    this.#ids[this.#next] = streamId;
+    this.#reasons[this.#next] = reason === "complete" ? 2 : reason === "by-us" ? 0 : 1;
+    this.#next = (this.#next + 1) % capacity;
+  }
+
+  /** Returns undefined if the stream was never opened or its record has been evicted. */
+  closeReasonOf(streamId: number): CloseReason | undefined {
+    const slot = this.#ids.indexOf(streamId);
+    return slot === -1 ? undefined : reasons[this.#reasons[slot]!];
   }
 }

@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { type HealthIntervals, HealthMonitor } from "../../../server/console/health/health-monitor.ts";
-import { withKnownMembers } from "../../../server/console/health/known-members.ts";
+import {
+  type HealthIntervals,
+  HealthMonitor,
+  withKnownMembers,
+  withoutResolved,
+} from "../../../server/console/health/health-monitor.ts";
 import { HealthRecord } from "../../../server/console/health/record.ts";
-import { withoutResolved } from "../../../server/console/health/resolved-findings.ts";
 import type { Overview } from "../../../server/console/shared/overview.ts";
 import type { ErrorResponse } from "../../../server/console/shared/session.ts";
 import { type ClusterReport, judge, probeEndpoints, reportCluster } from "../../../server/diagnostics/index.ts";

@@ -1,4 +1,5 @@
 // Duration formatting, and a ticking clock for relative times.
+
 import { signal } from "@preact/signals";
 import { language } from "./language.ts";
 
@@ -29,6 +30,9 @@ export function duration(ms: number): string {
   return format.format(Math.trunc(ms / unitMs));
 }
 
-export function moment(atMs: number): string {
-  return new Intl.DateTimeFormat(language.value, { dateStyle: "medium", timeStyle: "medium" }).format(atMs);
+/** Formats a latency with two significant digits, such as `0.4 ms`, `38 ms` or `1.2 s`. */
+export function shortTime(ms: number): string {
+  const [unit, value] = ms >= 1_000 ? ["second", ms / 1_000] : ["millisecond", ms];
+  const format = { style: "unit", unit, unitDisplay: "short", maximumSignificantDigits: 2 } as const;
+  return new Intl.NumberFormat(language.value, format).format(value);
 }

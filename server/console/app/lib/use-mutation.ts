@@ -8,16 +8,18 @@ export interface Mutation {
   readonly error: RequestError | undefined;
   /** Resolves to true if the request succeeded. */
   send(path: string, body: unknown): Promise<boolean>;
+  /** Like `send`, for work that is more than one request or needs the response. */
+  run(work: () => Promise<unknown>): Promise<boolean>;
 }
 
 export function useMutation(): Mutation {
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<RequestError>();
-  const send = async (path: string, body: unknown): Promise<boolean> => {
+  const run = async (work: () => Promise<unknown>): Promise<boolean> => {
     setBusy(true);
     setError(undefined);
     try {
-      await post(path, body);
+      await work();
       return true;
     } catch (reason) {
       setError(toRequestError(reason));
@@ -26,5 +28,5 @@ export function useMutation(): Mutation {
       setBusy(false);
     }
   };
-  return { isBusy, error, send };
+  return { isBusy, error, run, send: (path, body) => run(() => post(path, body)) };
 }

@@ -9,7 +9,6 @@ import { EmptyState } from "../ui/empty-state.tsx";
 import { Toasts } from "../ui/toasts.tsx";
 import { HeaderControls } from "./header-controls.tsx";
 import { LoginDialog } from "./login-dialog.tsx";
-import { Logo } from "./logo.tsx";
 import { pages } from "./pages.ts";
 
 const text = texts({
@@ -124,4 +123,16 @@ function decoded(part: string): string {
   } catch {
     return part;
   }
+}
+
+/** The logo: three connected members. */
+function Logo(): JSX.Element {
+  return (
+    <svg class="logo" viewBox="0 0 32 32" width="24" height="24" aria-hidden="true">
+      <path d="M16 6.5 6.5 23.5h19Z" fill="none" stroke="currentcolor" stroke-width="2.5" stroke-linejoin="round" />
+      <circle cx="16" cy="6.5" r="4.5" fill="currentcolor" />
+      <circle cx="6.5" cy="23.5" r="4.5" fill="currentcolor" />
+      <circle cx="25.5" cy="23.5" r="4.5" fill="currentcolor" />
+    </svg>
+  );
 }

@@ -1,8 +1,10 @@
 // Header controls: language, theme, current user and logout.
+
 import type { JSX } from "preact";
 import { logOut, session } from "../lib/api.ts";
 import { type Language, language, languages, texts } from "../lib/language.ts";
-import { type Theme, theme } from "./preferences.ts";
+import { Select } from "../ui/choice.tsx";
+import { theme } from "./preferences.ts";
 
 const text = texts({
   en: {
@@ -46,19 +48,7 @@ export function HeaderControls(): JSX.Element {
           </option>
         ))}
       </select>
-      <select
-        aria-label={text().theme}
-        value={theme.value}
-        onChange={({ currentTarget }) => {
-          theme.value = currentTarget.value as Theme;
-        }}
-      >
-        {Object.entries(themes).map(([code, name]) => (
-          <option key={code} value={code}>
-            {name}
-          </option>
-        ))}
-      </select>
+      <Select label={text().theme} options={themes} value={theme.value} onChange={(next) => (theme.value = next)} />
       {state?.user !== undefined && (
         <>
           <strong>{state.user}</strong>

@@ -1,8 +1,9 @@
 // The login dialog. It opens over the current page, so an expired session does not lose the user's work.
+
 import type { JSX, TargetedSubmitEvent } from "preact";
-import { useState } from "preact/hooks";
-import { logIn, type RequestError, session, toRequestError } from "../lib/api.ts";
+import { logIn, session } from "../lib/api.ts";
 import { texts } from "../lib/language.ts";
+import { useMutation } from "../lib/use-mutation.ts";
 import { Dialog } from "../ui/dialog.tsx";
 import { Field } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
@@ -29,20 +30,11 @@ const text = texts({
 });
 
 export function LoginDialog(): JSX.Element {
-  const [error, setError] = useState<RequestError>();
-  const [isBusy, setBusy] = useState(false);
+  const { isBusy, error, run } = useMutation();
   const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget);
-    setBusy(true);
-    setError(undefined);
-    try {
-      await logIn(String(fields.get("name")), String(fields.get("password")));
-    } catch (reason) {
-      setError(toRequestError(reason));
-    } finally {
-      setBusy(false);
-    }
+    await run(() => logIn(String(fields.get("name")), String(fields.get("password"))));
   };
   return (
     <Dialog title={text().title}>

@@ -24,3 +24,22 @@ export function Choice<Value extends string>({ label, options, value, onChange }
     </fieldset>
   );
 }
+
+export interface SelectProps<Value extends string> extends Pick<ChoiceProps<Value>, "value" | "onChange"> {
+  /** The title of each value. */
+  readonly options: { readonly [Option in Value]: string };
+  readonly label?: string;
+}
+
+/** A drop-down list. */
+export function Select<Value extends string>({ label, options, value, onChange }: SelectProps<Value>): JSX.Element {
+  return (
+    <select aria-label={label} value={value} onChange={({ currentTarget }) => onChange(currentTarget.value as Value)}>
+      {Object.entries<string>(options).map(([option, title]) => (
+        <option key={option} value={option}>
+          {title}
+        </option>
+      ))}
+    </select>
+  );
+}

@@ -10,10 +10,11 @@ const text = texts({
 export interface CopyButtonProps {
   /** The text to copy. */
   readonly text: string;
+  readonly class?: string;
   readonly children: ComponentChildren;
 }
 
-export function CopyButton({ text: copied, children }: CopyButtonProps): JSX.Element {
+export function CopyButton({ text: copied, children, ...rest }: CopyButtonProps): JSX.Element {
   const copy = async (): Promise<void> => {
     try {
       await navigator.clipboard.writeText(copied);
@@ -23,7 +24,7 @@ export function CopyButton({ text: copied, children }: CopyButtonProps): JSX.Ele
     }
   };
   return (
-    <button type="button" onClick={() => void copy()}>
+    <button {...rest} type="button" onClick={() => void copy()}>
       {children}
     </button>
   );

@@ -2,7 +2,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef } from "preact/hooks";
 import { texts } from "../lib/language.ts";
 
-const text = texts({ en: { close: "Close" }, zh: { close: "关闭" } });
+const text = texts({ en: { close: "Close", cancel: "Cancel" }, zh: { close: "关闭", cancel: "取消" } });
 
 export interface DialogProps {
   readonly title: string;
@@ -37,5 +37,28 @@ export function Dialog({ title, onClose, isWide = false, children }: DialogProps
       </header>
       {children}
     </dialog>
+  );
+}
+
+export interface ConfirmButtonsProps {
+  /** The label of the confirm button. */
+  readonly label: string;
+  readonly kind?: "danger" | "primary";
+  readonly disabled?: boolean;
+  onConfirm(): Promise<void>;
+  onCancel(): void;
+}
+
+/** The confirm and cancel buttons of a dialog. */
+export function ConfirmButtons({ label, kind, disabled, onConfirm, onCancel }: ConfirmButtonsProps): JSX.Element {
+  return (
+    <div class="actions">
+      <button type="button" class={kind ?? "danger"} disabled={disabled} onClick={() => void onConfirm()}>
+        {label}
+      </button>
+      <button type="button" onClick={onCancel}>
+        {text().cancel}
+      </button>
+    </div>
   );
 }

@@ -65,13 +65,7 @@ export function ContenderName({ contender }: { readonly contender: ContenderInfo
 }
 
 /** Shows how long the lock has been held, or a bound if the exact time is unknown. */
-export function HeldFor({
-  contender,
-  elapsedMs,
-}: {
-  readonly contender: ContenderInfo;
-  readonly elapsedMs: number;
-}): JSX.Element {
+export function HeldFor({ contender, elapsedMs }: TimeProps): JSX.Element {
   const { heldMs, ageMs, isAgeObserved } = contender;
   const t = text();
   if (heldMs !== undefined) return <span title={t.heldHint}>{duration(heldMs + elapsedMs)}</span>;
@@ -83,13 +77,12 @@ export function HeldFor({
   );
 }
 
-export function WaitsFor({
-  contender,
-  elapsedMs,
-}: {
-  readonly contender: ContenderInfo;
-  readonly elapsedMs: number;
-}): JSX.Element {
+export function WaitsFor({ contender, elapsedMs }: TimeProps): JSX.Element {
   const age = duration(contender.ageMs + elapsedMs);
   return contender.isAgeObserved ? <span title={text().atLeastHint}>{text().atLeast(age)}</span> : <span>{age}</span>;
+}
+
+interface TimeProps {
+  readonly contender: ContenderInfo;
+  readonly elapsedMs: number;
 }

@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { shellQuote } from "../../../../lib/shell-quote.ts";
-import type { ContenderInfo, LockDetail, LockKind, LockQueue } from "../../../shared/coordination.ts";
+import type { ContenderInfo, LockDetail, LockQueue } from "../../../shared/coordination.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
@@ -80,7 +80,7 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
   const elapsedMs = Math.max(0, now.value - loadedAtMs);
   const t = text();
   return (
-    <Page title={<Title name={name} kinds={value?.lines.map(({ kind }) => kind) ?? []} />}>
+    <Page title={<Title name={name} kinds={value?.lines.map(({ kind }) => kindName(kind)) ?? []} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {value?.lines.length === 0 && (
         <EmptyState title={t.free} hint={t.freeHint} command={`quorate lock ${shellQuote(name)} -- COMMAND`} />
@@ -115,7 +115,7 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
 const shownLive =
   /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|revoke)|election\.(?:none|leader|candidate)|waiters\.|holder\.)/;
 
-function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly LockKind[] }): JSX.Element {
+export function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly string[] }): JSX.Element {
   return (
     <>
       <span class="trail">
@@ -123,7 +123,7 @@ function Title({ name, kinds }: { readonly name: string; readonly kinds: readonl
       </span>
       <TruncatedText>{name}</TruncatedText>{" "}
       {kinds.map((kind) => (
-        <Badge key={kind}>{kindName(kind)}</Badge>
+        <Badge key={kind}>{kind}</Badge>
       ))}
     </>
   );

@@ -1,4 +1,5 @@
 // Confirmation dialog for a forced release. Lists the other keys that revoking the lease would delete.
+
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { ContenderInfo, ReleaseRequest } from "../../../shared/coordination.ts";
@@ -8,7 +9,7 @@ import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { pathTo } from "../../lib/router.tsx";
 import { useMutation } from "../../lib/use-mutation.ts";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "../leases/key-list.tsx";
@@ -28,7 +29,6 @@ const text = texts({
     leaseAlone: "No other keys are attached to the lease.",
     leaseHidden: "Also deletes all keys attached to the lease, including keys that you cannot read.",
     confirm: "Release",
-    cancel: "Cancel",
     done: "Released",
   },
   zh: {
@@ -43,7 +43,6 @@ const text = texts({
     leaseAlone: "没有其他键绑定到该租约。",
     leaseHidden: "同时删除绑定到该租约的所有键，包括您无权读取的键。",
     confirm: "释放",
-    cancel: "取消",
     done: "已释放",
   },
 });
@@ -99,19 +98,7 @@ export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps):
         </fieldset>
         {scope === "lease" && lease.value !== undefined && <KeyList lease={{ ...lease.value, keys, keyCount }} />}
         <ErrorNotice error={lease.error ?? error} loadedAtMs={0} />
-        <div class="actions">
-          <button
-            type="button"
-            class="danger"
-            disabled={isBusy || lease.value === undefined}
-            onClick={() => void release()}
-          >
-            {t.confirm}
-          </button>
-          <button type="button" onClick={onClose}>
-            {t.cancel}
-          </button>
-        </div>
+        <ConfirmButtons label={t.confirm} disabled={isBusy || !lease.value} onConfirm={release} onCancel={onClose} />
       </div>
     </Dialog>
   );

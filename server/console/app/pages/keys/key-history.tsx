@@ -1,4 +1,5 @@
 // Revision history of a key, with a diff between two versions and restore.
+
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { KeyHistory, KeyId, KeyVersion, PutRequest } from "../../../shared/keys.ts";
@@ -8,7 +9,7 @@ import { useLoaded } from "../../lib/load.ts";
 import { bytes } from "../../lib/number.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { DiffView } from "../../ui/diff-view.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
@@ -34,7 +35,6 @@ const text = texts({
     restoreHint: "The key will be set to its value at this revision. Changes:",
     changed: "The key was modified by another client. Close this dialog and review the current value.",
     restored: "Restored",
-    cancel: "Cancel",
     loadEarlier: "Load versions from before the key was last created",
     before: {
       nothing: "End of history.",
@@ -62,7 +62,6 @@ const text = texts({
     restoreHint: "该键将恢复为当时的内容。将要更改的内容如下：",
     changed: "该键已被其他客户端修改。请关闭此对话框并查看当前值。",
     restored: "已恢复",
-    cancel: "取消",
     loadEarlier: "加载该键最近一次创建之前的版本",
     before: {
       nothing: "以上是全部历史。",
@@ -226,6 +225,7 @@ interface RestoreProps extends Pick<VersionsProps, "id" | "onRestored"> {
 
 function Restore({ id, current, wanted, onClose, onRestored }: RestoreProps): JSX.Element {
   const { error, send } = useMutation();
+  const isConflict = error?.code === "CONFLICT";
   const restore = async (): Promise<void> => {
     const request: PutRequest = { key: id, value: wanted.value, revision: current?.revision ?? 0 };
     if (!(await send("/keys/put", request))) return;
@@ -237,17 +237,14 @@ function Restore({ id, current, wanted, onClose, onRestored }: RestoreProps): JS
       <div class="stack">
         <p>{text().restoreHint}</p>
         <VersionDiff before={current} after={wanted} label={text().restoreHint} />
-        {error !== undefined && (
-          <Notice level="problem">{error.code === "CONFLICT" ? text().changed : error.message}</Notice>
-        )}
-        <div class="actions">
-          <button type="button" class="primary" disabled={error?.code === "CONFLICT"} onClick={() => void restore()}>
-            {text().restore}
-          </button>
-          <button type="button" onClick={onClose}>
-            {text().cancel}
-          </button>
-        </div>
+        {error !== undefined && <Notice level="problem">{isConflict ? text().changed : error.message}</Notice>}
+        <ConfirmButtons
+          label={text().restore}
+          kind="primary"
+          disabled={isConflict}
+          onConfirm={restore}
+          onCancel={onClose}
+        />
       </div>
     </Dialog>
   );

@@ -1,4 +1,5 @@
 // Detail panel of a key: value, metadata, history, edit and delete.
+
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { DeleteRequest, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
@@ -10,7 +11,7 @@ import { Link, pathTo } from "../../lib/router.tsx";
 import { duration } from "../../lib/time.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { CopyButton } from "../../ui/copy-button.tsx";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
@@ -36,7 +37,6 @@ const text = texts({
     removeHint: "You can restore the key from its history until that revision is compacted.",
     removeChanged: "The key was modified by another client. Review the new value before deleting it.",
     removed: "Deleted",
-    cancel: "Cancel",
     gone: "Key not found.",
     up: "Prefix",
   },
@@ -55,7 +55,6 @@ const text = texts({
     removeHint: "在该修订版本被压缩之前，可以从历史记录中恢复此键。",
     removeChanged: "该键已被其他客户端修改。请先查看新值再删除。",
     removed: "已删除",
-    cancel: "取消",
     gone: "键不存在。",
     up: "前缀",
   },
@@ -197,6 +196,7 @@ interface RemoveKeyProps {
 
 function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element {
   const { error, send } = useMutation();
+  const isConflict = error?.code === "CONFLICT";
   const remove = async (): Promise<void> => {
     const request: DeleteRequest = { key: stored.id, revision: stored.modRevision };
     if (!(await send("/keys/delete", request))) return;
@@ -208,17 +208,8 @@ function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element 
       <div class="stack">
         <p class="key-in-full">{stored.name.slice(0, 1_000)}</p>
         <p>{text().removeHint}</p>
-        {error !== undefined && (
-          <Notice level="problem">{error.code === "CONFLICT" ? text().removeChanged : error.message}</Notice>
-        )}
-        <div class="actions">
-          <button type="button" class="danger" disabled={error?.code === "CONFLICT"} onClick={() => void remove()}>
-            {text().remove}
-          </button>
-          <button type="button" onClick={onClose}>
-            {text().cancel}
-          </button>
-        </div>
+        {error !== undefined && <Notice level="problem">{isConflict ? text().removeChanged : error.message}</Notice>}
+        <ConfirmButtons label={text().remove} disabled={isConflict} onConfirm={remove} onCancel={onClose} />
       </div>
     </Dialog>
   );

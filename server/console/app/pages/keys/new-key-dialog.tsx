@@ -1,8 +1,8 @@
 import type { JSX, TargetedSubmitEvent } from "preact";
-import { useState } from "preact/hooks";
 import type { KeyId, PutRequest, PutResponse } from "../../../shared/keys.ts";
-import { post, type RequestError } from "../../lib/api.ts";
+import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { Notice } from "../../ui/notice.tsx";
@@ -33,7 +33,7 @@ export interface NewKeyDialogProps {
 }
 
 export function NewKeyDialog({ prefix, onClose, onCreated }: NewKeyDialogProps): JSX.Element {
-  const [error, setError] = useState<RequestError>();
+  const { error, run } = useMutation();
   const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget);
@@ -43,12 +43,7 @@ export function NewKeyDialog({ prefix, onClose, onCreated }: NewKeyDialogProps):
       value: { text: value, encoding: "utf-8" },
       revision: 0,
     };
-    setError(undefined);
-    try {
-      onCreated((await post<PutResponse>("/keys/put", request)).id);
-    } catch (reason) {
-      setError(reason as RequestError);
-    }
+    await run(async () => onCreated((await post<PutResponse>("/keys/put", request)).id));
   };
   return (
     <Dialog title={text().title} onClose={onClose} isWide>

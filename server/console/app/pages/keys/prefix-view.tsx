@@ -1,4 +1,5 @@
 // Detail panel of a prefix or of the whole keyspace: key count, live events, export, import and bulk delete.
+
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { DeleteBatchRequest, DeleteBatchResponse, KeyId, PrefixSize } from "../../../shared/keys.ts";
@@ -6,7 +7,7 @@ import { apiUrl, get, post, type RequestError, session } from "../../lib/api.ts"
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { ChangesView } from "./changes-view.tsx";
@@ -22,7 +23,6 @@ const text = texts({
     removeTitle: (keys: number) => (keys === 1 ? "Delete 1 key?" : `Delete ${count(keys)} keys?`),
     removeHint:
       "All keys with this prefix are deleted in batches. Keys that are modified during the operation are kept.",
-    cancel: "Cancel",
     stop: "Stop",
     close: "Close",
     progress: (deleted: number, keys: number) => `${count(deleted)} of ${count(keys)} deleted`,
@@ -41,7 +41,6 @@ const text = texts({
     remove: "删除前缀",
     removeTitle: (keys: number) => `删除 ${count(keys)} 个键？`,
     removeHint: "将分批删除此前缀下的所有键。操作期间被修改的键会保留。",
-    cancel: "取消",
     stop: "停止",
     close: "关闭",
     progress: (deleted: number, keys: number) => `已删除 ${count(deleted)} / ${count(keys)}`,
@@ -175,28 +174,21 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
             {done.kept > 0 && text().kept(done.kept)}
           </Notice>
         )}
-        <div class="actions">
-          {state === "asking" && (
-            <>
-              <button type="button" class="danger" onClick={() => void remove()}>
-                {text().remove}
-              </button>
-              <button type="button" onClick={onClose}>
-                {text().cancel}
-              </button>
-            </>
-          )}
-          {state === "deleting" && (
+        {state === "asking" && <ConfirmButtons label={text().remove} onConfirm={remove} onCancel={onClose} />}
+        {state === "deleting" && (
+          <div class="actions">
             <button type="button" onClick={() => (isStopped.current = true)}>
               {text().stop}
             </button>
-          )}
-          {isOver && (
+          </div>
+        )}
+        {isOver && (
+          <div class="actions">
             <button type="button" class="primary" onClick={onClose}>
               {text().close}
             </button>
-          )}
-        </div>
+          </div>
+        )}
       </div>
     </Dialog>
   );

@@ -5,7 +5,7 @@ import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { pathTo } from "../../lib/router.tsx";
 import { useMutation } from "../../lib/use-mutation.ts";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { KeyList } from "./key-list.tsx";
@@ -18,7 +18,6 @@ const text = texts({
     none: "No keys are attached to this lease.",
     hidden: "All attached keys will be deleted immediately. They are not listed because you cannot read all of them.",
     revoke: "Revoke lease",
-    cancel: "Cancel",
     done: "Lease revoked",
   },
   zh: {
@@ -27,7 +26,6 @@ const text = texts({
     none: "没有键绑定到此租约。",
     hidden: "绑定的键将全部立即删除。您无权读取其中部分键，因此未在此列出。",
     revoke: "撤销租约",
-    cancel: "取消",
     done: "租约已撤销",
   },
 });
@@ -40,13 +38,14 @@ export interface RevokeDialogProps {
 export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
   const { value: lease, error: loadError } = useLoaded<LeaseView>(pathTo("leases", id));
   const { isBusy, error, send } = useMutation();
+  const cancel = (): void => onClose(false);
   const revoke = async (): Promise<void> => {
     if (!(await send(pathTo("leases", id, "revoke"), {}))) return;
     toast(text().done);
     onClose(true);
   };
   return (
-    <Dialog title={text().title(id)} onClose={() => onClose(false)}>
+    <Dialog title={text().title(id)} onClose={cancel}>
       <div class="stack">
         <ErrorNotice error={loadError} loadedAtMs={0} />
         {lease !== undefined && (
@@ -62,14 +61,7 @@ export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
           </>
         )}
         {error !== undefined && <Notice level="problem">{error.message}</Notice>}
-        <div class="row">
-          <button type="button" class="danger" disabled={lease === undefined || isBusy} onClick={() => void revoke()}>
-            {text().revoke}
-          </button>
-          <button type="button" onClick={() => onClose(false)}>
-            {text().cancel}
-          </button>
-        </div>
+        <ConfirmButtons label={text().revoke} disabled={!lease || isBusy} onConfirm={revoke} onCancel={cancel} />
       </div>
     </Dialog>
   );

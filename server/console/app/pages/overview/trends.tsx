@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 import type { OverviewMember, Timeline } from "../../../shared/overview.ts";
 import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
-import { shortTime } from "../../lib/short-time.ts";
+import { shortTime } from "../../lib/time.ts";
 import { Chart } from "../../ui/chart.tsx";
 import { nameOf } from "./members.tsx";
 

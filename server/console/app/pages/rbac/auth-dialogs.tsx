@@ -1,13 +1,14 @@
 // Confirmation dialogs for enabling and disabling authentication.
+
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { RbacState } from "../../../shared/rbac.ts";
 import { loadSession, logIn, RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { Dialog } from "../../ui/dialog.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
-import { useRbacMutation } from "./use-rbac-mutation.ts";
+import { useRbacMutation } from "./rbac-dialog.tsx";
 
 const text = texts({
   en: {
@@ -31,7 +32,6 @@ const text = texts({
     offHint:
       "Any client that can reach the cluster will be able to read and write all keys without credentials. Users and roles are preserved.",
     off: "Disable",
-    keep: "Cancel",
   },
   zh: {
     onTitle: "启用身份认证",
@@ -53,7 +53,6 @@ const text = texts({
     offTitle: "禁用身份认证？",
     offHint: "禁用后，任何能连接到集群的客户端无需凭据即可读写所有键。用户和角色会保留。",
     off: "禁用",
-    keep: "取消",
   },
 });
 
@@ -130,14 +129,7 @@ export function DisableAuthDialog({ onClose }: { onClose(): void }): JSX.Element
       <div class="stack">
         <p>{text().offHint}</p>
         <ErrorNotice error={error} loadedAtMs={0} />
-        <div class="actions">
-          <button type="button" class="danger" disabled={isBusy} onClick={() => void disableAuth()}>
-            {text().off}
-          </button>
-          <button type="button" onClick={onClose}>
-            {text().keep}
-          </button>
-        </div>
+        <ConfirmButtons label={text().off} disabled={isBusy} onConfirm={disableAuth} onCancel={onClose} />
       </div>
     </Dialog>
   );

@@ -1,15 +1,17 @@
 // The list of roles, with dialogs for creating and deleting roles and for granting and revoking permissions.
-import type { JSX, TargetedSubmitEvent } from "preact";
+
+import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Access, Permission, Role } from "../../../shared/rbac.ts";
+import type { Access, Permission, RbacRequest, Role } from "../../../shared/rbac.ts";
 import { texts } from "../../lib/language.ts";
-import { Dialog } from "../../ui/dialog.tsx";
+import { Select } from "../../ui/choice.tsx";
+import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Field } from "../../ui/field.tsx";
 import { ErrorNotice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { permissionText } from "./permission-text.ts";
-import { useRbacMutation } from "./use-rbac-mutation.ts";
+import { RbacDialog, useRbacMutation } from "./rbac-dialog.tsx";
 import type { RbacSectionProps } from "./users-section.tsx";
 
 const text = texts({
@@ -40,7 +42,6 @@ const text = texts({
       users.length === 0 ? "No users have this role." : `The role will be revoked from ${users.join(", ")}.`,
     everything: "Full access, including user and role management",
     nothing: "No permissions",
-    keep: "Cancel",
   },
   zh: {
     title: "角色",
@@ -69,7 +70,6 @@ const text = texts({
       users.length === 0 ? "没有用户拥有此角色。" : `将从以下用户收回此角色：${users.join("、")}。`,
     everything: "全部权限，包括用户和角色管理",
     nothing: "暂无权限",
-    keep: "取消",
   },
 });
 
@@ -105,7 +105,13 @@ export function RolesSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
       {rbac.roles.map((role) => (
         <RoleEntry key={role.name} role={role} canEdit={canEdit} onAction={setPending} />
       ))}
-      {pending?.what === "add" && <AddRole onClose={close} onDone={done} />}
+      {pending?.what === "add" && (
+        <RbacDialog title={text().add} label={text().create} toRequest={addRole} onClose={close} onDone={done}>
+          <Field label={text().name}>
+            <input name="name" required autocomplete="off" />
+          </Field>
+        </RbacDialog>
+      )}
       {pending?.what === "grant" && <Grant role={pending.role} onClose={close} onDone={done} />}
       {(pending?.what === "remove" || pending?.what === "revoke") && (
         <ConfirmRemoval pending={pending} users={usersOf(pending.role)} onClose={close} onDone={done} />
@@ -113,6 +119,8 @@ export function RolesSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
     </Section>
   );
 }
+
+const addRole = (fields: FormData): RbacRequest => ({ do: "add-role", role: String(fields.get("name")) });
 
 interface RoleEntryProps {
   readonly role: Role;
@@ -163,71 +171,33 @@ interface StepProps {
   onDone(): void;
 }
 
-function AddRole({ onClose, onDone }: StepProps): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
-  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
-    event.preventDefault();
-    if (await send({ do: "add-role", role: String(new FormData(event.currentTarget).get("name")) })) onDone();
-  };
-  return (
-    <Dialog title={text().add} onClose={onClose}>
-      <form class="stack" onSubmit={(event) => void submit(event)}>
-        <Field label={text().name}>
-          <input name="name" required autocomplete="off" />
-        </Field>
-        <ErrorNotice error={error} loadedAtMs={0} />
-        <button type="submit" class="primary" disabled={isBusy}>
-          {text().create}
-        </button>
-      </form>
-    </Dialog>
-  );
-}
-
 type Reach = "prefix" | "key" | "all";
 
-function Grant({ role, onClose, onDone }: StepProps & { readonly role: string }): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
+function Grant({ role, ...step }: StepProps & { readonly role: string }): JSX.Element {
   const [access, setAccess] = useState<Access>("read");
   const [scope, setReach] = useState<Reach>("prefix");
-  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
-    event.preventDefault();
-    const path = String(new FormData(event.currentTarget).get("place") ?? "");
-    if (await send({ do: "grant", role, access, scope, path })) onDone();
-  };
+  const grant = (fields: FormData): RbacRequest => ({
+    do: "grant",
+    role,
+    access,
+    scope,
+    path: String(fields.get("place") ?? ""),
+  });
   const { accesses, reaches } = text();
   return (
-    <Dialog title={text().grantTitle(role)} onClose={onClose}>
-      <form class="stack" onSubmit={(event) => void submit(event)}>
-        <Field label={text().access}>
-          <select value={access} onChange={({ currentTarget }) => setAccess(currentTarget.value as Access)}>
-            {Object.entries(accesses).map(([value, title]) => (
-              <option key={value} value={value}>
-                {title}
-              </option>
-            ))}
-          </select>
+    <RbacDialog title={text().grantTitle(role)} label={text().grant} toRequest={grant} {...step}>
+      <Field label={text().access}>
+        <Select<Access> options={accesses} value={access} onChange={setAccess} />
+      </Field>
+      <Field label={text().scope}>
+        <Select<Reach> options={reaches} value={scope} onChange={setReach} />
+      </Field>
+      {scope !== "all" && (
+        <Field label={text().path} {...(scope === "prefix" ? { hint: text().placeHint } : {})}>
+          <input name="place" class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
         </Field>
-        <Field label={text().scope}>
-          <select value={scope} onChange={({ currentTarget }) => setReach(currentTarget.value as Reach)}>
-            {Object.entries(reaches).map(([value, title]) => (
-              <option key={value} value={value}>
-                {title}
-              </option>
-            ))}
-          </select>
-        </Field>
-        {scope !== "all" && (
-          <Field label={text().path} {...(scope === "prefix" ? { hint: text().placeHint } : {})}>
-            <input name="place" class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
-          </Field>
-        )}
-        <ErrorNotice error={error} loadedAtMs={0} />
-        <button type="submit" class="primary" disabled={isBusy}>
-          {text().grant}
-        </button>
-      </form>
-    </Dialog>
+      )}
+    </RbacDialog>
   );
 }
 
@@ -241,6 +211,7 @@ function ConfirmRemoval({ pending, users, onClose, onDone }: ConfirmRemovalProps
   const { isBusy, error, send } = useRbacMutation();
   const { role } = pending;
   const isRevoke = pending.what === "revoke";
+  const label = isRevoke ? text().revoke : text().remove;
   const take = async (): Promise<void> => {
     const request = isRevoke
       ? ({ do: "revoke", role, key: pending.permission.key.id, end: pending.permission.end.id } as const)
@@ -253,14 +224,7 @@ function ConfirmRemoval({ pending, users, onClose, onDone }: ConfirmRemovalProps
         {isRevoke && <p class="key-in-full">{`${role} · ${permissionText(pending.permission)}`}</p>}
         <p>{isRevoke ? text().revokeHint(role, users) : text().removeHint(users)}</p>
         <ErrorNotice error={error} loadedAtMs={0} />
-        <div class="actions">
-          <button type="button" class="danger" disabled={isBusy} onClick={() => void take()}>
-            {isRevoke ? text().revoke : text().remove}
-          </button>
-          <button type="button" onClick={onClose}>
-            {text().keep}
-          </button>
-        </div>
+        <ConfirmButtons label={label} disabled={isBusy} onConfirm={take} onCancel={onClose} />
       </div>
     </Dialog>
   );

@@ -1,7 +1,8 @@
 // The list of users, with dialogs for managing their roles and passwords.
+
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
-import type { RbacState, User } from "../../../shared/rbac.ts";
+import type { RbacRequest, RbacState, User } from "../../../shared/rbac.ts";
 import { texts } from "../../lib/language.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
@@ -11,14 +12,13 @@ import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { permissionText } from "./permission-text.ts";
-import { useRbacMutation } from "./use-rbac-mutation.ts";
+import { RbacDialog, useRbacMutation } from "./rbac-dialog.tsx";
 
 const text = texts({
   en: {
     title: "Users",
     list: "Users and permissions",
     add: "New user",
-    addTitle: "New user",
     none: "No users",
     noneHint: "Users authenticate with a username and password, and get their permissions from roles.",
     name: "Username",
@@ -45,7 +45,6 @@ const text = texts({
     title: "用户",
     list: "用户及其权限",
     add: "新建用户",
-    addTitle: "新建用户",
     none: "暂无用户",
     noneHint: "用户通过用户名和密码进行认证，其权限由角色决定。",
     name: "用户名",
@@ -155,34 +154,24 @@ interface AddUserProps {
 }
 
 function AddUser({ onClose, onChanged }: AddUserProps): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
-  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
-    event.preventDefault();
-    const fields = new FormData(event.currentTarget);
-    const request = {
-      do: "add-user",
-      user: String(fields.get("name")),
-      password: String(fields.get("password")),
-    } as const;
-    if (!(await send(request))) return;
+  const addUser = (fields: FormData): RbacRequest => ({
+    do: "add-user",
+    user: String(fields.get("name")),
+    password: String(fields.get("password")),
+  });
+  const done = (): void => {
     onChanged();
     onClose();
   };
   return (
-    <Dialog title={text().addTitle} onClose={onClose}>
-      <form class="stack" onSubmit={(event) => void submit(event)}>
-        <Field label={text().name}>
-          <input name="name" required autocomplete="off" />
-        </Field>
-        <Field label={text().password}>
-          <input name="password" type="password" required autocomplete="new-password" />
-        </Field>
-        <ErrorNotice error={error} loadedAtMs={0} />
-        <button type="submit" class="primary" disabled={isBusy}>
-          {text().create}
-        </button>
-      </form>
-    </Dialog>
+    <RbacDialog title={text().add} label={text().create} toRequest={addUser} onClose={onClose} onDone={done}>
+      <Field label={text().name}>
+        <input name="name" required autocomplete="off" />
+      </Field>
+      <Field label={text().password}>
+        <input name="password" type="password" required autocomplete="new-password" />
+      </Field>
+    </RbacDialog>
   );
 }
 
