@@ -1,7 +1,7 @@
 // The configuration of a member. cli/ builds it from flags, environment variables and the configuration file.
 import type { AutoCompaction } from "./replica/maintenance/auto-compactor.ts";
 import type { MaintenanceIntervals } from "./replica/maintenance/maintenance-intervals.ts";
-import type { TokenSettings } from "./services/auth/token-settings.ts";
+import type { TokenSettings } from "./services/auth/auth-components.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";

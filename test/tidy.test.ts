@@ -14,8 +14,9 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
   { prefix: "server/lib/system-", may: ["server/lib/", "node:"] },
-  // zlib's crc32 is a pure function. Other Node.js APIs are used only in system-* files.
+  // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
+  { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/raft/", may: ["server/lib/"] },
   { prefix: "server/storage/lmdb-", may: ["server/storage/", "server/lib/", "node:", "package:lmdb"] },

@@ -35,7 +35,7 @@ function serverFlagTable(flags) {
   );
 }
 
-const commandSection = ({ name, usage, summary, details, flags, isStandalone }) => [
+const commandSection = ({ name, usage = "", summary, details, flags = [], isStandalone }) => [
   `### ${name}`,
   code(`quorate ${name} ${usage}`.trim()),
   `${summary}.${isStandalone ? " Does not accept the global flags." : ""}`,

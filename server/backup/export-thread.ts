@@ -1,5 +1,7 @@
 // The main-thread client of export-worker.ts. Responses arrive in request order.
+
 import type { Worker } from "node:worker_threads";
+import { CodedError } from "../lib/coded-error.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
@@ -7,14 +9,8 @@ import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } f
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;
 
 /** A failure of the export thread. Code `gone` means that the thread was terminated or exited. */
-export class ExportError extends Error {
+export class ExportError extends CodedError<ExportFailure | "gone"> {
   override readonly name = "ExportError";
-  readonly code: ExportFailure | "gone";
-
-  constructor(code: ExportFailure | "gone", message: string, options?: { readonly cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
 }
 
 export class ExportThread {

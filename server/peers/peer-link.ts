@@ -118,12 +118,10 @@ export class PeerLink {
 
   /** @throws ReplicaError `no-leader` if the peer is unreachable or disconnects before responding, or `timed-out`. */
   call(request: PeerRequest): Promise<PeerResponse> {
-    const { state, id } = { state: this.#state, id: ++this.#lastRequestId };
+    const state = this.#state;
+    if (state.kind !== "connected") return Promise.reject(new ReplicaError("no-leader", "peer is unreachable"));
+    const id = ++this.#lastRequestId;
     const answer = createDeferred<PeerResponse>();
-    if (state.kind !== "connected") {
-      answer.reject(new ReplicaError("no-leader", "peer is unreachable"));
-      return answer.promise;
-    }
     this.#requests.set(id, answer);
     const timer = this.#options.clock.setTimer(requestTimeoutMs, () => {
       this.#requests.delete(id);

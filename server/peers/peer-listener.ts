@@ -25,8 +25,7 @@ import {
   type HelloResponse,
   helloBytesMax,
 } from "./hello.ts";
-import { readLine } from "./line-reader.ts";
-import { endWith } from "./lingering-close.ts";
+import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
@@ -140,7 +139,7 @@ export class PeerListener {
     socket.write(encodeHelloResponse(answer));
     this.#options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
     if (hello.purpose === "stream") this.#serveStream(socket, rest, hello);
-    else await this.#serveSnapshot(socket, rest);
+    else await receiveSnapshot(socket, rest, clock, this.#options.handler);
   }
 
   async #answerTo(hello: Hello | undefined): Promise<HelloResponse> {
@@ -200,14 +199,6 @@ export class PeerListener {
         framed.close();
       },
     );
-  }
-
-  async #serveSnapshot(socket: Socket, rest: Buffer): Promise<void> {
-    const { clock, handler } = this.#options;
-    await receiveSnapshot(socket, rest, clock, {
-      open: (message) => handler.openSnapshot(message),
-      onSnapshot: (message, file) => handler.onSnapshot(message, file),
-    });
   }
 
   /** Returns the reason for rejecting the peer's certificate, or undefined if it is acceptable. */

@@ -2,14 +2,15 @@
 //
 //   after the handshake:  length 4, the snapshot message; then chunks, each length 4 + bytes; then length 0
 //   response:             one line, "stored" or an error message
+
 import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
+import type { PeerHandler } from "../replica/transport.ts";
 import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 import { ByteReader, ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 import type { Dialled } from "./dial.ts";
-import { readLine } from "./line-reader.ts";
-import { endWith } from "./lingering-close.ts";
+import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, writeMessage } from "./message-codec.ts";
 
 const chunkBytes = 128 * 1024;
@@ -63,25 +64,19 @@ function lengthOf(length: number): Buffer {
   return bytes;
 }
 
-export interface SnapshotReceiver {
-  /** Returns the writer for an incoming snapshot, or undefined if none can be accepted now. */
-  open(message: SnapshotMessage): SnapshotWriter | undefined;
-  onSnapshot(message: SnapshotMessage, file: SnapshotFile): void;
-}
-
 /** Receives a snapshot after the handshake. Always closes the connection. */
 export async function receiveSnapshot(
   socket: Socket,
   received: Buffer,
   clock: Clock,
-  receiver: SnapshotReceiver,
+  receiver: Pick<PeerHandler, "openSnapshot" | "onSnapshot">,
 ): Promise<void> {
   const reader = new StreamReader(socket, received, clock);
   let writer: SnapshotWriter | undefined;
   try {
     const message = readMessage(new ByteReader(await reader.take(await reader.takeLength(messageBytesMax))));
     if (message.type !== "snapshot") throw new PeerProtocolError(`expected a snapshot message, got ${message.type}`);
-    writer = receiver.open(message);
+    writer = receiver.openSnapshot(message);
     if (writer === undefined) throw new PeerProtocolError("busy");
     for (;;) {
       const length = await reader.takeLength(chunkBytes);

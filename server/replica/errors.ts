@@ -1,5 +1,6 @@
 // Errors of this member's replica. Unlike a StateError, they are local and say nothing about the replicated state.
 // services/grpc/errors.ts maps them to gRPC statuses.
+import { CodedError } from "../lib/coded-error.ts";
 import type { ProposalRejection } from "../raft/message.ts";
 import { StorageError } from "../storage/backend.ts";
 
@@ -60,14 +61,8 @@ export type ReplicaErrorCode =
   | "leader-changed"
   | "stopped-waiting";
 
-export class ReplicaError extends Error {
+export class ReplicaError extends CodedError<ReplicaErrorCode> {
   override readonly name = "ReplicaError";
-  readonly code: ReplicaErrorCode;
-
-  constructor(code: ReplicaErrorCode, message: string = code, options?: { readonly cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
 }
 
 /** Maps Raft's rejection of a proposal to an error. The proposal is not in any log. */

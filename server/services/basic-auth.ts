@@ -55,10 +55,7 @@ export class BasicAuth {
     this.#tokens.delete(digest);
     this.#tokens.set(digest, { token, untilMs: this.#clock.nowMs() + cacheTtlMs });
     token.catch(() => this.#tokens.delete(digest));
-    for (const oldest of this.#tokens.keys()) {
-      if (this.#tokens.size <= maxCachedTokens) break;
-      this.#tokens.delete(oldest);
-    }
+    if (this.#tokens.size > maxCachedTokens) this.#tokens.delete(this.#tokens.keys().next().value!);
     return token;
   }
 

@@ -8,9 +8,10 @@ import { type Description, descriptions } from "./metric-descriptions.ts";
 
 const loopDelayResolutionMs = 10;
 
-// Counts in a plain number and publishes to prom-client only on scrape, because prom-client hashes labels on every
-// update.
-
+/**
+ * Counts in a plain number and publishes to prom-client only on scrape, because prom-client hashes labels on every
+ * update.
+ */
 class PlainCounter implements Counter {
   #value = 0;
   #published = 0;
@@ -97,13 +98,6 @@ export class PrometheusMetrics implements Metrics {
     throw new Error(`unsupported type ${kind} of metric ${name}`);
   }
 
-  #find(name: string): AnyMetric {
-    const metric = this.#metrics.get(name);
-    if (metric === undefined)
-      throw new Error(`unknown metric ${name}; declare it in server/services/metric-descriptions.ts`);
-    return metric;
-  }
-
   counter(name: string, labels?: MetricLabels): Counter {
     return this.#plain(name, labels, (metric: prometheus.Counter, shown) => {
       const child = shown === undefined ? metric : metric.labels(shown);
@@ -131,7 +125,10 @@ export class PrometheusMetrics implements Metrics {
       return this.#plain(name, otherLabels(labels), create);
     }
     this.#series.set(name, series);
-    const number = create(this.#find(name) as Metric, labels);
+    const metric = this.#metrics.get(name);
+    if (metric === undefined)
+      throw new Error(`unknown metric ${name}; declare it in server/services/metric-descriptions.ts`);
+    const number = create(metric as Metric, labels);
     // Export 0 from the start, so that `rate()` detects the first increment.
     if (number instanceof PlainCounter) number.publish();
     this.#numbers.set(id, number);

@@ -1,6 +1,8 @@
 // Errors of the state machine. A StateError is a deterministic outcome: every member that applies the command gets the
 // same one. Only services/grpc/errors.ts maps them to gRPC status codes and messages.
+
 import type { ByteString } from "../lib/byte-string.ts";
+import { CodedError } from "../lib/coded-error.ts";
 
 export const stateErrorCodes = [
   "key-not-found",
@@ -34,14 +36,8 @@ export const stateErrorCodes = [
 export type StateErrorCode = (typeof stateErrorCodes)[number];
 
 /** An expected failure of a command or read. The state is unchanged. */
-export class StateError extends Error {
+export class StateError extends CodedError<StateErrorCode> {
   override readonly name = "StateError";
-  readonly code: StateErrorCode;
-
-  constructor(code: StateErrorCode, message: string = code) {
-    super(message);
-    this.code = code;
-  }
 }
 
 /** A snapshot replaced the tables during an incremental read. The caller must restart the read. */

@@ -28,3 +28,7 @@ export function rangeIncludes(range: KeyRange, key: ByteString): boolean {
 export function isEmptyRange(range: KeyRange): boolean {
   return range.kind === "interval" && range.to !== undefined && range.to <= range.from;
 }
+
+export function startOf(range: KeyRange): ByteString {
+  return range.kind === "key" ? range.key : range.from;
+}

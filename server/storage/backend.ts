@@ -1,7 +1,9 @@
 // The storage interfaces. Both provide ordered tables that map byte strings to bytes. The state machine uses `Backend`,
 // which is synchronous and makes writes visible immediately. `TableStore` is the underlying engine, which writes large
 // atomic batches. buffered-backend.ts implements the former on top of the latter.
+
 import type { ByteString } from "../lib/byte-string.ts";
+import { CodedError } from "../lib/coded-error.ts";
 import type { TableName } from "./tables.ts";
 
 export interface Row {
@@ -168,12 +170,6 @@ export interface TableStore extends TableReader {
 export type StorageErrorCode = "no-space" | "rolled-back" | "locked" | "corrupt" | "io";
 
 /** An operational error of the store. */
-export class StorageError extends Error {
+export class StorageError extends CodedError<StorageErrorCode> {
   override readonly name = "StorageError";
-  readonly code: StorageErrorCode;
-
-  constructor(code: StorageErrorCode, message: string, options?: { readonly cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
 }

@@ -1,4 +1,5 @@
 // WAL failures caused by the disk or the file system.
+import { CodedError } from "../lib/coded-error.ts";
 
 /**
  * - `corrupt`: durable data no longer matches what was written. Nothing was truncated or served, and the member must
@@ -7,12 +8,6 @@
  */
 export type WalErrorCode = "corrupt" | "io";
 
-export class WalError extends Error {
+export class WalError extends CodedError<WalErrorCode> {
   override readonly name = "WalError";
-  readonly code: WalErrorCode;
-
-  constructor(code: WalErrorCode, message: string, options?: { readonly cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
 }

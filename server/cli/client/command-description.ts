@@ -11,12 +11,12 @@ export interface CommandDescription {
   /** The command's words, such as `lease grant`. */
   readonly name: string;
   /** Positional arguments as shown in help, such as `<key> [range_end]`. */
-  readonly usage: string;
+  readonly usage?: string;
   /** One line, without a final period. */
   readonly summary: string;
   /** Additional help text. */
   readonly details?: string;
-  readonly flags: readonly ClientFlag[];
+  readonly flags?: readonly ClientFlag[];
   /** The command accepts neither the global flags nor their environment variables, like etcd's proxies. */
   readonly isStandalone?: true;
 }

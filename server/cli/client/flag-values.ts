@@ -6,16 +6,13 @@ import { variablesOf } from "./global-flags.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
 
-const integerText = /^[+-]?\d+$/;
-
 /** Returns Go's parse error if `value` is not valid for `type`. */
 function faultOf(type: ClientFlagType, value: string): string | undefined {
   switch (type) {
     case "boolean":
       return parseBoolean(value) === undefined ? `strconv.ParseBool: parsing "${value}": invalid syntax` : undefined;
     case "integer":
-      if (!integerText.test(value)) return `strconv.ParseInt: parsing "${value}": invalid syntax`;
-      return isInt64(BigInt(value)) ? undefined : `strconv.ParseInt: parsing "${value}": value out of range`;
+      return integerFault(value);
     case "duration":
       return parseDurationMs(value) === undefined ? `time: invalid duration "${value}"` : undefined;
     case "string":
@@ -102,4 +99,10 @@ export class FlagValues {
     const values = this.#found(name) ?? [this.#flags.get(name)!.default];
     return values.flatMap((value) => value.split(",")).filter((value) => value !== "");
   }
+}
+
+/** Returns the error that Go's `strconv.ParseInt` reports for `text`, if any. */
+export function integerFault(text: string): string | undefined {
+  if (!/^[+-]?\d+$/.test(text)) return `strconv.ParseInt: parsing "${text}": invalid syntax`;
+  return isInt64(BigInt(text)) ? undefined : `strconv.ParseInt: parsing "${text}": value out of range`;
 }

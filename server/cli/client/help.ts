@@ -15,14 +15,14 @@ export async function helpText(words: readonly string[]): Promise<string> {
 
 function listHelp(group: string, commands: readonly CommandDescription[]): Argv {
   const parser = createYargs().usage(`quorate ${group === "" ? "" : `${group} `}<command> [flags]`);
-  for (const { name, usage, summary } of commands) parser.command(`${name} ${usage}`.trim(), summary);
+  for (const { name, usage = "", summary } of commands) parser.command(`${name} ${usage}`.trim(), summary);
   if (group === "") parser.command("serve [flags]", "Runs a cluster member (see quorate serve --help)");
   return addFlagHelp(parser, globalFlags, "Global flags:").epilog(
     "Global flags can also be set by environment variables: QUORATECTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints.",
   );
 }
 
-function commandHelp({ name, usage, summary, details, flags, isStandalone }: CommandDescription): Argv {
+function commandHelp({ name, usage = "", summary, details, flags = [], isStandalone }: CommandDescription): Argv {
   const parser = addFlagHelp(createYargs().usage(`quorate ${name} ${usage}\n\n${summary}.`), flags, "Flags:");
   if (details !== undefined) parser.epilog(details).epilog("");
   const names = globalFlags.map((flag) => `${flag.short === undefined ? "" : `-${flag.short} `}--${flag.name}`);

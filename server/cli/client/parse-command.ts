@@ -68,7 +68,7 @@ export function leadingWords(args: readonly string[]): readonly string[] {
 }
 
 /** Returns all flags that a command accepts. */
-export const flagsOf = ({ flags, isStandalone }: CommandDescription): readonly ClientFlag[] => [
+export const flagsOf = ({ flags = [], isStandalone }: CommandDescription): readonly ClientFlag[] => [
   ...(isStandalone ? globalFlags.filter(({ name }) => name === "help") : globalFlags),
   ...flags,
 ];

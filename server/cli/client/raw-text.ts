@@ -1,7 +1,9 @@
 // Preserves non-UTF-8 bytes in arguments. Node.js decodes the command line as UTF-8 and replaces invalid bytes, but
 // Linux keeps the original in /proc. An invalid byte is represented as a lone low surrogate (U+DC80 to U+DCFF), which
 // cannot occur in a well-formed string, and is converted back when the request is built.
+
 import { readFileSync } from "node:fs";
+import { fromBytes } from "../../lib/lossless-utf8.ts";
 
 const replacement = "\uFFFD";
 const carriers = /[\uDC80-\uDCFF]/;
@@ -23,30 +25,6 @@ export function exactArguments(args: readonly string[]): readonly string[] {
     start = end < 0 ? line.length : end + 1;
   }
   return args.length === 0 ? [] : parts.slice(-args.length);
-}
-
-/** Decodes bytes losslessly; the inverse of `toBytes`. */
-export function fromBytes(bytes: Buffer): string {
-  const text = bytes.toString("utf8");
-  if (!text.includes(replacement)) return text;
-  let result = "";
-  for (let at = 0; at < bytes.length; ) {
-    const length = [1, 2, 3, 4].find((size) => isCharacter(bytes.subarray(at, at + size), size));
-    if (length === undefined) {
-      result += String.fromCharCode(0xdc00 + bytes[at]!);
-      at += 1;
-    } else {
-      result += bytes.toString("utf8", at, at + length);
-      at += length;
-    }
-  }
-  return result;
-}
-
-function isCharacter(bytes: Buffer, size: number): boolean {
-  if (bytes.length !== size) return false;
-  const text = bytes.toString("utf8");
-  return [...text].length === 1 && Buffer.from(text).equals(bytes);
 }
 
 /** Encodes a key or value from the command line, restoring non-UTF-8 bytes. */

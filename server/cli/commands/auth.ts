@@ -18,9 +18,7 @@ const ignoring =
 
 const enable: Command = {
   name: "auth enable",
-  usage: "",
   summary: "Enables authentication",
-  flags: [],
   async run(context) {
     expectNothing(context, "enable");
     const result = await context.call(methods.auth.enable, {}).catch(ignoring("root user does not have root role"));
@@ -36,9 +34,7 @@ const enable: Command = {
 
 const disable: Command = {
   name: "auth disable",
-  usage: "",
   summary: "Disables authentication",
-  flags: [],
   async run(context) {
     expectNothing(context, "disable");
     await context.call(methods.auth.disable, {});
@@ -48,9 +44,7 @@ const disable: Command = {
 
 const status: Command = {
   name: "auth status",
-  usage: "",
   summary: "Shows whether authentication is enabled",
-  flags: [],
   async run(context) {
     expectNothing(context, "status");
     const response = await context.call(methods.auth.status, {});

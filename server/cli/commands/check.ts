@@ -47,7 +47,6 @@ const checkFlags = (prefix: string) => [
 
 const perf: Command = {
   name: "check perf",
-  usage: "",
   summary: "Checks the write throughput and latency of the cluster",
   details:
     "The workloads are 150, 1,000, 8,000 and 15,000 writes per second. Exits with status 1 if the " +
@@ -94,7 +93,6 @@ const perf: Command = {
 
 const datascale: Command = {
   name: "check datascale",
-  usage: "",
   summary: "Measures how much memory the first endpoint uses for a number of keys",
   details: "The workloads are 10,000, 100,000, 1,000,000 and 3,000,000 keys of 1 KiB each.",
   flags: [

@@ -5,7 +5,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { isInt64 } from "../client/flag-values.ts";
+import { integerFault } from "../client/flag-values.ts";
 
 export const commands: readonly Command[] = [
   {
@@ -19,9 +19,9 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   const text = context.onlyArgument("compaction command needs 1 argument");
-  if (!/^[+-]?\d+$/.test(text)) throw new CommandError(`strconv.ParseInt: parsing "${text}": invalid syntax`);
+  const fault = integerFault(text);
+  if (fault !== undefined) throw new CommandError(fault);
   const revision = BigInt(text);
-  if (!isInt64(revision)) throw new CommandError(`strconv.ParseInt: parsing "${text}": value out of range`);
   const physical = context.flags.boolean("physical");
   const client = await context.client();
   // Physical compaction time grows with the amount of data, so --command-timeout does not apply.

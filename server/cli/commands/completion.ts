@@ -13,7 +13,6 @@ export const commands: readonly Command[] = [
     name: "completion",
     usage: "<bash|zsh|fish|powershell>",
     summary: "Prints a shell completion script",
-    flags: [],
     run,
   },
 ];

@@ -6,10 +6,9 @@ import { productVersion } from "../../version.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
+import { connectTo, findEndpoints, readClientOptions, readListenerTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
-import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 /** The build writes the console's static assets here. */
@@ -18,7 +17,6 @@ const assetsDir = fileURLToPath(new URL("../../console/assets", import.meta.url)
 export const commands: readonly Command[] = [
   {
     name: "console",
-    usage: "",
     summary: "Runs the web console",
     details:
       "Also works with etcd. If authentication is enabled, users log in and see only the keys that they " + "can read.",

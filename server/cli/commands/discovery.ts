@@ -7,11 +7,10 @@ import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
+import { connectTo, findEndpoints, readClientOptions, readListenerTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
-import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
 const dnsPort = 53;

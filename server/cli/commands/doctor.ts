@@ -10,12 +10,10 @@ import { printFindings, withFlags } from "../client/diagnosis-output.ts";
 export const commands: readonly Command[] = [
   {
     name: "doctor",
-    usage: "",
     summary: "Diagnoses the cluster and suggests fixes",
     details:
       "Also works with etcd. Prints text on a terminal and JSON otherwise. Exits with status 1 if it " +
       "finds a problem; warnings do not affect the status.",
-    flags: [],
     run,
   },
 ];

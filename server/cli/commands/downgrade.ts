@@ -10,7 +10,6 @@ function command(name: keyof typeof actions, summary: string): Command {
     name: `downgrade ${name}`,
     usage: name === "cancel" ? "" : "<version>",
     summary,
-    flags: [],
     async run(context) {
       const [version, ...more] = context.args;
       if (name === "cancel") context.expectAtMost(0, "downgrade cancel takes no arguments");

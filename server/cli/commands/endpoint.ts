@@ -23,7 +23,6 @@ const clusterFlag = flag.boolean("cluster", "Use the endpoints of all cluster me
 
 const status: Command = {
   name: "endpoint status",
-  usage: "",
   summary: "Shows the status of each endpoint",
   flags: [clusterFlag],
   async run(context) {
@@ -46,7 +45,6 @@ const status: Command = {
 
 const hashKv: Command = {
   name: "endpoint hashkv",
-  usage: "",
   summary: "Shows the hash of the key history of each endpoint",
   flags: [clusterFlag, flag.integer("rev", "Highest revision to hash; 0 for the latest")],
   async run(context) {
@@ -71,7 +69,6 @@ const hashKv: Command = {
 
 const health: Command = {
   name: "endpoint health",
-  usage: "",
   summary: "Checks the health of each endpoint",
   flags: [clusterFlag],
   async run(context) {

@@ -21,7 +21,6 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
   usage: kind === "lease" ? "<id>" : "<name>",
   summary,
   details: `Prints text on a terminal and JSON otherwise. Exits with status 1 if the ${kind} does not exist.`,
-  flags: [],
   async run(context) {
     const [name] = context.args;
     if (name === undefined || name === "")

@@ -32,7 +32,6 @@ export const proxyFlags = [
 export const commands: readonly Command[] = [
   {
     name: "gateway start",
-    usage: "",
     summary: "Runs a TCP proxy that forwards connections to the cluster members",
     isStandalone: true,
     flags: [

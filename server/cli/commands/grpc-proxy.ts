@@ -77,7 +77,6 @@ const grpcProxyFlags = [
 export const commands: readonly Command[] = [
   {
     name: "grpc-proxy start",
-    usage: "",
     summary: "Runs a gRPC proxy for the etcd API that coalesces watches and lease keepalives",
     isStandalone: true,
     flags: grpcProxyFlags,

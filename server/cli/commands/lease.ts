@@ -5,7 +5,7 @@ import { sleep } from "../../../sdk/internal/sleep.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
-import { isInt64 } from "../client/flag-values.ts";
+import { integerFault } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
 import { leaseId } from "../printers/go-text.ts";
 
@@ -15,14 +15,12 @@ const grant: Command = {
   name: "lease grant",
   usage: "<ttl>",
   summary: "Creates a lease with a TTL in seconds",
-  flags: [],
   async run(context) {
     const text = context.onlyArgument("lease grant command needs TTL argument");
-    if (!/^[+-]?\d+$/.test(text)) throw badArguments(`bad TTL (strconv.ParseInt: parsing "${text}": invalid syntax)`);
-    const TTL = BigInt(text);
-    if (!isInt64(TTL)) throw badArguments(`bad TTL (strconv.ParseInt: parsing "${text}": value out of range)`);
+    const fault = integerFault(text);
+    if (fault !== undefined) throw badArguments(`bad TTL (${fault})`);
     const client = await context.client();
-    const call = client.raw.call(methods.lease.grant, { TTL, ID: 0n }, context.callOptions);
+    const call = client.raw.call(methods.lease.grant, { TTL: BigInt(text), ID: 0n }, context.callOptions);
     const response = await naming("failed to grant lease", call);
     await context.print({ kind: "lease-grant", response });
   },
@@ -32,7 +30,6 @@ const revoke: Command = {
   name: "lease revoke",
   usage: "<id>",
   summary: "Revokes a lease and deletes its attached keys",
-  flags: [],
   async run(context) {
     const text = context.onlyArgument("lease revoke command needs 1 argument");
     const id = parseLeaseId(text, badId);
@@ -59,9 +56,7 @@ const timeToLive: Command = {
 
 const list: Command = {
   name: "lease list",
-  usage: "",
   summary: "Lists all active leases",
-  flags: [],
   async run(context) {
     context.expectAtMost(0, "lease list takes no arguments");
     const response = await context.call(methods.lease.leases, {});

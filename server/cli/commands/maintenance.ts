@@ -10,9 +10,7 @@ const allAlarms = { action: 0, memberID: 0n, alarm: 0 } as const;
 
 const alarmList: Command = {
   name: "alarm list",
-  usage: "",
   summary: "Lists the active alarms",
-  flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm list command accepts no arguments");
     const response = await context.call(methods.maintenance.alarmGet, allAlarms);
@@ -22,9 +20,7 @@ const alarmList: Command = {
 
 const alarmDisarm: Command = {
   name: "alarm disarm",
-  usage: "",
   summary: "Disarms all alarms",
-  flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm disarm command accepts no arguments");
     const found = await context.call(methods.maintenance.alarmGet, allAlarms);
@@ -41,7 +37,6 @@ const moveLeader: Command = {
   name: "move-leader",
   usage: "<id>",
   summary: "Transfers leadership to another member",
-  flags: [],
   async run(context) {
     const text = context.onlyArgument("move-leader command needs 1 argument");
     const targetID = parseMemberId(text, "bad member ID arg");
@@ -63,7 +58,6 @@ const defragTimeoutMs = 600_000;
 
 const defrag: Command = {
   name: "defrag",
-  usage: "",
   summary: "Defragments the storage of each endpoint to reclaim disk space",
   flags: [flag.boolean("cluster", "Use the endpoints of all cluster members")],
   async run(context) {

@@ -14,7 +14,6 @@ const peerUrlsFlag = flag.list("peer-urls", "Comma-separated peer URLs of the me
 
 const list: Command = {
   name: "member list",
-  usage: "",
   summary: "Lists the cluster members",
   flags: [flag.string("consistency", "Read consistency: linearizable (l) or serializable (s)", "l")],
   async run(context) {
@@ -47,7 +46,6 @@ const remove: Command = {
   name: "member remove",
   usage: "<id>",
   summary: "Removes a member from the cluster",
-  flags: [],
   async run(context) {
     const ID = onlyId(context);
     const response = await context.call(methods.cluster.memberRemove, { ID });
@@ -74,7 +72,6 @@ const promote: Command = {
   name: "member promote",
   usage: "<id>",
   summary: "Promotes a learner to a voting member",
-  flags: [],
   async run(context) {
     const ID = onlyId(context);
     const response = await context.call(methods.cluster.memberPromote, { ID });

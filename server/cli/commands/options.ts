@@ -7,9 +7,7 @@ import { addFlagHelp, createYargs } from "../yargs.ts";
 export const commands: readonly Command[] = [
   {
     name: "options",
-    usage: "",
     summary: "Lists the global flags",
-    flags: [],
     run,
   },
 ];

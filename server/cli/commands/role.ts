@@ -1,12 +1,12 @@
 // `role add|delete|get|list|grant-permission|revoke-permission`.
 
 import { methods } from "../../../sdk/index.ts";
+import { fromBytes } from "../../lib/lossless-utf8.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toRange, type WireRange } from "../client/key-range.ts";
-import { fromBytes } from "../client/raw-text.ts";
 
 const onlyRole = (context: CommandContext, command: string): string =>
   context.onlyArgument(`role ${command} command requires role name as its argument`);
@@ -20,7 +20,6 @@ const add: Command = {
   name: "role add",
   usage: "<role>",
   summary: "Adds a role",
-  flags: [],
   async run(context) {
     const name = onlyRole(context, "add");
     await context.callAndConfirm(methods.auth.roleAdd, { name }, `Role ${name} created\n`);
@@ -31,7 +30,6 @@ const remove: Command = {
   name: "role delete",
   usage: "<role>",
   summary: "Deletes a role",
-  flags: [],
   async run(context) {
     const role = onlyRole(context, "delete");
     await context.callAndConfirm(methods.auth.roleDelete, { role }, `Role ${role} deleted\n`);
@@ -42,7 +40,6 @@ const get: Command = {
   name: "role get",
   usage: "<role>",
   summary: "Shows the permissions of a role",
-  flags: [],
   async run(context) {
     const role = onlyRole(context, "get");
     const response = await context.call(methods.auth.roleGet, { role });
@@ -52,9 +49,7 @@ const get: Command = {
 
 const list: Command = {
   name: "role list",
-  usage: "",
   summary: "Lists all roles",
-  flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("role list command requires no arguments");
     const response = await context.call(methods.auth.roleList, {});

@@ -26,7 +26,6 @@ const status: Command = {
   name: "snapshot status",
   usage: "<file>",
   summary: "Shows the hash, revision, key count and size of a snapshot",
-  flags: [],
   async run(context) {
     const path = context.onlyArgument("snapshot status requires exactly one argument");
     await context.print({ kind: "snapshot-status", ...readFile(path, statusOf) });

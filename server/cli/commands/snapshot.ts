@@ -19,7 +19,6 @@ export const commands: readonly Command[] = [
     name: "snapshot save",
     usage: "<file>",
     summary: "Saves a snapshot of one member to a file",
-    flags: [],
     run,
   },
   ...fileCommands,

@@ -7,13 +7,11 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
-import { parseCompare, parseOperation } from "../client/txn-grammar.ts";
-import { isOpen } from "../client/txn-words.ts";
+import { isOpen, parseCompare, parseOperation } from "../client/txn-grammar.ts";
 
 export const commands: readonly Command[] = [
   {
     name: "txn",
-    usage: "",
     summary: "Runs a transaction read from stdin",
     details: `The input has three sections, each ended by an empty line: comparisons, success requests and failure requests.
 

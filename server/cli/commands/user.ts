@@ -81,7 +81,6 @@ const remove: Command = {
   name: "user delete",
   usage: "<name>",
   summary: "Deletes a user",
-  flags: [],
   async run(context) {
     const name = onlyName(context, "delete");
     await context.callAndConfirm(methods.auth.userDelete, { name }, `User ${name} deleted\n`);
@@ -111,9 +110,7 @@ const get: Command = {
 
 const list: Command = {
   name: "user list",
-  usage: "",
   summary: "Lists all users",
-  flags: [],
   async run(context) {
     if (context.args.length > 0) throw badArguments("user list command requires no arguments");
     const response = await context.call(methods.auth.userList, {});
@@ -125,7 +122,6 @@ const grantRole: Command = {
   name: "user grant-role",
   usage: "<name> <role>",
   summary: "Grants a role to a user",
-  flags: [],
   async run(context) {
     const [user, role] = userAndRole(context, "grant");
     await context.callAndConfirm(
@@ -140,7 +136,6 @@ const revokeRole: Command = {
   name: "user revoke-role",
   usage: "<name> <role>",
   summary: "Revokes a role from a user",
-  flags: [],
   async run(context) {
     const [name, role] = userAndRole(context, "revoke-role");
     await context.callAndConfirm(

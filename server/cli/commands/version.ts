@@ -8,9 +8,7 @@ import type { CommandContext } from "../client/context.ts";
 export const commands: readonly Command[] = [
   {
     name: "version",
-    usage: "",
     summary: "Shows the Quorate version and the etcd API version",
-    flags: [],
     run,
   },
 ];

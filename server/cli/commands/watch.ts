@@ -19,7 +19,7 @@ import { type Environment, FlagValues } from "../client/flag-values.ts";
 import { toRange } from "../client/key-range.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { parseCommandArguments } from "../client/parse-command.ts";
-import { splitWords } from "../client/txn-words.ts";
+import { splitWords } from "../client/txn-grammar.ts";
 import { goQuote } from "../printers/go-text.ts";
 
 /** A parsed watch request. */

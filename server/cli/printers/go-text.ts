@@ -1,6 +1,6 @@
 // Go's formatting of quoted strings, hex bytes, JSON, sizes and durations, as needed to match etcdctl's output.
-
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+import { asBuffer } from "../../lib/byte-string.ts";
+import { fromBytes } from "../../lib/lossless-utf8.ts";
 
 const shortEscapes: { readonly [character: string]: string } = {
   "\x07": "\\a",
@@ -19,18 +19,7 @@ const printable = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
 /** Equivalent of Go's `%q`: escapes non-printable characters, and writes invalid UTF-8 bytes as `\xff`. */
 export function goQuote(content: Uint8Array | string): string {
   const bytes = typeof content === "string" ? Buffer.from(content) : content;
-  let quoted = '"';
-  for (let at = 0; at < bytes.length; ) {
-    const length = characterLength(bytes, at);
-    if (length === 0) {
-      quoted += `\\x${hexByte(bytes[at]!)}`;
-      at += 1;
-      continue;
-    }
-    quoted += escaped(decoder.decode(bytes.subarray(at, at + length)));
-    at += length;
-  }
-  return `${quoted}"`;
+  return `"${Array.from(fromBytes(asBuffer(bytes)), escaped).join("")}"`;
 }
 
 function escaped(character: string): string {
@@ -38,23 +27,10 @@ function escaped(character: string): string {
   if (short !== undefined) return short;
   if (printable.test(character)) return character;
   const code = character.codePointAt(0)!;
+  // A lone surrogate stands for a byte that is not valid UTF-8.
+  if (code >= 0xdc80 && code <= 0xdcff) return `\\x${hexByte(code - 0xdc00)}`;
   if (code < 0x20 || code === 0x7f) return `\\x${hexByte(code)}`;
   return code < 0x10000 ? `\\u${code.toString(16).padStart(4, "0")}` : `\\U${code.toString(16).padStart(8, "0")}`;
-}
-
-/** Returns the byte length of the UTF-8 character at `at`, or 0 if the sequence is invalid. */
-function characterLength(bytes: Uint8Array, at: number): number {
-  const first = bytes[at]!;
-  if (first < 0x80) return 1;
-  const length = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-  if (first < 0xc2 || first > 0xf4 || at + length > bytes.length) return 0;
-  try {
-    decoder.decode(bytes.subarray(at, at + length));
-    return length;
-  } catch {
-    // Overlong, surrogate or truncated sequence.
-    return 0;
-  }
 }
 
 const hexByte = (byte: number): string => byte.toString(16).padStart(2, "0");

@@ -1,7 +1,8 @@
 // `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
+
 import { formatLeaseId, type wire, type wireKv } from "../../../sdk/index.ts";
 import { type GoJson, goDuration, goJson } from "./go-text.ts";
-import type { Views } from "./printable.ts";
+import type { Done, Views } from "./printable.ts";
 
 type Fields = { readonly [name: string]: GoJson | undefined };
 
@@ -28,6 +29,9 @@ const header = (from: wire.ResponseHeader | undefined): Fields | undefined =>
         raft_term: from.raftTerm,
       });
 
+const withHeader = (response: Done, fields: Fields = {}): Fields =>
+  compact({ header: header(response.header), ...fields });
+
 const keyValue = (kv: wireKv.KeyValue): Fields =>
   compact({
     key: kv.key,
@@ -39,26 +43,16 @@ const keyValue = (kv: wireKv.KeyValue): Fields =>
   });
 
 const range = (response: wire.RangeResponse): Fields =>
-  compact({
-    header: header(response.header),
-    kvs: response.kvs.map(keyValue),
-    more: response.more,
-    count: response.count,
-  });
+  withHeader(response, { kvs: response.kvs.map(keyValue), more: response.more, count: response.count });
 
 const put = (response: wire.PutResponse): Fields =>
-  compact({ header: header(response.header), prev_kv: response.prevKv && keyValue(response.prevKv) });
+  withHeader(response, { prev_kv: response.prevKv && keyValue(response.prevKv) });
 
 const deleted = (response: wire.DeleteRangeResponse): Fields =>
-  compact({
-    header: header(response.header),
-    deleted: response.deleted,
-    prev_kvs: response.prevKvs.map(keyValue),
-  });
+  withHeader(response, { deleted: response.deleted, prev_kvs: response.prevKvs.map(keyValue) });
 
 const txn = (response: wire.TxnResponse): Fields =>
-  compact({
-    header: header(response.header),
+  withHeader(response, {
     succeeded: response.succeeded,
     responses: response.responses.map((one) => ({ Response: oneOfTxn(one) })),
   });
@@ -107,11 +101,10 @@ const membersInHex = (response: wire.MemberListResponse): Fields => ({
 });
 
 const members = (response: { header: wire.ResponseHeader | undefined; members: readonly wire.Member[] }): Fields =>
-  compact({ header: header(response.header), members: response.members.map(member) });
+  withHeader(response, { members: response.members.map(member) });
 
 const status = (response: wire.StatusResponse): Fields =>
-  compact({
-    header: header(response.header),
+  withHeader(response, {
     version: response.version,
     dbSize: response.dbSize,
     leader: response.leader,
@@ -124,10 +117,7 @@ const status = (response: wire.StatusResponse): Fields =>
   });
 
 const alarms = (response: wire.AlarmResponse): Fields =>
-  compact({
-    header: header(response.header),
-    alarms: response.alarms.map(({ memberID, alarm }) => compact({ memberID, alarm })),
-  });
+  withHeader(response, { alarms: response.alarms.map(({ memberID, alarm }) => compact({ memberID, alarm })) });
 
 const line = (value: GoJson): string => `${goJson(value)}\n`;
 
@@ -139,7 +129,7 @@ export const jsonViews: Views = {
   watch: ({ response }) => line(watch(response)),
   "lease-grant": ({ response }) =>
     line({ ...header(response.header), ID: response.ID, TTL: response.TTL, Error: response.error }),
-  "lease-revoke": ({ response }) => line(compact({ header: header(response.header) })),
+  "lease-revoke": ({ response }) => line(withHeader(response)),
   "lease-keep-alive": ({ response }) => line({ ...header(response.header), ID: response.ID, TTL: response.TTL }),
   "lease-time-to-live": ({ response }) =>
     line({
@@ -154,8 +144,7 @@ export const jsonViews: Views = {
   "member-list": ({ response }, isHex) => line(isHex ? membersInHex(response) : members(response)),
   "member-add": ({ response }) =>
     line(
-      compact({
-        header: header(response.header),
+      withHeader(response, {
         member: response.member === undefined ? undefined : member(response.member),
         members: response.members.map(member),
       }),
@@ -176,36 +165,25 @@ export const jsonViews: Views = {
     line(
       list.map(({ endpoint, hash }) => ({
         Endpoint: endpoint,
-        HashKV: compact({
-          header: header(hash.header),
-          hash: hash.hash,
-          compact_revision: hash.compactRevision,
-        }),
+        HashKV: withHeader(hash, { hash: hash.hash, compact_revision: hash.compactRevision }),
       })),
     ),
   "snapshot-status": ({ hash, revision, rowCount, sizeBytes }) =>
     line({ hash, revision, totalKey: rowCount, totalSize: sizeBytes }),
   "file-hash": ({ hash, revision, compactRevision }) => line({ hash, hashRevision: revision, compactRevision }),
   alarm: ({ response }) => line(alarms(response)),
-  downgrade: ({ response }) => line(compact({ header: header(response.header), version: response.version })),
+  downgrade: ({ response }) => line(withHeader(response, { version: response.version })),
   "auth-status": ({ response }) =>
-    line(
-      compact({
-        header: header(response.header),
-        enabled: response.enabled,
-        authRevision: response.authRevision,
-      }),
-    ),
-  "user-get": ({ response }) => line(compact({ header: header(response.header), roles: response.roles })),
-  "user-list": ({ response }) => line(compact({ header: header(response.header), users: response.users })),
+    line(withHeader(response, { enabled: response.enabled, authRevision: response.authRevision })),
+  "user-get": ({ response }) => line(withHeader(response, { roles: response.roles })),
+  "user-list": ({ response }) => line(withHeader(response, { users: response.users })),
   "role-get": ({ response }) =>
     line(
-      compact({
-        header: header(response.header),
+      withHeader(response, {
         perm: response.perm.map(({ permType, key, rangeEnd }) => compact({ permType, key, range_end: rangeEnd })),
       }),
     ),
-  "role-list": ({ response }) => line(compact({ header: header(response.header), roles: response.roles })),
+  "role-list": ({ response }) => line(withHeader(response, { roles: response.roles })),
   "service-list": ({ services }) => line(services.map((service) => ({ ...service }))),
   "service-show": ({ name, instances }) =>
     line({
@@ -222,5 +200,5 @@ export const jsonViews: Views = {
     }),
   findings: ({ findings }) => `${JSON.stringify(findings)}\n`,
   explanation: ({ explanation }) => `${JSON.stringify(explanation)}\n`,
-  done: ({ response }) => line(compact({ header: header(response.header) })),
+  done: ({ response }) => line(withHeader(response)),
 };

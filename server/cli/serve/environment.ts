@@ -1,11 +1,10 @@
 // Reads flags from environment variables: `--data-dir` is QUORATE_DATA_DIR or ETCD_DATA_DIR. Container images set their
 // defaults with QUORATE_DEFAULT_ variables, which have the lowest precedence.
 
+import type { Environment } from "../client/flag-values.ts";
 import { nearestName } from "../nearest-name.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Setting, Settings, Source } from "./setting.ts";
-
-export type Environment = { readonly [name: string]: string | undefined };
 
 // Known variables that do not correspond to a flag.
 const others = new Set([

@@ -8,27 +8,24 @@ import { defaultApiVersion, defaultQuotaBytes } from "../../config.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
 import type { AutoCompaction } from "../../replica/maintenance/auto-compactor.ts";
 import { maintenanceIntervals } from "../../replica/maintenance/maintenance-intervals.ts";
+import type { TokenSettings } from "../../services/auth/auth-components.ts";
 import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
-import type { TokenSettings } from "../../services/auth/token-settings.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
 import { defaultLimits } from "../../transport/limits.ts";
 import { canReusePorts, parseListenUrl } from "../../transport/listen-url.ts";
+import type { Environment } from "../client/flag-values.ts";
 import type { Discovery } from "../discovery/settings.ts";
-import type { Environment } from "./environment.ts";
 import { parseEnvironment } from "./environment.ts";
 import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
-import { resolveDiscovery } from "./resolve-discovery.ts";
 import { resolveLog } from "./resolve-log.ts";
-import { resolveTls } from "./resolve-tls.ts";
+import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
-import type { SettingsTable } from "./settings-table.ts";
-import { mergeSettings, typedAs } from "./settings-table.ts";
+import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
 import { checkSidecars, resolveSidecars, type Sidecar } from "./sidecars.ts";
-import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
 export interface ServeConfig {
   readonly member: MemberConfig;
@@ -387,5 +384,58 @@ function resolveConnections(table: SettingsTable, warnings: string[]): Connectio
     },
     maxConcurrentStreams: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
     reusePort: wantsPorts && canReusePorts(),
+  };
+}
+
+// Resolves the flags for discovering peers at bootstrap.
+
+/** Returns undefined if no discovery method is configured. */
+function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery | undefined {
+  const endpoints = table.list("discovery-endpoints");
+  const [domain, token] = [table.string("discovery-srv"), table.string("discovery-token")];
+  const ways = [
+    ...(table.string("initial-cluster") === "" || table.setting("initial-cluster") === undefined
+      ? []
+      : ["initial-cluster"]),
+    ...(endpoints.length === 0 ? [] : ["discovery-endpoints"]),
+    ...(domain === "" ? [] : ["discovery-srv"]),
+  ];
+  if (ways.length > 1) {
+    const label = ways.map(table.label).join(" and ");
+    const expected = "only one of --initial-cluster, --discovery-endpoints and --discovery-srv";
+    problems.push({ label, found: "conflicting bootstrap flags", expected, type: "removing all but one of them" });
+  }
+  if ((endpoints.length === 0) !== (token === "")) {
+    const missing = token === "" ? "discovery-token" : "discovery-endpoints";
+    const present = token === "" ? "discovery-endpoints" : "discovery-token";
+    const type = typedAs(`--${missing}`, token === "" ? "$(uuidgen)" : "http://127.0.0.1:2379");
+    const found = `not set, but ${table.label(present)} is set`;
+    problems.push({ label: `--${missing}`, found, expected: "both --discovery-endpoints and --discovery-token", type });
+  }
+  if (domain !== "") return { kind: "srv", domain, suffix: table.string("discovery-srv-name") };
+  if (endpoints.length === 0) return undefined;
+  const [certFile, keyFile, caFile] = ["discovery-cert", "discovery-key", "discovery-cacert"].map(table.string);
+  if ((certFile === "") !== (keyFile === "")) {
+    const missing = certFile === "" ? "--discovery-cert" : "--discovery-key";
+    const expected = "both a certificate and a key";
+    problems.push({ label: missing, found: "not set", expected, type: `${missing}=FILE` });
+  }
+  // As in etcdctl, the password is given either as `user:password` or in its own flag.
+  const [user = "", ...rest] = table.string("discovery-user").split(":");
+  return {
+    kind: "registry",
+    token,
+    endpoints,
+    connectTimeoutMs: table.durationMs("discovery-dial-timeout"),
+    requestTimeoutMs: table.durationMs("discovery-request-timeout"),
+    keepaliveMs: table.durationMs("discovery-keepalive-time"),
+    keepaliveTimeoutMs: table.durationMs("discovery-keepalive-timeout"),
+    usesTls: !table.boolean("discovery-insecure-transport"),
+    skipsVerification: table.boolean("discovery-insecure-skip-tls-verify"),
+    certFile: certFile ?? "",
+    keyFile: keyFile ?? "",
+    caFile: caFile ?? "",
+    user,
+    password: table.string("discovery-password") === "" ? rest.join(":") : table.string("discovery-password"),
   };
 }

@@ -1,11 +1,11 @@
 // Keys are arbitrary bytes, but the API is JSON. A key ID is a lossless string encoding; a key name is for display
 // only.
-import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
+import { fromBytes } from "../../lib/lossless-utf8.ts";
 import type { KeyId, NamedKey } from "../shared/keys.ts";
 
 const base64Prefix = "base64url:";
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const loose = new TextDecoder("utf-8", { ignoreBOM: true });
 
 export const textToKey = (text: string): ByteString => byteStringFrom(Buffer.from(text, "utf8"));
 
@@ -28,34 +28,17 @@ export function keyOf(id: KeyId): ByteString {
 
 /** Control, invisible and bidirectional override characters, which could make one key look like another. */
 const invisible = /[\p{Cc}\p{Zl}\p{Zp}\u00ad\u061c\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/gu;
+const rawByte = /[\udc80-\udcff]/gu;
+const escapeByte = (surrogate: string): string => `\\x${(surrogate.charCodeAt(0) - 0xdc00).toString(16)}`;
 const shortForms: { readonly [character: string]: string } = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 const escapeCharacter = (character: string): string =>
   shortForms[character] ?? `\\u{${character.codePointAt(0)!.toString(16)}}`;
 
 export function keyName(key: ByteString): string {
-  const bytes = bytesOf(key);
-  const text = loose.decode(bytes);
-  const known = text.includes("\ufffd") ? decodeWithEscapes(bytes) : text;
-  return known.replace(invisible, escapeCharacter);
+  return fromBytes(asBuffer(bytesOf(key)))
+    .replace(invisible, escapeCharacter)
+    .replace(rawByte, escapeByte);
 }
-
-/** Decodes UTF-8 and escapes invalid bytes as `\xNN`. */
-function decodeWithEscapes(bytes: Uint8Array): string {
-  let text = "";
-  for (let at = 0; at < bytes.length; ) {
-    const length = characterLength(bytes[at]!);
-    try {
-      text += strict.decode(bytes.subarray(at, at + length));
-      at += length;
-    } catch {
-      text += `\\x${bytes[at]!.toString(16).padStart(2, "0")}`;
-      at += 1;
-    }
-  }
-  return text;
-}
-
-const characterLength = (first: number): number => (first < 0xc0 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4);
 
 export const named = (key: ByteString): NamedKey => ({ id: keyId(key), name: keyName(key) });

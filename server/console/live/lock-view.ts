@@ -119,10 +119,7 @@ export class LockView implements PooledView {
     // Reinsert the name so that the map stays in LRU order.
     this.#known.delete(name);
     if (observations.size + earlier.length > 0) this.#known.set(name, { observations, earlier });
-    for (const oldest of this.#known.keys()) {
-      if (this.#known.size <= maxNames) break;
-      this.#known.delete(oldest);
-    }
+    if (this.#known.size > maxNames) this.#known.delete(this.#known.keys().next().value!);
   }
 }
 

@@ -1,9 +1,10 @@
 // Forwards calls to the members with the caller's credentials. Tracks the highest revision in any response, so that the
 // proxy can keep revisions monotonic across its clients.
+
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, type Client, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/index.ts";
-import { WireReader } from "../../lib/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 
 /** Transport-level and binary headers, which are not forwarded. */
@@ -90,10 +91,5 @@ export function revisionOf(answer: Uint8Array): number {
   const reader = new WireReader(answer);
   if (!reader.hasMore || reader.readTag() !== headerTag) return 0;
   reader.enter();
-  while (reader.hasMore) {
-    const tag = reader.readTag();
-    if (tag === revisionTag) return reader.readInt64();
-    reader.skip(tag);
-  }
-  return 0;
+  return Number(readInt64Field(reader, revisionTag));
 }

@@ -1,4 +1,5 @@
 // Authentication failures, and invalid arguments to the Auth service.
+import { CodedError } from "../../lib/coded-error.ts";
 
 /**
  * - `invalid-token`: the token is unknown, malformed or expired.
@@ -18,12 +19,6 @@ export type AccessErrorCode =
   | "role-empty"
   | "permission-missing";
 
-export class AccessError extends Error {
+export class AccessError extends CodedError<AccessErrorCode> {
   override readonly name = "AccessError";
-  readonly code: AccessErrorCode;
-
-  constructor(code: AccessErrorCode) {
-    super(code);
-    this.code = code;
-  }
 }

@@ -1,5 +1,5 @@
 // CPU and heap profiles of this process, collected by V8 and encoded for pprof.
-import { type HeapProfiler, type Profiler, Session } from "node:inspector";
+import { type HeapProfiler, type Profiler, Session } from "node:inspector/promises";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
@@ -18,7 +18,7 @@ export class Profiles {
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#session.connect();
-    this.#session.post("HeapProfiler.startSampling", { samplingInterval: heapSampleBytes });
+    void this.#session.post("HeapProfiler.startSampling", { samplingInterval: heapSampleBytes });
   }
 
   /** Collects a CPU profile for `seconds` or until `signal` aborts. Returns undefined if one is already in progress. */
@@ -27,14 +27,12 @@ export class Profiles {
     this.#isBusy = true;
     try {
       const session = this.#session;
-      session.post("Profiler.enable");
-      session.post("Profiler.setSamplingInterval", { interval: sampleMicroseconds });
-      session.post("Profiler.start");
+      await session.post("Profiler.enable");
+      await session.post("Profiler.setSamplingInterval", { interval: sampleMicroseconds });
+      await session.post("Profiler.start");
       await sleep(this.#clock, seconds * 1000, signal);
-      const { profile } = await new Promise<Profiler.StopReturnType>((resolve, reject) => {
-        session.post("Profiler.stop", (error, result) => (error === null ? resolve(result) : reject(error)));
-      });
-      session.post("Profiler.disable");
+      const { profile } = await session.post("Profiler.stop");
+      await session.post("Profiler.disable");
       return cpuProfile(profile);
     } finally {
       this.#isBusy = false;
@@ -43,11 +41,7 @@ export class Profiles {
 
   /** Returns a profile of the allocation sites of live objects. */
   async heap(): Promise<Buffer> {
-    const { profile } = await new Promise<HeapProfiler.GetSamplingProfileReturnType>((resolve, reject) => {
-      this.#session.post("HeapProfiler.getSamplingProfile", (error, result) =>
-        error === null ? resolve(result) : reject(error),
-      );
-    });
+    const { profile } = await this.#session.post("HeapProfiler.getSamplingProfile");
     return heapProfile(profile);
   }
 

@@ -1,4 +1,5 @@
 // The Auth service: users, roles, permissions and login. Its authorization rules are in access-table.ts.
+
 import type { ServiceImplementation } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import { AuthDefinition, type ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -14,7 +15,7 @@ import {
   toPermissionMessage,
 } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
-import { isEmptyRange, type KeyRange, keyRangeOf } from "../../state/key-range.ts";
+import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
@@ -38,15 +39,11 @@ const maxLoginPasswordLength = 4096;
 
 const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`;
 
-interface HeaderOnly {
-  readonly header: ResponseHeader;
-}
-
 export function createAuthService(options: AuthServiceOptions): ServiceImplementation<typeof AuthDefinition> {
   const { replica, header, interceptor, tokens, passwords } = options;
   const { auth } = replica.machine;
 
-  async function change(command: AuthCommand, { principal: author }: Caller): Promise<HeaderOnly> {
+  async function change(command: AuthCommand, { principal: author }: Caller): Promise<{ header: ResponseHeader }> {
     const { result } = await replica.proposeInternal(command, author);
     return { header: header.fields(expectResult(result, "auth").revision) };
   }
@@ -160,10 +157,6 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
 
 /** The permission reported for the root role, which has full access without any stored permissions. */
 const everything: Permission = { type: "read-write", range: { kind: "interval", from: "", to: undefined } };
-
-function startOf(range: KeyRange): ByteString {
-  return range.kind === "key" ? range.key : range.from;
-}
 
 function checkedName(text: string): ByteString {
   const name = nameOfText(text);

@@ -1,5 +1,6 @@
 // Stateless request validation, run before anything is proposed. The checks are in etcd's order, because only the first
 // error is reported.
+import { CodedError } from "../../lib/coded-error.ts";
 import type {
   DeleteRangeOperation,
   Operation,
@@ -25,14 +26,8 @@ export type RequestErrorCode =
   | "downgrade-in-progress";
 
 /** A request that is invalid regardless of the store's state. */
-export class RequestError extends Error {
+export class RequestError extends CodedError<RequestErrorCode> {
   override readonly name = "RequestError";
-  readonly code: RequestErrorCode;
-
-  constructor(code: RequestErrorCode) {
-    super(code);
-    this.code = code;
-  }
 }
 
 function checkKey(range: KeyRange): void {

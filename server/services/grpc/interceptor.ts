@@ -10,7 +10,6 @@ import { isTransportContext, respondsLater, type TransportCallContext } from "..
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 import type { Access } from "../auth/access.ts";
 import { accessRuleOf } from "../auth/access-table.ts";
-import type { Recheck } from "../auth/auth-change-poller.ts";
 import type { Caller } from "../auth/caller.ts";
 import { toServerError } from "./errors.ts";
 
@@ -61,30 +60,13 @@ class CallReply<Response> implements Reply<Response> {
 }
 
 export class Interceptor {
+  /** For streams that authorize each message. */
+  readonly access: Access;
   readonly #options: InterceptorOptions;
 
   constructor(options: InterceptorOptions) {
+    this.access = options.access;
     this.#options = options;
-  }
-
-  /** See {@link Access.isAuthDisabled}. Lets high-volume streams skip per-message authentication. */
-  get isAuthDisabled(): boolean {
-    return this.#options.access.isAuthDisabled;
-  }
-
-  /** Identifies the caller of a stream that authorizes each message. See {@link Access.callerOf}. */
-  callerOf(context: CallContext): Caller | Promise<Caller> {
-    return this.#options.access.callerOf(context);
-  }
-
-  /** See {@link Access.retryIfDenied}. */
-  retryIfDenied<T>(decide: () => T): T | Promise<T> {
-    return this.#options.access.retryIfDenied(decide);
-  }
-
-  /** See {@link AuthChangePoller.subscribe}. */
-  onAuthChange(recheck: Recheck): () => void {
-    return this.#options.access.changes.subscribe(recheck);
   }
 
   /** Rejects the call if it requires a leader and there is none, or if this member is a learner and cannot serve it. */
@@ -135,7 +117,7 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => Promise<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const { access } = this.#options;
+    const { access } = this;
     const rule = accessRuleOf(path);
     const reject = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
     return (request, context) => {
@@ -163,7 +145,7 @@ export class Interceptor {
     handler: (request: Request, reply: Reply<Response>, context: CallContext, caller: Caller) => void,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const { access } = this.#options;
+    const { access } = this;
     const rule = accessRuleOf(path);
     const runFor = (request: Request, context: CallContext, reply: Reply<Response>, caller: Caller): void => {
       try {
@@ -206,7 +188,7 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => AsyncIterable<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => AsyncIterable<Response> {
-    const { access } = this.#options;
+    const { access } = this;
     const rule = accessRuleOf(path);
     return (request, context) => {
       const watched = this.#withLeader(path, context);

@@ -53,7 +53,8 @@ function keepAlive(
   ids: AsyncIterable<bigint>,
   context: CallContext,
 ): ResponseStream<ServiceResponse> {
-  const { header, replica, interceptor } = options;
+  const { header, replica } = options;
+  const { access } = options.interceptor;
   const { signal } = context;
   let pending: ServiceResponse[] = [];
   let head = 0;
@@ -110,11 +111,11 @@ function keepAlive(
   };
   requestStream = new RequestStream(ids, {
     take: (id) => {
-      if (interceptor.isAuthDisabled) {
+      if (access.isAuthDisabled) {
         renew(id);
         return hasCapacity();
       }
-      const caller = interceptor.callerOf(context);
+      const caller = access.callerOf(context);
       if (!(caller instanceof Promise)) {
         renewFor(id, caller);
         return hasCapacity();

@@ -18,7 +18,9 @@ import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
 
-export interface MaintenanceServiceOptions extends SnapshotCallOptions {
+export interface MaintenanceServiceOptions {
+  readonly snapshots: Snapshots;
+  readonly apiVersion: string;
   readonly replica: Replica;
   /** Returns the database's size on disk and the part of it that is in use. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
@@ -135,16 +137,10 @@ function alarmText({ memberId, type }: Alarm): string {
 
 // Implements Maintenance.Snapshot. As in etcd, the file is streamed in small messages, followed by its SHA-256 digest.
 
-interface SnapshotCallOptions {
-  readonly snapshots: Snapshots;
-  /** The API version that this member reports. */
-  readonly apiVersion: string;
-}
-
 const blobBytes = 32 * 1024;
 
 export async function* streamSnapshot(
-  { snapshots, apiVersion }: SnapshotCallOptions,
+  { snapshots, apiVersion }: Pick<MaintenanceServiceOptions, "snapshots" | "apiVersion">,
   context: CallContext,
   caller: Caller,
 ): AsyncIterable<SnapshotResponse> {

@@ -1,14 +1,12 @@
 // Creates and wires all gRPC services of a member.
+
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
-import type { Snapshots } from "../../backup/snapshots.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
-import type { Replica } from "../../replica/replica.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
 import { WaitQueues } from "../concurrency/wait-queues.ts";
@@ -17,6 +15,7 @@ import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
 import { createAuthService } from "./auth-service.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
+import type { ClusterServiceOptions } from "./cluster-service.ts";
 import { createClusterService } from "./cluster-service.ts";
 import {
   keepAliveWireDefinition,
@@ -33,17 +32,14 @@ import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
 import { createLockService } from "./lock-service.ts";
+import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
 import { RangeReads } from "./range-reads.ts";
 import { createWatchService } from "./watch-service.ts";
 
-export interface ServicesOptions {
+export interface ServicesOptions
+  extends Omit<MaintenanceServiceOptions & ClusterServiceOptions, "header" | "interceptor"> {
   readonly clusterId: bigint;
-  readonly replica: Replica;
-  /** Returns the database's size on disk and the part of it that is in use. */
-  readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
-  readonly hasDivergedPeer: () => boolean;
-  readonly snapshots: Snapshots;
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
   /** The memory pool for large responses. Default: unlimited. */
@@ -51,16 +47,11 @@ export interface ServicesOptions {
   readonly serving: ServingState;
   /** Must be stopped before the client listeners are drained. */
   readonly waitingCalls: WaitingCalls;
-  readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly apiVersion: string;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
-  readonly quotaBytes: number;
   readonly electionTimeoutMs: number;
-  readonly initialClusterToken: string;
-  readonly maxLearners: number;
   readonly watchProgressIntervalMs: number;
 }
 

@@ -2,10 +2,12 @@
 //
 // The last check guarantees that no event committed after a revocation is delivered: the member has applied the
 // revocation before it can send such an event, whether that comes from the apply loop, from history or from a snapshot.
+
 import type { CallContext } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
+import type { Access } from "../auth/access.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import { denialTextOf } from "./errors.ts";
@@ -16,7 +18,7 @@ const everyWatch = -1n;
 
 export class WatchAuthorizer {
   readonly #hub: WatchHub;
-  readonly #interceptor: Interceptor;
+  readonly #access: Access;
   readonly #stream: WatchStream;
   readonly #context: CallContext;
   /** The caller's identity when the last watcher was created. */
@@ -31,17 +33,17 @@ export class WatchAuthorizer {
     context: CallContext,
   ) {
     this.#hub = hub;
-    this.#interceptor = interceptor;
+    this.#access = interceptor.access;
     this.#stream = stream;
     this.#context = context;
   }
 
   /** Authorizes a new watcher. Returns etcd's cancel reason if it is denied, or undefined. May return a promise. */
   denialOf(create: WatchCreate): string | undefined | Promise<string | undefined> {
-    this.#unsubscribe ??= this.#interceptor.onAuthChange(() => this.#reauthorizeAll());
+    this.#unsubscribe ??= this.#access.changes.subscribe(() => this.#reauthorizeAll());
     try {
-      const caller = this.#interceptor.callerOf(this.#context);
-      const authorize = (known: Caller) => this.#interceptor.retryIfDenied(() => this.#authorize(known, create));
+      const caller = this.#access.callerOf(this.#context);
+      const authorize = (known: Caller) => this.#access.retryIfDenied(() => this.#authorize(known, create));
       const result = caller instanceof Promise ? caller.then(authorize) : authorize(caller);
       return result instanceof Promise ? result.catch(reasonOf) : result;
     } catch (error) {
@@ -89,7 +91,7 @@ export class WatchAuthorizer {
 
   /** Returns whether the caller may still read the watcher's range, and cancels the watcher if not. */
   #reauthorize({ id, state, options }: Watcher): boolean {
-    if (this.#interceptor.isAuthDisabled) return true;
+    if (this.#access.isAuthDisabled) return true;
     try {
       const caller = this.#caller;
       assert(caller !== undefined, "a watcher was created without authorization");
@@ -108,7 +110,7 @@ export class WatchAuthorizer {
   /** Identifies a client that opened its stream while auth was disabled, by its certificate or a token that is still valid. */
   #identify(): Caller | undefined {
     try {
-      const caller = this.#interceptor.callerOf(this.#context);
+      const caller = this.#access.callerOf(this.#context);
       if (!(caller instanceof Promise)) return caller;
       // Sending cannot wait for token verification, so the watcher is cancelled regardless of the result.
       caller.catch(() => undefined);

@@ -1,5 +1,6 @@
 // Reads a node and its ancestors in one txn, and builds the compares that verify that they are unchanged. v2 writes use
 // this for optimistic concurrency control.
+
 import { ServerError, Status } from "nice-grpc-common";
 import {
   Compare,
@@ -9,7 +10,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { LocalCaller } from "../local-calls.ts";
-import { keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
+import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
 import { V2Error } from "./errors.ts";
 import { contentOf, directoriesAbove, directoryKey, fileKey, type NodePath } from "./layout.ts";
 
@@ -101,14 +102,15 @@ export class ReadSet {
   /** Compares that hold only if the node and its ancestors are unchanged since they were read. */
   get unchanged(): Compare[] {
     const { file, directory, path } = this;
-    const compares = [compareMod(fileKey(path), file?.modRevision ?? 0n)];
+    const compares = [compareKey(fileKey(path), "modRevision", file?.modRevision ?? 0n)];
     if (file === undefined) {
       // The directory must still be empty. A compare on a range applies to every key in it.
       if (directory === undefined) compares.push(absent(contentOf(path)));
-      else compares.push(compareMod(directory.key, directory.modRevision));
+      else compares.push(compareKey(directory.key, "modRevision", directory.modRevision));
     }
     for (const { path: above, own } of this.#above) {
-      compares.push(absent({ key: fileKey(above) }), compareMod(directoryKey(above), own?.modRevision ?? 0n));
+      const isUnchanged = compareKey(directoryKey(above), "modRevision", own?.modRevision ?? 0n);
+      compares.push(absent({ key: fileKey(above) }), isUnchanged);
     }
     return compares;
   }
@@ -120,11 +122,6 @@ export class ReadSet {
       .filter(({ own }) => own === undefined)
       .map(({ path }) => operation.put({ key: directoryKey(path), lease }));
   }
-}
-
-function compareMod(key: Uint8Array, revision: bigint): Compare {
-  const targetUnion = { $case: "modRevision", value: revision } as const;
-  return Compare.create({ key, target: Compare_CompareTarget.MOD, targetUnion });
 }
 
 /** Returns a compare that holds if the key or range is empty. */

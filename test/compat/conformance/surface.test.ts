@@ -77,7 +77,7 @@ test("every effective flag is covered by a test", () => {
 
 test("the commands and flags of etcdctl and etcdutl are supported", async () => {
   const ours = new Map<string, readonly string[]>(
-    (await loadCommands(commandTable)).map(({ name, flags }) => [name, flags.map((flag) => flag.name)]),
+    (await loadCommands(commandTable)).map(({ name, flags = [] }) => [name, flags.map((flag) => flag.name)]),
   );
   const missing = [...commandFlags].flatMap(([name, flags]) => {
     const known = ours.get(name);

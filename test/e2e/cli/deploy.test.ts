@@ -1,11 +1,12 @@
 // Validates every flag, variable and key in server/deploy, and checks that the members of each example form one
 // cluster.
+
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse, parseAllDocuments } from "yaml";
-import type { Environment } from "../../../server/cli/serve/environment.ts";
+import type { Environment } from "../../../server/cli/client/flag-values.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import type { MemberConfig } from "../../../server/config.ts";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { methods } from "../../../sdk/index.ts";
-import { splitWords } from "../../../server/cli/client/txn-words.ts";
+import { splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { type ProcessResult, runInProcess, runProgram } from "./run-program.ts";
 

@@ -1,11 +1,12 @@
 // Server flags: coverage of etcd's flags, value syntax, precedence of sources, and error reporting.
+
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import type { Environment } from "../../../server/cli/client/flag-values.ts";
 import { parseConfig } from "../../../server/cli/serve/config-file.ts";
-import type { Environment } from "../../../server/cli/serve/environment.ts";
 import { faultOf, parseBoolean, parseDurationMs, parseInteger } from "../../../server/cli/serve/flag-value.ts";
 import {
   featureGates,

@@ -1,7 +1,8 @@
 // Settings that are valid but have no effect are logged as warnings.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Environment } from "../../../server/cli/serve/environment.ts";
+import type { Environment } from "../../../server/cli/client/flag-values.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 
 async function warningsOf(line: string, environment: Environment = {}): Promise<string> {

@@ -1,4 +1,5 @@
 // Argument parsing and output formatting of client commands.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";
@@ -13,12 +14,12 @@ import { helpText } from "../../../server/cli/client/help.ts";
 import { LineReader } from "../../../server/cli/client/line-reader.ts";
 import { leadingWords, parseCommand, parseCommandArguments } from "../../../server/cli/client/parse-command.ts";
 import { promptPassword } from "../../../server/cli/client/prompt.ts";
-import { fromBytes, toBytes } from "../../../server/cli/client/raw-text.ts";
-import { parseCompare, parseOperation } from "../../../server/cli/client/txn-grammar.ts";
-import { isOpen, splitWords } from "../../../server/cli/client/txn-words.ts";
+import { toBytes } from "../../../server/cli/client/raw-text.ts";
+import { isOpen, parseCompare, parseOperation, splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { completions } from "../../../server/cli/commands/completion.ts";
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/cli/printers/go-text.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
+import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
 const commands = await loadCommands(commandTable);
@@ -223,7 +224,7 @@ test("lines are reassembled from chunks, and an unterminated line is dropped", a
 });
 
 test("every command has help that lists its flags, and has completions", async () => {
-  for (const { name, usage, flags: own } of commands) {
+  for (const { name, usage = "", flags: own = [] } of commands) {
     const help = await helpText(name.split(" "));
     assert(help.includes(`quorate ${name}`) && help.includes(usage), name);
     for (const flag of own) assert(help.includes(`--${flag.name}`), `${name} ${flag.name}`);

@@ -7,7 +7,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import type { Replica } from "../../../server/replica/replica.ts";
 import { Access } from "../../../server/services/auth/access.ts";
-import { noTokens } from "../../../server/services/auth/token-settings.ts";
+import { noTokens } from "../../../server/services/auth/auth-components.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
 import { Interceptor } from "../../../server/services/grpc/interceptor.ts";
 import { createKeepAliveService } from "../../../server/services/grpc/lease-service.ts";

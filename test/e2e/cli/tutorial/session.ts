@@ -2,7 +2,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { splitWords } from "../../../../server/cli/client/txn-words.ts";
+import { splitWords } from "../../../../server/cli/client/txn-grammar.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { launch, type TestProcess } from "../../../support/process.ts";
