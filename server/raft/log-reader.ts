@@ -1,4 +1,4 @@
-// Raft's read-only view of the durable log, implemented by the WAL and, for tests, by memory-log.ts. Writes leave Raft
+// Raft's read-only view of the durable log, implemented by the WAL and by an in-memory log in tests. Writes leave Raft
 // as `Save` values (ready.ts) and are acknowledged through `onSaved`.
 import type { Entry, SnapshotMeta } from "./types.ts";
 

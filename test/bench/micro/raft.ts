@@ -2,7 +2,7 @@
 // dist/test/bench/micro/raft.js [entries]`.
 import { performance } from "node:perf_hooks";
 import { createRandom } from "../../../server/lib/random.ts";
-import { MemoryLog } from "../../../server/raft/memory-log.ts";
+import { MemoryLog } from "../../server/raft/memory-log.ts";
 import { RawNode } from "../../../server/raft/raw-node.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import { type Entry, emptyConfState, emptyHardState, type MemberId } from "../../../server/raft/types.ts";

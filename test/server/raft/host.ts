@@ -5,7 +5,7 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { membersOf } from "../../../server/raft/conf-change.ts";
 import { decodeConfChange } from "../../../server/raft/conf-change-codec.ts";
 import type { RaftOptions } from "../../../server/raft/config.ts";
-import { MemoryLog } from "../../../server/raft/memory-log.ts";
+import { MemoryLog } from "./memory-log.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import { RawNode } from "../../../server/raft/raw-node.ts";
 import type { ForwardRejection, ReadState, Ready, Save } from "../../../server/raft/ready.ts";

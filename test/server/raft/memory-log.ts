@@ -1,7 +1,7 @@
 // An in-memory `LogReader` for tests and the simulator. It follows the rules of `Save`. Not for production use.
-import { assert } from "../lib/assert.ts";
-import type { LogGap, LogReader } from "./log-reader.ts";
-import type { Save } from "./ready.ts";
+import { assert } from "../../../server/lib/assert.ts";
+import type { LogGap, LogReader } from "../../../server/raft/log-reader.ts";
+import type { Save } from "../../../server/raft/ready.ts";
 import {
   type Entry,
   type EntryId,
@@ -10,7 +10,7 @@ import {
   type HardState,
   noEntryId,
   type SnapshotMeta,
-} from "./types.ts";
+} from "../../../server/raft/types.ts";
 
 export class MemoryLog implements LogReader {
   // `#entries[i]` has index `#compacted.index + 1 + i`.
