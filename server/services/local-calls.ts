@@ -147,7 +147,7 @@ function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: Abo
   const context = {
     metadata,
     connection,
-    room: sendQuota,
+    sendQuota,
     peer: connection.peer,
     header: Metadata(),
     trailer: Metadata(),
