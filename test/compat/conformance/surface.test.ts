@@ -37,7 +37,7 @@ function faultsOf(what: string, shown: Shown): readonly string[] {
   return isThere ? [] : [`${what}: no such test in ${shown.file}: ${shown.test}`];
 }
 
-test("every row refers to existing cases or tests, or gives a reason", (t) => {
+test("every row refers to existing cases or tests, or gives a reason", () => {
   const ids = [...surface.keys(), ...rows.map(({ id }) => id)];
   assert.equal(new Set(ids).size, ids.length, "duplicate row ID");
   const older = Object.entries(shownElsewhere).map(([id, { file, test }]) => {
@@ -54,9 +54,6 @@ test("every row refers to existing cases or tests, or gives a reason", (t) => {
     shown.flatMap(([what, one]) => faultsOf(what, one)),
     [],
   );
-  for (const [what, one] of shown) {
-    if (one.kind === "otherwise" || one.kind === "not shown") t.diagnostic(`${what}, ${one.kind}: ${one.reason}`);
-  }
 });
 
 test("every RPC is called by a case", () => {
