@@ -23,7 +23,7 @@ import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
-import { onGoaway, onSession, pipelineWrites } from "./http2-session.ts";
+import { adjustRequests, onGoaway, onSession } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
 
 const scheme = "quorate-endpoint";
@@ -130,7 +130,7 @@ export function dial(
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
       onSession(ready, (session) => {
-        pipelineWrites(session);
+        adjustRequests(session);
         onGoaway(session, (reason) => {
           goaway = reason;
         });

@@ -10,7 +10,7 @@ import {
   Metadata as GrpcMetadata,
 } from "nice-grpc";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
-import { type CallFailure, classifyStatus, LocalFailure } from "./grpc-status.ts";
+import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
 
 export { dial } from "./dialer.ts";
 
@@ -38,12 +38,39 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
     return yield* call.next(call.request, { ...options, onTrailer });
   } catch (error) {
     if (error instanceof GrpcError) {
-      const isTrailersOnly = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
+      const hasServerTrailers = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
       const { code, details } = error;
-      record.failure = classifyStatus({ code, details, isTrailersOnly, isStream: call.responseStream }, record.url);
+      record.failure = classifyStatus({ code, details, hasServerTrailers, isStream: call.responseStream }, record.url);
     }
     throw error;
   }
+};
+
+/** Returns a view of `channel` that works around two gaps in how grpc-js handles malformed responses. */
+function withResponseChecks(channel: Channel, isStream: boolean): Channel {
+  const createCall: Channel["createCall"] = (...args) => {
+    const call = channel.createCall(...args);
+    const start = call.start.bind(call);
+    call.start = (metadata, listener) =>
+      start(metadata, {
+        onReceiveMetadata: (headers) => listener.onReceiveMetadata(headers),
+        onReceiveMessage(message) {
+          listener.onReceiveMessage(message);
+          // grpc-js reads only one message of a unary response, so a second one would hold back the status forever.
+          if (!isStream) call.startRead();
+        },
+        // grpc-js reports a message that it has no decompressor for as a status without a code or details.
+        onReceiveStatus: (status) =>
+          listener.onReceiveStatus(status.code === undefined ? { ...status, ...unsupportedEncoding } : status),
+      });
+    return call;
+  };
+  return Object.create(channel, { createCall: { value: createCall } });
+}
+
+const unsupportedEncoding = {
+  code: grpcStatus.internal,
+  details: "Response uses an unsupported grpc-encoding (supported: gzip, deflate)",
 };
 
 function failureOf({ attempts, failure }: CallRecord, error: unknown, isStream: boolean): CallFailure {
@@ -130,7 +157,8 @@ export class GrpcClient {
       responseDeserialize: (bytes: Uint8Array) => types.response.decode(bytes),
       options: {},
     };
-    const stub = { types, invoke: this.#factory.create({ method }, this.#channel).method as Stub["invoke"] };
+    const channel = withResponseChecks(this.#channel, isStream);
+    const stub = { types, invoke: this.#factory.create({ method }, channel).method as Stub["invoke"] };
     if (stubs.size < maxStubs) stubs.set(path, stub);
     return stub;
   }

@@ -68,7 +68,7 @@ export const streamEnded = (): CallFailure =>
 const unsentText = /^(No connection established|Channel closed before call started|Stream refused by server$)/;
 const sizeLimitText = /^(Received message (larger than|that decompresses)|Attempted to send message with a size)/;
 const malformedText =
-  /^(No message received|Too many responses received|No status information|Response message parsing)/;
+  /^(No message received|Too many responses received|No status information|Response message parsing|Response uses an)/;
 const httpStatusText = /^Received HTTP status code/;
 const brokenText =
   /^(Received RST_STREAM|Call cancelled|Connection dropped|Bandwidth exhausted|Protocol not secure|Write (error|failed)|Failed to start HTTP|(read|write) E)/;
@@ -77,8 +77,8 @@ const brokenText =
 export interface ReceivedStatus {
   readonly code: number;
   readonly details: string;
-  /** The trailers have a gRPC `content-type`, which only a trailers-only response from a server has. */
-  readonly isTrailersOnly: boolean;
+  /** The trailers have a gRPC `content-type`, which shows that the server sent them. See http2-session.ts. */
+  readonly hasServerTrailers: boolean;
   readonly isStream: boolean;
 }
 
@@ -87,13 +87,16 @@ export interface ReceivedStatus {
  * the outcome of a write `unknown`. Streams carry no writes, and their status usually follows messages, so for them an
  * unrecognized status is taken to be the server's.
  */
-export function classifyStatus({ code, details, isTrailersOnly, isStream }: ReceivedStatus, url: string): CallFailure {
+export function classifyStatus(
+  { code, details, hasServerTrailers, isStream }: ReceivedStatus,
+  url: string,
+): CallFailure {
   const local = (status: number, progress: Progress): CallFailure =>
     new CallFailure(status, `call to ${url} failed: ${details}`, progress);
   // grpc-js passes the server's trailers along with these two.
   if (malformedText.test(details)) return local(grpcStatus.internal, "sent");
   if (httpStatusText.test(details)) return local(code, "sent");
-  if (isTrailersOnly || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
+  if (hasServerTrailers || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
   if (unsentText.test(details)) return local(grpcStatus.unavailable, "unsent");
   if (sizeLimitText.test(details)) return local(grpcStatus.resourceExhausted, "sent");
   if (isStream && !brokenText.test(details)) return new CallFailure(code, details, "answered");

@@ -1,5 +1,5 @@
-// Two adjustments to the HTTP/2 session that grpc-js creates and does not expose. If the session cannot be found, calls
-// still work, but streams send more slowly and one error message is less specific.
+// Adjustments to the HTTP/2 session that grpc-js creates and does not expose. If the session cannot be found, calls
+// still work, but streams send more slowly and some errors are less specific.
 import { EventEmitter } from "node:events";
 import type { ClientHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
@@ -30,13 +30,16 @@ export function onGoaway(session: ClientHttp2Session, listener: (reason: string)
  * Lets streaming calls send many messages per event loop iteration. grpc-js waits until each message has been flushed
  * before it writes the next, so in a busy process a batch of keepalives would take longer than the leases last.
  * Write errors still end the call, because they close the stream.
+ *
+ * Also adds a gRPC `content-type` to the trailers of unary calls. Without it, a status that follows response headers
+ * cannot be told from one that grpc-js generates.
  */
-export function pipelineWrites(session: ClientHttp2Session): void {
+export function adjustRequests(session: ClientHttp2Session): void {
   const request = session.request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
     const isUnary = headers?.["grpc-timeout"] !== undefined;
-    if (isUnary) return stream;
+    if (isUnary) return stream.once("trailers", (trailers) => (trailers["content-type"] ??= "application/grpc"));
     const write = stream.write.bind(stream);
     stream.write = (chunk: Uint8Array, onWritten?: unknown) => {
       if (typeof onWritten === "function") process.nextTick(onWritten);

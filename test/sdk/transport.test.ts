@@ -162,6 +162,34 @@ test("a status that grpc-js generates leaves the outcome of a write unknown, wha
   }
 });
 
+test("a unary error that follows response headers keeps its status", async (t) => {
+  const { server, client } = await scripted(t);
+  server.on(putPath, ({ stream }) => {
+    stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
+    stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "7", "grpc-message": "denied by policy" }));
+    stream.end();
+  });
+  await assert.rejects(client.kv.put("a", "1"), { code: "PERMISSION_DENIED", message: /denied by policy/ });
+});
+
+test("a response with an unsupported grpc-encoding is reported as such", async (t) => {
+  const { server, client } = await scripted(t);
+  server.on(putPath, ({ stream }) => {
+    stream.respond({ ":status": 200, "content-type": "application/grpc", "grpc-encoding": "zstd" });
+    stream.write(Buffer.from([1, 0, 0, 0, 1, 0]));
+  });
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown", message: /unsupported grpc-encoding/ });
+});
+
+test("a second response to a unary call fails it without waiting for the timeout", async (t) => {
+  const { server, client, response } = await scripted(t);
+  server.on(putPath, (call) => {
+    call.send(response);
+    call.answer(response);
+  });
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown", message: /Too many responses/ });
+});
+
 test("a batch of stream messages is not sent one per event loop iteration", async (t) => {
   const { server, client } = await scripted(t);
   const count = 1000;

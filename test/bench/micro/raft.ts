@@ -2,10 +2,10 @@
 // dist/test/bench/micro/raft.js [entries]`.
 import { performance } from "node:perf_hooks";
 import { createRandom } from "../../../server/lib/random.ts";
-import { MemoryLog } from "../../server/raft/memory-log.ts";
 import { RawNode } from "../../../server/raft/raw-node.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import { type Entry, emptyConfState, emptyHardState, type MemberId } from "../../../server/raft/types.ts";
+import { MemoryLog } from "../../server/raft/memory-log.ts";
 
 const entryCount = Number(process.argv[2] ?? 1_000_000);
 const data = new Uint8Array(256);

@@ -5,7 +5,6 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { membersOf } from "../../../server/raft/conf-change.ts";
 import { decodeConfChange } from "../../../server/raft/conf-change-codec.ts";
 import type { RaftOptions } from "../../../server/raft/config.ts";
-import { MemoryLog } from "./memory-log.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import { RawNode } from "../../../server/raft/raw-node.ts";
 import type { ForwardRejection, ReadState, Ready, Save } from "../../../server/raft/ready.ts";
@@ -17,6 +16,7 @@ import {
   type RoleState,
   type SnapshotMeta,
 } from "../../../server/raft/types.ts";
+import { MemoryLog } from "./memory-log.ts";
 
 /** A member's applied state. It survives a crash only if flushed. */
 export type AppliedState = SnapshotMeta & {

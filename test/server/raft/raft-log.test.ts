@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { bootstrapSnapshot, resolveOptions } from "../../../server/raft/config.ts";
 import { Inflights } from "../../../server/raft/inflights.ts";
-import { MemoryLog } from "./memory-log.ts";
 import { RaftLog } from "../../../server/raft/raft-log.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import { type Entry, entrySizeBytes } from "../../../server/raft/types.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { MemoryLog } from "./memory-log.ts";
 import { entry } from "./rule.ts";
 
 test("Inflights matches a list model", () => {
