@@ -35,8 +35,8 @@ async function writeOldQueue(client: Client, name: string): Promise<bigint> {
 
 /** Passes items through every state. */
 async function useQueue(queue: Queue): Promise<void> {
-  await queue.addAll(["a", "b"], { id: (value) => value });
   assert.equal(await queue.cancel((await queue.add("c", { delay: "1h" })).id), "canceled");
+  await queue.addAll(["a", "b"], { id: (value) => value });
   await (await queue.take()).fail("no");
   assert.equal((await queue.deadLetters.list())[0]?.value, "a");
   assert.equal(await queue.deadLetters.retry("a"), true);

@@ -13,7 +13,7 @@ const program = fileURLToPath(new URL("queue-worker.js", import.meta.url));
 eachTarget((world) => {
   test("an item that kills its worker is the only dead letter at concurrency 4", async () => {
     const client = await world.connect();
-    const queue = new Queue(client, `${world.prefix()}mails`);
+    await using queue = new Queue(client, `${world.prefix()}mails`);
     await queue.addAll(["a", "kill", "b", "c"]);
     const isIdle = async (): Promise<boolean> => {
       const { ready, delayed, claimed } = await queue.inspect();
@@ -28,6 +28,12 @@ eachTarget((world) => {
       crashes += 1;
       // Do not wait for the session to expire.
       await client.lease.revoke(BigInt(/session (\d+)/.exec(worker.stdout)![1]!));
+      // Requeue the items now, so that the next worker can take all of them at once.
+      await queue.take({ timeout: 0 }).then(
+        (item) => item.release(),
+        (error) => assert.equal(error.code, "WAIT_TIMEOUT"),
+      );
+      await waitFor("the items are requeued", async () => (await queue.inspect()).claimed === 0);
     }
     const letters = await queue.deadLetters.list();
     assert.deepEqual(
