@@ -353,14 +353,14 @@ export class ConfigReleases {
   /** Runs `attempt` until it returns a result, as long as no other release is published or promoted. */
   #change(
     verb: string,
-    options: WaitOptions & { readonly baseVersion?: number | undefined },
+    options: Pick<PublishOptions, "timeout" | "signal" | "baseVersion" | "canary">,
     attempt: (store: ReleaseStore, snapshot: Snapshot) => Promise<PublishResult | undefined>,
   ): Promise<PublishResult> {
     let baseVersion = checkInteger(options.baseVersion, "baseVersion", 0);
     let latest: number | undefined;
     return this.#run(options, async (store) => {
       for (;;) {
-        const snapshot = await store.read({ withSchemas: true });
+        const snapshot = await store.read({ withSchemas: true, mayOmitReports: options.canary === undefined });
         const { stable } = snapshot.current;
         baseVersion ??= stable?.version ?? 0;
         latest ??= snapshot.latest;

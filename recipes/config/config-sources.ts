@@ -80,7 +80,7 @@ export interface LiveFeed {
   staleForMs(): number;
   close(): Promise<void>;
   /** @internal Called after each validation. Resolves once the outcome is reported; never rejects. */
-  report?(outcome: SourceOutcome): Promise<void>;
+  report?(outcome: SourceOutcome): Promise<void> | undefined;
 }
 
 /** @internal What a configuration made of a source's latest state. */

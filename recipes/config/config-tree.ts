@@ -33,7 +33,8 @@ export function isTree(value: unknown): value is ConfigTree {
 export function mergeTrees(trees: readonly ConfigTree[]): ConfigTree {
   const merged: Record<string, unknown> = {};
   for (const tree of trees) {
-    for (const [name, value] of Object.entries(tree)) {
+    for (const name of Object.keys(tree)) {
+      const value = tree[name];
       if (value === undefined || forbidden.has(name)) continue;
       const below = merged[name];
       merged[name] = isTree(value) ? mergeTrees(isTree(below) ? [below, value] : [value]) : copyOf(value);
@@ -68,12 +69,14 @@ export type DeepReadonly<T> = T extends (...args: never[]) => unknown
         : T;
 
 /** Returns the paths at which two values differ, descending while both sides are plain objects. */
-export function differingPaths(before: unknown, after: unknown, at: Path = []): readonly Path[] {
+export function differingPaths(before: unknown, after: unknown, at: Path = [], found: Path[] = []): readonly Path[] {
   if (isTree(before) && isTree(after)) {
-    const names = new Set([...Object.keys(before), ...Object.keys(after)]);
-    return [...names].flatMap((name) => differingPaths(before[name], after[name], [...at, name]));
-  }
-  return isDeepStrictEqual(before, after) ? [] : [at];
+    const added = Object.keys(after).filter((name) => !Object.hasOwn(before, name));
+    for (const name of Object.keys(before).concat(added)) {
+      if (!Object.is(before[name], after[name])) differingPaths(before[name], after[name], [...at, name], found);
+    }
+  } else if (!isDeepStrictEqual(before, after)) found.push(at);
+  return found;
 }
 
 /** Returns the value at `path`, or `undefined` if there is none. */

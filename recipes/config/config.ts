@@ -63,8 +63,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   #isClosed = false;
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
-  /** Resolves once the sources have reported the latest outcome. */
-  #reported: Promise<unknown> = Promise.resolve();
+  /** They resolve once the sources have reported the latest outcome. */
+  #reports: readonly (Promise<void> | undefined)[] = [];
 
   /** @internal Use {@link loadConfig}. */
   constructor(options: ConfigOptions<StandardSchema>) {
@@ -207,7 +207,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     if (failure !== undefined) throw failure;
     // A publisher should know this instance's schema by the time the application is running.
-    if (this.#origin.kind === "live") await this.#waitFor(this.#reported, { timeout, signal }).catch(ignoreTimeout);
+    if (this.#origin.kind !== "live") return;
+    await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
   }
 
   async #waitFor(work: Promise<unknown>, options: WaitOptions): Promise<void> {
@@ -364,13 +365,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);
     const redact = (text: string): string => redactText(text, this.#current, this.#secrets);
-    const shared = { error, schema, secrets, redact, warn: (message: string) => this.#warn(message) };
-    const reports = [...this.#feeds].map(([at, feed]) => {
+    const warn = (message: string): void => this.#warn(message);
+    this.#reports = [...this.#feeds].map(([at, feed]) => {
       const { state, inEffect: applied } = this.#slots[at]!;
-      const others = { below: trees.slice(0, at), above: trees.slice(at + 1) };
-      return feed.report?.({ ...shared, ...others, latest: state!, applied });
+      const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];
+      return feed.report?.({ latest: state!, applied, error, schema, secrets, below, above, redact, warn });
     });
-    this.#reported = Promise.all(reports);
   }
 
   /** Validates the merged states and applies them. Returns the error if they are invalid. */
@@ -378,7 +378,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     states: readonly (SourceState | undefined)[],
     cause: Slot | undefined,
   ): Promise<ConfigError | undefined> {
-    for (const path of states.flatMap((state) => state?.secrets ?? [])) this.#secrets.add(path);
+    for (const state of states) for (const path of state?.secrets ?? []) this.#secrets.add(path);
     const outcome = await this.#validator.validate(this.#slots, states);
     if (outcome instanceof ConfigError) return outcome;
     const previous = this.#current;

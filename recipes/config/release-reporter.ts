@@ -6,7 +6,6 @@ import { createHash, randomBytes } from "node:crypto";
 import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
-import { Condition } from "../internal/condition.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
 import {
   anySignal,
@@ -53,7 +52,9 @@ export class Reporter {
   readonly #key: string;
   readonly #probe: HealthProbe | undefined;
   readonly #stopping = new AbortController();
-  readonly #changed = new Condition();
+  /** Set while the writer is idle. */
+  #wake: (() => void) | undefined;
+  #wakeTimer: NodeJS.Timeout | undefined;
   /** The latest state received, which may not have been validated yet. */
   #received = emptyCurrent;
   /** The state that `#outcome` is about. */
@@ -61,7 +62,6 @@ export class Reporter {
   #outcome: SourceOutcome | undefined;
   #rejected: Report["rejected"];
   #isHealthy: boolean;
-  #isProbing = false;
   #reportedUnhealthy: string | undefined;
   /** The bake of the version in effect: first its time elapses, then a health check must pass. */
   #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: NodeJS.Timeout } | undefined;
@@ -91,8 +91,8 @@ export class Reporter {
   }
 
   /** Records the outcome of a validation. Resolves once the instance has registered, or has failed to. */
-  async report(outcome: SourceOutcome): Promise<void> {
-    if (this.#stopping.signal.aborted) return;
+  report(outcome: SourceOutcome): Promise<void> | undefined {
+    if (this.#stopping.signal.aborted) return undefined;
     this.#outcome = outcome;
     const target = releaseFor(this.#received, this.#identity.id)?.version ?? 0;
     // A validation that another source triggered may still have used the previous state.
@@ -102,17 +102,16 @@ export class Reporter {
     this.#rejected = isRejected ? { version, reason: this.#shorten(outcome.error.message) } : undefined;
     if (isRejected) this.#fail(version, `rejected it: ${this.#rejected?.reason}`);
     // An application that fails to start is not a running instance.
-    if (outcome.applied === undefined && this.#running === undefined) return;
+    if (outcome.applied === undefined && this.#running === undefined) return undefined;
     this.#startBake();
     this.#touch();
-    this.#registered ??= new Promise((resolve) => {
+    this.#registered ??= new Promise<void>((resolve) => {
       this.#running = this.#run(resolve);
+    }).then(() => {
+      // Deferred, so that the check can use the result of `loadConfig`.
+      setImmediate(() => this.#stopping.signal.aborted || this.#probe?.start()).unref();
     });
-    await this.#registered;
-    if (this.#isProbing) return;
-    this.#isProbing = true;
-    // Deferred, so that the check can use the result of `loadConfig`.
-    setImmediate(() => this.#stopping.signal.aborted || this.#probe?.start()).unref();
+    return this.#registered;
   }
 
   /** Stops without a write. */
@@ -164,9 +163,13 @@ export class Reporter {
     return (this.#outcome?.redact(text) ?? text).slice(0, maxReasonLength);
   }
 
+  /** Schedules a write. This runs while the release is being delivered, so it does no more than set a timer. */
   #touch(): void {
     this.#isDirty = true;
-    this.#changed.notifyAll();
+    if (this.#wake === undefined) return;
+    const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
+    if (this.#failure !== undefined) this.#wake();
+    else this.#wakeTimer ??= setTimeout(this.#wake, (spreadMs * (1 + Math.random())) / 2).unref();
   }
 
   #fail(version: number, reason: string): void {
@@ -251,14 +254,14 @@ export class Reporter {
   async #untilChanged(session: Session): Promise<void> {
     const scope = anySignal(this.#stopping.signal, session.signal);
     try {
-      await this.#changed.until(
-        () => this.#isDirty,
-        scope.signal,
-        () => undefined,
-      );
-      const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
-      if (this.#failure === undefined) await sleep((spreadMs * (1 + Math.random())) / 2, scope.signal, { ref: false });
+      const woken = new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      if (this.#isDirty) this.#touch();
+      await raceAbort(woken, scope.signal);
     } finally {
+      clearTimeout(this.#wakeTimer);
+      this.#wake = this.#wakeTimer = undefined;
       scope.stop();
     }
   }

@@ -30,7 +30,11 @@ interface Encrypted {
 
 const isEncrypted = (value: unknown): value is Encrypted => isTree(value) && typeof value["$jwe"] === "string";
 
-export const encryptedPaths = (values: unknown): Path[] => findPaths(values, isEncrypted);
+/** Builds no paths, because every instance runs it on every release and most releases have no secrets. */
+const hasEncrypted = (value: unknown): boolean =>
+  typeof value === "object" && value !== null && (isEncrypted(value) || Object.values(value).some(hasEncrypted));
+
+export const encryptedPaths = (values: unknown): Path[] => (hasEncrypted(values) ? findPaths(values, isEncrypted) : []);
 
 /** Reads the header without authenticating it. */
 function headerOf({ $jwe }: Encrypted): ConfigTree {

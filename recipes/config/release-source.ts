@@ -105,7 +105,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
     });
     return {
       staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : monotonicMs() - waitingSinceMs),
-      report: async (outcome) => reporter?.report(outcome),
+      report: (outcome) => reporter?.report(outcome),
       async close() {
         await listWatch.close();
         await listWatch.done;

@@ -28,6 +28,7 @@ export interface Snapshot {
   readonly latest: number;
   /** Sorted by ID. */
   readonly reports: readonly Report[];
+  readonly instanceCount: number;
   /** The first failure of the rollout. */
   readonly failure: string | undefined;
   /** IDs of the canaries that have shut down. */
@@ -38,6 +39,8 @@ export interface Snapshot {
 
 /** Keeps the transaction under etcd's limit of 128 operations. */
 const maxSchemaDeletes = 50;
+/** As many as a message names. */
+const sampledReports = 3;
 
 /** Applications write these values, so invalid UTF-8 must not fail the read. */
 const lenientText = { ...codecs.info, decode: (bytes: Uint8Array) => Buffer.from(bytes).toString() };
@@ -54,15 +57,20 @@ export class ReleaseStore {
     this.#deadline = deadline;
   }
 
-  async read({ withSchemas = false } = {}): Promise<Snapshot> {
+  /**
+   * With `mayOmitReports`, only a few reports are read if all instances have the same schema. Decoding a large fleet's
+   * reports would take almost as long as delivering the release.
+   */
+  async read({ withSchemas = false, mayOmitReports = false } = {}): Promise<Snapshot> {
     const keys = this.#keys;
     const [stored, [last], instances, verdicts, schemas] = await this.#read(
       op.get(keys.current, { codec: codecs.current }),
       op.keys({ prefix: keys.history }, { sort: { by: "key", order: "descending" }, limit: 1 }),
-      op.list({ prefix: keys.instances }, { codec: codecs.report }),
+      op.list({ prefix: keys.instances }, { codec: codecs.report, limit: mayOmitReports ? sampledReports : 0 }),
       op.list({ prefix: keys.verdicts }, { codec: lenientText }),
       op.list(withSchemas ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
     );
+    if (instances.more && schemas.count !== 1) return this.read({ withSchemas });
     const current = stored === undefined ? emptyCurrent : stored.value;
     const listed = last === undefined ? 0 : Number(last.key.slice(keys.history.length));
     if (current === undefined || !Number.isSafeInteger(listed)) {
@@ -77,6 +85,7 @@ export class ReleaseStore {
       revision: stored?.modRevision ?? 0n,
       latest: Math.max(listed, current.stable?.version ?? 0, version),
       reports: instances.items.flatMap(({ value }) => value ?? []),
+      instanceCount: instances.count,
       failure: verdicts.items.find(({ key }) => key === keys.failure(version))?.value,
       departed: verdicts.items.filter(({ key }) => key.startsWith(left)).map(({ key }) => key.slice(left.length)),
       schemas: new Map(schemas.items.map((item) => [item.key.slice(keys.schemas.length), item])),
@@ -187,7 +196,7 @@ export class ReleaseStore {
     guards: readonly Compare[],
     ops: readonly Op<unknown>[],
   ): Promise<boolean> {
-    const value = JSON.stringify({ ...next, instanceCount: snapshot.reports.length } satisfies Current);
+    const value = JSON.stringify({ ...next, instanceCount: snapshot.instanceCount } satisfies Current);
     const txn = this.#client
       .txn()
       .if(compare(this.#keys.current).modRevision("==", snapshot.revision), ...guards)
@@ -207,7 +216,10 @@ export class ReleaseStore {
  */
 export function schemasInUse({ reports, schemas }: Snapshot): ReadonlyMap<string, readonly string[]> {
   const used = new Map<string, string[]>();
-  for (const { id, schema } of reports) used.set(schema, [...(used.get(schema) ?? []), id]);
+  for (const { id, schema } of reports) {
+    if (!used.has(schema)) used.set(schema, []);
+    used.get(schema)?.push(id);
+  }
   const [newest] = [...schemas].sort(([, a], [, b]) => Number(b.modRevision - a.modRevision));
   if (used.size === 0 && newest !== undefined) used.set(newest[0], []);
   return used;

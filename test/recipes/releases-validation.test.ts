@@ -57,8 +57,12 @@ eachServer(
       const { client, name, shop } = await setUp();
       await using _a = await startInstance(client, name, "a");
       await shop.publish({ n: 5 }, { canary: { percent: 1 }, bakeTime: 0 });
-      await using _b = await startWith(z.object({ n: z.number().max(1).optional() }), client, name);
+      await using _z = await startWith(z.object({ n: z.number().max(1).optional() }), client, name, { instance: "z" });
       assert.match((await shop.finish()).reason ?? "", /n: 5 is greater than 1/);
+      // The one instance with another schema is found behind any number of others.
+      const others = await Promise.all(["b", "c", "d"].map((id) => startInstance(client, name, id)));
+      await assertFails(shop.publish({ n: 5 }), "CONFIG_INVALID", /in the schema of z/);
+      await Promise.all(others.map((config) => config.close()));
     });
 
     test("values of other sources are taken into account without being disclosed", async () => {
