@@ -62,7 +62,7 @@ export class Reporter {
   #outcome: SourceOutcome | undefined;
   #rejected: Report["rejected"];
   #isHealthy: boolean;
-  #reportedUnhealthy: string | undefined;
+  #hasChecked = false;
   /** The bake of the version in effect: first its time elapses, then a health check must pass. */
   #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: NodeJS.Timeout } | undefined;
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
@@ -201,8 +201,6 @@ export class Reporter {
 
   async #runCheck(context: { readonly signal: AbortSignal }): Promise<unknown> {
     const bake = this.#bake;
-    // The probe does not announce failures before the first success, but they belong in the report.
-    if (!this.#isHealthy && this.#unhealthy !== this.#reportedUnhealthy) this.#touch();
     const result = await this.#identity.check?.run(context);
     if (result !== false && !context.signal.aborted && bake?.phase === "checking") {
       bake.phase = "done";
@@ -212,6 +210,8 @@ export class Reporter {
   }
 
   #onHealth(isHealthy: boolean): void {
+    if (this.#hasChecked && isHealthy === this.#isHealthy) return;
+    this.#hasChecked = true;
     // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
     const isFailure = this.#isHealthy && !isHealthy;
     this.#isHealthy = isHealthy;
@@ -312,9 +312,7 @@ export class Reporter {
     const { id, labels } = this.#identity;
     const phase = this.#bake?.phase;
     // An unhealthy instance has no passing check to wait for.
-    const isBaked =
-      phase === "done" || (phase === "checking" && !this.#isHealthy && this.#probe?.failure !== undefined);
-    this.#reportedUnhealthy = this.#unhealthy;
+    const isBaked = phase === "done" || (phase === "checking" && !this.#isHealthy && this.#hasChecked);
     const state = { version: this.#version, isBaked, rejected: this.#rejected, unhealthy: this.#unhealthy };
     return JSON.stringify({ id, labels, schema, hasSchema, ...state } satisfies Report);
   }

@@ -92,7 +92,10 @@ eachServer(
       assert.deepEqual([cached.origin.kind, cached.current.db.password], ["lastGood", "483920"]);
       // Earlier versions saved no source texts.
       const source = { name: `cluster ${prefix}*`, clusterId: "1", revision: "1", tree: { db: { password: "old" } } };
-      writeFileSync(options.lastGood, JSON.stringify({ version: 1, savedAt: "2020-01-01T00:00:00Z", sources: [source] }));
+      writeFileSync(
+        options.lastGood,
+        JSON.stringify({ version: 1, savedAt: "2020-01-01T00:00:00Z", sources: [source] }),
+      );
       await using upgraded = await loadConfig({ ...options, timeout: 1 });
       assert.equal(upgraded.current.db.password, "old");
     });

@@ -294,6 +294,19 @@ eachTarget((world) => {
     await waitForStatus(shop, ({ instances }) => instances[0]?.version === 3);
   });
 
+  test("health checks with an unchanged result write no report", async () => {
+    const { client, name, shop } = await setUp();
+    let runs = 0;
+    await using _a = await startInstance(client, name, "a", {
+      check: { run: () => ++runs, interval: 1, timeout: "1m" },
+    });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
+    const revision = async () => (await client.kv.keys({ prefix: `${name}/reports/instances/` }))[0]?.modRevision;
+    const [before, runsBefore] = [await revision(), runs];
+    await waitFor("more checks have run", () => runs > runsBefore + 20);
+    assert.equal(await revision(), before);
+  });
+
   test("a report is restored after its session is lost, and does not wake other instances", async () => {
     const { name, shop } = await setUp();
     const client = await world.connect();
