@@ -18,6 +18,7 @@ import { runNeighbours } from "./noisy-neighbor/neighbours.ts";
 import { neighboursUsage } from "./noisy-neighbor/options.ts";
 import { type BenchOptions, type InProcessPart, parseOptions, UsageError, usage } from "./options.ts";
 import { profileRow } from "./profile/profile-row.ts";
+import { releasesUsage, runReleases } from "./releases/releases.ts";
 import type { Row } from "./rows.ts";
 import { type BenchTarget, etcdTarget, quorateTarget } from "./target.ts";
 
@@ -27,6 +28,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fetch") return runFetch(args.slice(1));
   if (args[0] === "locks") return runLocks(args.slice(1));
   if (args[0] === "discovery") return runDiscovery(args.slice(1));
+  if (args[0] === "releases") return runReleases(args.slice(1));
   if (args[0] === "growth") return runGrowth(args.slice(1));
   const options = parseOptions(args);
   if (options.help) {
@@ -124,6 +126,7 @@ const usages: { readonly [bench: string]: string } = {
   locks: locksUsage,
   discovery: discoveryUsage,
   growth: growthUsage,
+  releases: releasesUsage,
 };
 
 try {

@@ -42,6 +42,7 @@ export const usage = `Usage: npm run bench -- [options]
        npm run bench -- leases [options]        client cost of keeping many leases alive
        npm run bench -- fetch [options]         fetch by service name against the global fetch
        npm run bench -- locks [options]         lock handoff latency
+       npm run bench -- releases [options]      delivery of a configuration release
        npm run bench -- growth [options]        cost of a store with millions of keys
 Each subcommand has its own --help.
 

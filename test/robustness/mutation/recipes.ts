@@ -238,5 +238,37 @@ export const recipeMutants: readonly RecipeMutant[] = [
     broken: "isRepeatable: !requestStream",
     killedBy: ["grpc-channel", "a call that may have been sent is retried only if"],
   },
+  {
+    name: "recipes/canary-is-merged-into-stable",
+    description: "A canary is applied on top of the stable release, so an instance sees a mix of both.",
+    file: "recipes/config/release-source.ts",
+    line: "decode(own.version, own.values, revision)",
+    broken: "decode(own.version, { ...current.stable?.values, ...own.values }, revision)",
+    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+  },
+  {
+    name: "recipes/silent-canary-passes",
+    description: "A canary is promoted on the first good report, before another instance has reported its rejection.",
+    file: "recipes/config/release-status.ts",
+    line: "if (waiting.length > 0) return",
+    broken: "if (waiting.length === instances.length) return",
+    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+  },
+  {
+    name: "recipes/canary-reaches-every-instance",
+    description: "Instances that were not selected apply the canary.",
+    file: "recipes/config/release-source.ts",
+    line: "report ? releaseFor(current, id) : current.stable",
+    broken: "current.canary?.release ?? current.stable",
+    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+  },
+  {
+    name: "recipes/promotion-ignores-late-failure",
+    description: "A failure that is reported between the verdict and the promotion is ignored.",
+    file: "recipes/config/release-store.ts",
+    line: "options.isForced ? [] : [this.#hasNotFailed(release.version)]",
+    broken: "[]",
+    killedBy: ["releases", "a failure that is reported during promotion"],
+  },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above
