@@ -1,8 +1,9 @@
-// Wires one registry view to the DNS and HTTP servers.
+// Wires one registry view to the DNS and HTTP servers, and runs the health checker.
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { CheckerRunner, type CheckerSettings } from "./checker-runner.ts";
 import { DnsServer } from "./dns/dns-server.ts";
 import type { Zone } from "./dns/records.ts";
 import { Responder } from "./dns/responder.ts";
@@ -10,6 +11,7 @@ import { ReverseZone } from "./dns/reverse-zone.ts";
 import { ServiceZone } from "./dns/service-zone.ts";
 import { SkyDnsZone } from "./dns/skydns-zone.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
+import type { ConsulFeatures } from "./http/consul/consul-api.ts";
 import { DiscoveryHttp } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
 import { RegistryView } from "./registry-view.ts";
@@ -31,6 +33,8 @@ export interface DiscoveryOptions {
   readonly datacenter: string;
   readonly dns?: DnsOptions | undefined;
   readonly http?: HttpOptions | undefined;
+  /** Default: this server runs no health checks. */
+  readonly checker?: CheckerSettings | undefined;
   /** Collects query metrics and serves them at `/metrics`. */
   readonly metrics: MetricsPage;
   readonly clock: Clock;
@@ -43,6 +47,8 @@ export interface DnsOptions {
   readonly domain: string;
   /** TTL of the DNS records. */
   readonly ttlSeconds: number;
+  /** Maximum size of a UDP response. Default: 1,232. */
+  readonly maxUdpPayloadBytes?: number | undefined;
   /** The key prefix of CoreDNS/SkyDNS records, and the domains for which they are authoritative. */
   readonly skydns?: { readonly prefix: string; readonly domains: readonly string[] } | undefined;
   /** Recursive resolvers for all other names. */
@@ -53,6 +59,8 @@ export interface HttpOptions {
   readonly address: Address;
   /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
+  /** Default: only the catalog and health endpoints. */
+  readonly consul?: ConsulFeatures | undefined;
 }
 
 /** A started component that supports graceful shutdown. */
@@ -84,6 +92,8 @@ export class DiscoveryServer {
     const view = new RegistryView(options.client, options);
     const parts: Part[] = [view];
     try {
+      if (options.checker !== undefined)
+        parts.push(new CheckerRunner(options.client, { ...options, ...options.checker }));
       const dns = options.dns === undefined ? undefined : await startDns(view, options, options.dns, parts);
       if (options.http === undefined) return new DiscoveryServer(view, { dns, http: undefined }, parts);
       const http = await DiscoveryHttp.start({ ...options, ...options.http, view });
@@ -109,7 +119,7 @@ async function closeAll(parts: readonly Part[], timeoutMs: number): Promise<void
 async function startDns(
   view: RegistryView,
   { client, datacenter, metrics, clock, logger }: DiscoveryOptions,
-  { address, domain, ttlSeconds, skydns, upstream: servers }: DnsOptions,
+  { address, domain, ttlSeconds, maxUdpPayloadBytes, skydns, upstream: servers }: DnsOptions,
   parts: Part[],
 ): Promise<number> {
   const services = new ServiceZone(view, { domain, datacenter, ttlSeconds, ownAddresses: reachable(address.host) });
@@ -122,7 +132,13 @@ async function startDns(
   }
   const upstream = servers.length === 0 ? undefined : new Upstream(servers, clock);
   if (upstream !== undefined) parts.push(upstream);
-  const responder = new Responder({ zones, upstream, ttlSeconds });
+  const responder = new Responder({
+    zones,
+    upstream,
+    ttlSeconds,
+    maxUdpPayloadBytes,
+    logger: logger.child("discovery/responder"),
+  });
   const server = await DnsServer.start({ ...address, responder, metrics, logger });
   parts.push(server);
   return server.port;

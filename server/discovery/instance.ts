@@ -1,6 +1,6 @@
 // A service instance as exposed through DNS and HTTP. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
-import type { Endpoint } from "../../recipes/index.ts";
+import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
 
 export interface Instance {
   readonly service: string;
@@ -19,14 +19,39 @@ export interface Instance {
   readonly metadata: unknown;
   /** Mod revision of the registration. */
   readonly revision: bigint;
+  readonly isPersistent: boolean;
+  /** Only `listed` instances receive traffic. */
+  readonly state: ServiceInstance["state"];
+  /** Why the instance is unhealthy or drained. */
+  readonly reason: string | undefined;
+  readonly checks: readonly CheckState[];
+  /** Whether the instance has probes that no checker runs. */
+  readonly isCheckerMissing: boolean;
+  /** Set if the instance was registered through the Consul API. */
+  readonly consul: ConsulIdentity | undefined;
+}
+
+export interface ConsulIdentity {
+  /** The ID that the client chose, which is unique only within `scope`. */
+  readonly id: string;
+  readonly scope: string;
+  /** A hash of the service definition. */
+  readonly version: string | undefined;
 }
 
 const portMax = 65_535;
 
-/** Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach. */
-export function toInstance(service: string, endpoint: Endpoint): Instance | undefined {
-  const { id, address, host, port, zone, weight, metadata, revision } = endpoint;
+/**
+ * Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach, and for a process that is
+ * draining: clients that ignore health must also stop using it before it exits.
+ */
+export function toInstance(source: ServiceInstance): Instance | undefined {
+  const { service, id, address, host, port, zone, weight, metadata, revision } = source;
+  const { kind, state, reason, checks, isCheckerMissing, annotations } = source;
   if (address.startsWith("unix:") || host === "") return undefined;
+  const isPersistent = kind === "persistent";
+  if (!isPersistent && (state === "leaving" || state === "drained")) return undefined;
+  const { consulId, consulScope: scope, consulVersion: version } = annotations;
   const { tags, ports } = fieldsOf(metadata);
   return {
     service,
@@ -39,6 +64,12 @@ export function toInstance(service: string, endpoint: Endpoint): Instance | unde
     weight,
     metadata,
     revision,
+    isPersistent,
+    state,
+    reason,
+    checks,
+    isCheckerMissing,
+    consul: consulId === undefined || scope === undefined ? undefined : { id: consulId, scope, version },
   };
 }
 

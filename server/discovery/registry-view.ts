@@ -1,6 +1,6 @@
 // An in-memory view of all services, shared by the DNS and HTTP servers. It keeps serving during an outage and reports
 // its staleness.
-import { type Catalog, type CatalogChange, type Endpoint, Registry } from "../../recipes/index.ts";
+import { type Catalog, type CatalogChange, Registry, type ServiceInstance } from "../../recipes/index.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -17,8 +17,10 @@ export interface RegistryViewOptions {
 
 export interface ServiceView {
   readonly name: string;
-  /** Sorted by ID. Never empty for a listed service. */
+  /** The instances that receive traffic, sorted by ID. */
   readonly instances: readonly Instance[];
+  /** `instances` and the unhealthy ones, sorted by ID. */
+  readonly all: readonly Instance[];
   /** The subset of `instances` that has expired and is listed because of self-preservation. */
   readonly kept: ReadonlySet<Instance>;
   /** How long self-preservation has been active for this service, or `undefined` if it is not. */
@@ -52,6 +54,8 @@ export class RegistryView {
   readonly #ending = new AbortController();
   readonly #listeners = new Set<ViewListener>();
   readonly #services = new Map<string, readonly Instance[]>();
+  /** Like `#services`, but with the unhealthy instances. */
+  readonly #all = new Map<string, readonly Instance[]>();
   /** Indexes of the services that changed since startup, keyed by {@link indexName}. */
   readonly #indexes = new Map<string, number>();
   #catalog: Catalog | undefined;
@@ -68,8 +72,11 @@ export class RegistryView {
    * view keeps retrying.
    */
   readonly ready: Promise<void>;
+  /** Only services with this name prefix are included. */
+  readonly prefix: string;
 
   constructor(client: Client, { prefix, losses, clock, logger }: RegistryViewOptions) {
+    this.prefix = prefix;
     this.#clock = clock;
     this.#logger = logger.child("discovery/registry-view");
     this.#guard = new SelfPreservation(losses);
@@ -90,18 +97,28 @@ export class RegistryView {
     return this.#refusal;
   }
 
-  /** Names of all services that have instances, sorted. */
+  /** Names of all services that have healthy instances, sorted. */
   get names(): readonly string[] {
     return [...this.#services.keys()].sort();
+  }
+
+  /** Names of all services, including those without a healthy instance, sorted. */
+  get allNames(): readonly string[] {
+    return [...this.#all.keys()].sort();
   }
 
   has(name: string): boolean {
     return this.#services.has(name);
   }
 
-  /** Returns an empty array for an unknown service. */
+  /** Returns the instances that receive traffic, or an empty array for an unknown service. */
   instances(name: string): readonly Instance[] {
     return this.#services.get(name) ?? [];
+  }
+
+  /** Returns all instances, including the unhealthy ones. */
+  allInstances(name: string): readonly Instance[] {
+    return this.#all.get(name) ?? [];
   }
 
   service(name: string): ServiceView {
@@ -109,6 +126,7 @@ export class RegistryView {
     return {
       name,
       instances: this.instances(name),
+      all: this.allInstances(name),
       kept: new Set(this.#guard.keptOf(name)),
       keptForMs: keptSinceMs === undefined ? undefined : this.#clock.nowMs() - keptSinceMs,
     };
@@ -172,8 +190,8 @@ export class RegistryView {
     });
     catalog.on("change", (change) => this.#onChange(catalog, change));
     if (this.#lastIndex === 0) this.#firstIndex = Number(catalog.revision) * stepsPerRevision;
-    const names = new Set([...catalog.services, ...this.#services.keys(), ...this.#guard.services]);
-    for (const name of names) this.#guard.onListed(name, instancesOf(catalog, name));
+    const names = new Set([...catalog.services, ...this.#all.keys(), ...this.#guard.services]);
+    for (const name of names) this.#endPreservation(catalog, name);
     this.#show(catalog, names);
   }
 
@@ -198,8 +216,9 @@ export class RegistryView {
   /** Stops serving the list. New indexes invalidate cached responses and release blocking queries. */
   #withdraw(): void {
     this.#catalog = undefined;
-    const names = new Set(this.#services.keys());
+    const names = new Set(this.#all.keys());
     this.#services.clear();
+    this.#all.clear();
     this.#lastIndex += 1;
     for (const name of names) this.#indexes.set(indexName(name), this.#lastIndex);
     for (const listener of this.#listeners) listener(names);
@@ -220,9 +239,17 @@ export class RegistryView {
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
       const gone = vanished.size === 0 ? [] : this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
       this.#guard.onVanished(name, gone, nowMs);
-      this.#guard.onListed(name, instancesOf(catalog, name));
+      this.#endPreservation(catalog, name);
     }
     this.#show(catalog, services.keys());
+  }
+
+  /** Stops preserving the instances that are back, and the persistent ones that were removed or drained since. */
+  #endPreservation(catalog: Catalog, name: string): void {
+    const current = instancesOf(catalog, name);
+    this.#guard.onListed(name, current.filter(isListed));
+    const unhealthy = new Set(current.filter(({ state }) => state === "unhealthy").map(({ id }) => id));
+    this.#guard.forget(name, ({ id, isPersistent }) => isPersistent && !unhealthy.has(id));
   }
 
   /** Publishes the current instances of the given services, and of those that entered or left self-preservation. */
@@ -244,7 +271,12 @@ export class RegistryView {
     if (changed.size === 0 && this.#lastIndex > 0) return;
     this.#lastIndex = Math.max(this.#lastIndex + 1, Number(catalog.revision) * stepsPerRevision);
     for (const name of changed) {
-      const instances = [...instancesOf(catalog, name), ...this.#guard.keptOf(name)].sort(byId);
+      const kept = this.#guard.keptOf(name);
+      const keptIds = new Set(kept.map(({ id }) => id));
+      const all = [...instancesOf(catalog, name).filter(({ id }) => !keptIds.has(id)), ...kept].sort(byId);
+      if (all.length === 0) this.#all.delete(name);
+      else this.#all.set(name, all);
+      const instances = all.filter(isListed);
       if (instances.length === 0) this.#services.delete(name);
       else this.#services.set(name, instances);
       this.#indexes.set(indexName(name), this.#lastIndex);
@@ -264,9 +296,9 @@ export class RegistryView {
    * Bounds memory by dropping the indexes of removed services. Blocking queries for them may return once spuriously.
    */
   #forgetIndexes(): void {
-    if (this.#indexes.size - this.#services.size <= goneServicesMax) return;
+    if (this.#indexes.size - this.#all.size <= goneServicesMax) return;
     this.#firstIndex = this.#lastIndex;
-    const listed = new Set([...this.#services.keys()].map(indexName));
+    const listed = new Set([...this.#all.keys()].map(indexName));
     for (const name of this.#indexes.keys()) if (!listed.has(name)) this.#indexes.delete(name);
   }
 }
@@ -275,13 +307,15 @@ export class RegistryView {
 const indexName = (name: string): string => name.toLowerCase();
 
 /** Keeps the identity of unchanged instances, so that caches keyed by instance remain valid. */
-const known = new WeakMap<Endpoint, Instance | undefined>();
+const known = new WeakMap<ServiceInstance, Instance | undefined>();
 
 const instancesOf = (catalog: Catalog, name: string): readonly Instance[] =>
-  catalog.endpoints(name).flatMap((endpoint) => {
-    const instance = known.has(endpoint) ? known.get(endpoint) : toInstance(name, endpoint);
-    known.set(endpoint, instance);
+  catalog.instances(name).flatMap((source) => {
+    const instance = known.has(source) ? known.get(source) : toInstance(source);
+    known.set(source, instance);
     return instance ?? [];
   });
+
+const isListed = ({ state }: Instance): boolean => state === "listed";
 
 const byId = (a: Instance, b: Instance): number => (a.id < b.id ? -1 : 1);

@@ -67,6 +67,12 @@ export class SelfPreservation {
     for (const [id, { instance }] of missing) if (ids.has(id) || addresses.has(addressOf(instance))) missing.delete(id);
   }
 
+  /** Forgets the expired instances for which `isRemoved` is true. */
+  forget(service: string, isRemoved: (instance: Instance) => boolean): void {
+    const missing = this.#services.get(service)?.missing;
+    for (const [id, { instance }] of missing ?? []) if (isRemoved(instance)) missing!.delete(id);
+  }
+
   /**
    * Re-evaluates which instances are preserved, and returns the services that changed. `countListed` returns the number
    * of registered instances of a service, or of all services if called without a name.

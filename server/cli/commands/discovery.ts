@@ -1,7 +1,10 @@
 // `discovery`: serves the service registry over DNS and HTTP (server/discovery).
 
+import type { CheckerSettings } from "../../discovery/checker-runner.ts";
 import type { DnsOptions, HttpOptions } from "../../discovery/discovery-server.ts";
-import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
+import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
+import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
+import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
 import type { Command } from "../client/command.ts";
@@ -34,6 +37,11 @@ export const commands: readonly Command[] = [
       flag.string("key-file", "Private key file for --cert-file"),
       flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
       flag.duration("ttl", "TTL of DNS records", "5s"),
+      flag.integer(
+        "max-udp-payload-bytes",
+        "Maximum size of a DNS response over UDP; for HAProxy, set it to accepted_payload_size",
+        "1232",
+      ),
       flag.list("upstream", "Comma-separated DNS servers to forward other queries to"),
       flag.string("skydns-prefix", "Key prefix of SkyDNS (CoreDNS) records; empty to disable", "/skydns"),
       flag.list("skydns-domain", "Comma-separated domains that are served only from SkyDNS records"),
@@ -49,6 +57,25 @@ export const commands: readonly Command[] = [
         "Fraction of lost instances, per service or overall, that triggers self-preservation",
         "0.5",
       ),
+      flag.list(
+        "check-allow",
+        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker",
+      ),
+      flag.integer("check-max-concurrency", "Maximum number of concurrent probes", "64"),
+      flag.duration("check-min-interval", "Minimum interval between the probes of one check", "1s"),
+      flag.boolean("consul-register", "Let Consul clients register services; requires --check-allow"),
+      flag.string(
+        "consul-id-scope",
+        "Where Consul service IDs are unique: address (of the caller), or global for callers behind a proxy",
+        "address",
+      ),
+      flag.integer("consul-max-registrations", "Maximum number of instances registered by Consul clients", "10000"),
+      flag.duration(
+        "consul-deregister-after",
+        "Default time after which a critical Consul registration is removed; 0s to disable",
+        "72h",
+      ),
+      flag.list("consul-kv-prefix", "Comma-separated key prefixes that Consul clients may read, or * for all keys"),
     ],
     run,
   },
@@ -59,8 +86,14 @@ async function run(context: CommandContext): Promise<void> {
   const { flags, io } = context;
   const dns = readDns(flags);
   const http = readHttp(flags);
-  if (dns === undefined && http === undefined) {
-    throw badArguments("at least one of --dns-addr and --http-addr must be set");
+  const checker = await readChecker(flags);
+  if (dns === undefined && http === undefined && checker === undefined) {
+    throw badArguments("at least one of --dns-addr, --http-addr and --check-allow must be set");
+  }
+  const registration = readRegistration(flags);
+  const kvPrefixes = flags.list("consul-kv-prefix").map((prefix) => (prefix === "*" ? "" : prefix));
+  if (http === undefined && (registration !== undefined || kvPrefixes.length > 0)) {
+    throw badArguments("--consul-register and --consul-kv-prefix require --http-addr");
   }
   const threshold = flags.string("self-preservation-threshold");
   const share = Number(threshold);
@@ -69,18 +102,24 @@ async function run(context: CommandContext): Promise<void> {
   }
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(flags, io);
+  // The clients of Consul callers share the connection settings, but never this process's identity.
+  const { credentials: _credentials, token: _token, ...shared } = options;
   const { DiscoveryServer } = await import("../../discovery/discovery-server.ts");
   const { PrometheusMetrics } = await import("../../services/metrics.ts");
   await runService(context, async (logger) => {
     // The server may start before the cluster, and keeps working if the cluster is restored or replaced.
-    const client = await connectTo(endpoints, flags, { ...options, lazy: true, onStoreReplaced: "follow" });
+    const connect = (identity: CallerOptions) =>
+      connectTo(endpoints, flags, { ...shared, ...identity, lazy: true, onStoreReplaced: "follow" });
+    const client = await connect(options);
+    const consul = { connect, hasCertificate: flags.string("cert") !== "", registration, kvPrefixes };
     const server = await DiscoveryServer.start({
       client,
       prefix: flags.string("prefix"),
       losses: { share, keepMs: flags.durationMs("self-preservation-period") },
       datacenter: flags.string("datacenter"),
       dns,
-      http,
+      http: http && { ...http, consul },
+      checker,
       metrics: new PrometheusMetrics({ described: discoveryDescriptions }),
       clock: systemClock,
       logger,
@@ -101,6 +140,43 @@ async function run(context: CommandContext): Promise<void> {
   });
 }
 
+async function readChecker(flags: FlagValues): Promise<CheckerSettings | undefined> {
+  if (flags.list("check-allow").length === 0) return undefined;
+  const allow = flags.list("check-allow").filter((rule) => rule !== "none");
+  const { ProbeAllowList } = await import("../../../recipes/index.ts");
+  try {
+    new ProbeAllowList(allow);
+  } catch (error) {
+    throw badArguments(`invalid --check-allow: ${(error as Error).message}`);
+  }
+  const minIntervalMs = flags.durationMs("check-min-interval");
+  if (minIntervalMs <= 0) throw badArguments("invalid --check-min-interval: expected a positive duration");
+  return { allow, maxConcurrency: readCount(flags, "check-max-concurrency"), minIntervalMs };
+}
+
+function readRegistration(flags: FlagValues): RegistrationOptions | undefined {
+  if (!flags.boolean("consul-register")) return undefined;
+  // Without a checker, an instance with Spring's default HTTP check would never become healthy.
+  if (flags.list("check-allow").length === 0) {
+    throw badArguments(
+      "--consul-register requires --check-allow: list what health checks may probe, such as 10.0.0.0/8:8080, " +
+        "or set it to none if all clients send heartbeats",
+    );
+  }
+  const idScope = flags.string("consul-id-scope");
+  if (idScope !== "address" && idScope !== "global") {
+    throw badArguments(`invalid --consul-id-scope: expected address or global, got "${idScope}"`);
+  }
+  const maxRegistrations = readCount(flags, "consul-max-registrations");
+  return { idScope, maxRegistrations, deregisterAfterMs: flags.durationMs("consul-deregister-after") };
+}
+
+function readCount(flags: FlagValues, name: string): number {
+  const count = Number(flags.integer(name));
+  if (count < 1) throw badArguments(`invalid --${name}: expected at least 1, got ${count}`);
+  return count;
+}
+
 function readHttp(flags: FlagValues): HttpOptions | undefined {
   if (flags.string("http-addr") === "") return undefined;
   return { address: parseHostPort(flags.string("http-addr"), "--http-addr"), tls: readListenerTls(flags) };
@@ -112,11 +188,16 @@ function readDns(flags: FlagValues): DnsOptions | undefined {
   if (!isDomainName(domain)) {
     throw badArguments(`invalid --domain: expected a domain name such as quorate, got "${domain}"`);
   }
+  const maxUdpPayloadBytes = Number(flags.integer("max-udp-payload-bytes"));
+  if (!isUdpPayloadSize(maxUdpPayloadBytes)) {
+    throw badArguments(`invalid --max-udp-payload-bytes: expected 512 to 65507, got ${maxUdpPayloadBytes}`);
+  }
   const prefix = flags.string("skydns-prefix").replace(/\/$/, "");
   return {
     address: parseHostPort(flags.string("dns-addr"), "--dns-addr"),
     domain,
     ttlSeconds: Math.min(ttlSecondsMax, Math.round(flags.durationMs("ttl") / 1000)),
+    maxUdpPayloadBytes,
     skydns: prefix === "" ? undefined : { prefix, domains: flags.list("skydns-domain") },
     upstream: flags.list("upstream").map((server) => parseHostPort(server, "--upstream", dnsPort)),
   };

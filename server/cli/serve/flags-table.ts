@@ -461,6 +461,25 @@ export const flagGroups: readonly FlagGroup[] = [
         "Address on which to serve the Consul API and Prometheus service discovery, such as 127.0.0.1:8500.",
       ),
       used("registry-domain", "string", "quorate", "DNS domain of registered services."),
+      used("registry-max-udp-payload-bytes", "integer", "1232", "Maximum size of a DNS response over UDP."),
+      used(
+        "registry-check-allow",
+        "string",
+        "",
+        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker.",
+      ),
+      used(
+        "registry-consul-register",
+        "boolean",
+        "false",
+        "Let Consul clients register services. Requires --registry-http-addr and --registry-check-allow.",
+      ),
+      used(
+        "registry-consul-kv-prefix",
+        "string",
+        "",
+        "Comma-separated key prefixes that Consul clients may read, or * for all keys. Requires --registry-http-addr.",
+      ),
     ],
   },
   {

@@ -68,7 +68,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   const discovery = resolveDiscovery(merged.table, problems);
   const member = resolveMember(merged.table, environment, problems, warnings);
   const log = resolveLog(merged.table, problems);
-  problems.push(...checkSidecars(merged.table));
+  problems.push(...(await checkSidecars(merged.table)));
   if (problems.length > 0) return { kind: "problems", problems };
   return {
     kind: "config",

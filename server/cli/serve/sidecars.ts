@@ -5,7 +5,7 @@ import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
-import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
+import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -25,22 +25,66 @@ const checks = [
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
   { name: "registry-domain", example: "quorate", ...domain },
+  {
+    name: "registry-max-udp-payload-bytes",
+    example: "8192",
+    expected: "512 to 65507",
+    isGood: (text: string) => isUdpPayloadSize(Number(text)),
+  },
 ] as const;
+const allowList = {
+  name: "registry-check-allow",
+  example: "10.0.0.0/8:8080",
+  expected: "comma-separated NETWORK:PORTS, or none",
+};
 
 /**
  * Validates the sidecar flags up front. Otherwise the sidecar would crash-loop with an error about a flag the user
  * never set.
  */
-export function checkSidecars(table: SettingsTable): readonly Problem[] {
-  return checks.flatMap(({ name, example, expected, isGood }) => {
+export async function checkSidecars(table: SettingsTable): Promise<readonly Problem[]> {
+  const isAllowListValid = await isAllowList(table.string(allowList.name));
+  const all = [...checks, { ...allowList, isGood: () => isAllowListValid }];
+  const invalid = all.flatMap(({ name, example, expected, isGood }) => {
     const setting = table.setting(name);
     if (setting === undefined || isGood(setting.text)) return [];
     return [{ label: setting.label, found: `"${setting.text}"`, expected, type: typedAs(setting.label, example) }];
   });
+  const registers = table.boolean("registry-consul-register");
+  const required = [
+    ...(registers || table.string("registry-consul-kv-prefix") !== "" ? ["registry-http-addr"] : []),
+    ...(registers ? ["registry-check-allow"] : []),
+  ];
+  const missing = all
+    .filter(({ name }) => required.includes(name) && table.string(name) === "")
+    .map(({ name, example, expected }) => ({
+      label: `--${name}`,
+      found: "not set, but a --registry-consul flag requires it",
+      expected,
+      type: typedAs(`--${name}`, example),
+    }));
+  return [...invalid, ...missing];
+}
+
+async function isAllowList(text: string): Promise<boolean> {
+  if (text === "") return true;
+  // Imported lazily, because the recipes depend on the SDK.
+  const { ProbeAllowList } = await import("../../../recipes/index.ts");
+  try {
+    new ProbeAllowList(text.split(",").filter((rule) => rule !== "" && rule !== "none"));
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
+  // Unset flags are omitted, so that the sidecar's own environment variables apply.
+  const forwarded = ["max-udp-payload-bytes", "check-allow", "consul-register", "consul-kv-prefix"].flatMap((name) => {
+    const setting = table.setting(`registry-${name}`);
+    return setting === undefined ? [] : [`--${name}=${setting.text}`];
+  });
   const mayWrite = table.boolean("console-write");
   const console: Sidecar = {
     name: "console",
@@ -48,11 +92,11 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   };
   const discovery: Sidecar = {
     name: "discovery",
-    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`],
+    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`, ...forwarded],
   };
   return [
     ...(table.boolean("console") || mayWrite ? [console] : []),
-    ...(dns !== "" || http !== "" ? [discovery] : []),
+    ...(dns !== "" || http !== "" || table.string("registry-check-allow") !== "" ? [discovery] : []),
   ];
 }
 

@@ -8,9 +8,6 @@ export const responseCodes = { ok: 0, malformed: 1, failed: 2, unknownName: 3, u
 /** BADVERS (RFC 6891). The upper bits of this extended RCODE are stored in the OPT record. */
 const badVersion = 16;
 
-/** The UDP payload size advertised in our EDNS OPT record. */
-const udpBytesMax = 1_232;
-
 const flag = { response: 0x8000, authoritative: 0x0400, truncated: 0x0200, wanted: 0x0100, available: 0x0080 } as const;
 const headerBytes = 12;
 const optBytes = 11;
@@ -29,6 +26,10 @@ export interface Query {
   readonly questionEnd: number;
   /** Maximum response size that the client accepts. */
   readonly bytesMax: number;
+  /** The server's limit, which the response advertises in its OPT record. */
+  readonly maxUdpPayloadBytes: number;
+  /** Whether the client accepts more than the server's limit. */
+  readonly isLimitedByServer: boolean;
   /** Whether the query uses EDNS, in which case the response needs an OPT record. */
   readonly hasExtensions: boolean;
   readonly isVersionKnown: boolean;
@@ -64,7 +65,12 @@ function keptBodyOf(record: DnsRecord): Buffer {
 export const bytesOf = (records: readonly DnsRecord[]): number =>
   records.reduce((sum, record) => sum + keptBodyOf(record).length, 0);
 
-/** Encodes the response to `query`, with the records rotated so that they start at index `first`. */
+export const isTruncated = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.truncated) !== 0;
+
+/**
+ * Encodes the response to `query`, with the records rotated so that they start at index `first`. SRV records that do
+ * not all fit are not rotated: HAProxy never retries over TCP, and would add and remove servers with every response.
+ */
 export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer {
   const { bytes, questionEnd, hasExtensions } = query;
   const code = query.isVersionKnown ? parts.code : badVersion;
@@ -88,15 +94,18 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   }
   // Additional records are optional, so omitting them does not set the TC flag.
   let additionals = 0;
+  let isComplete = answers === records.length;
   for (const { at, addresses, ttlSeconds } of targets) {
     if (at > pointerMax) break;
     for (const address of addresses) {
       const type = address.includes(":") ? "AAAA" : "A";
       if (writer.add(at, bodyOf({ type, ttlSeconds, data: address }))) additionals += 1;
+      else isComplete = false;
     }
   }
+  if (!isComplete && first !== 0 && records[0]?.type === "SRV") return writePacket(query, parts);
   if (hasExtensions) {
-    writer.addExtensions(code >> 4);
+    writer.addExtensions(code >> 4, query.maxUdpPayloadBytes);
     additionals += 1;
   }
   const asked = bytes.readUInt16BE(2);
@@ -153,11 +162,11 @@ class Writer {
     return true;
   }
 
-  addExtensions(upperCode: number): void {
+  addExtensions(upperCode: number, maxUdpPayloadBytes: number): void {
     this.#grow(this.position + optBytes);
     this.#buffer.fill(0, this.position, this.position + optBytes);
     this.#buffer.writeUInt16BE(41, this.position + 1);
-    this.#buffer.writeUInt16BE(udpBytesMax, this.position + 3);
+    this.#buffer.writeUInt16BE(maxUdpPayloadBytes, this.position + 3);
     this.#buffer.writeUInt8(upperCode, this.position + 5);
     this.position += optBytes;
   }

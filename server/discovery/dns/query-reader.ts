@@ -6,8 +6,6 @@ import type { Question } from "./records.ts";
 const headerBytes = 12;
 /** The UDP size limit without EDNS (RFC 1035). */
 const plainBytesMax = 512;
-/** Larger datagrams risk IP fragmentation, and fragments are often dropped. */
-const udpBytesMax = 1_232;
 export const tcpBytesMax = 65_535;
 
 export type ReadQuery =
@@ -19,7 +17,7 @@ export type ReadQuery =
 /** A valid query has at most an OPT record and a signature in its additional section. */
 const additionalsMax = 3;
 
-export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
+export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: number): ReadQuery {
   if (bytes.length < headerBytes) return { kind: "ignored" };
   const flags = bytes.readUInt16BE(2);
   if ((flags & 0x8000) !== 0) return { kind: "ignored" };
@@ -27,6 +25,8 @@ export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
     bytes,
     questionEnd: headerBytes,
     bytesMax: isTcp ? tcpBytesMax : plainBytesMax,
+    maxUdpPayloadBytes,
+    isLimitedByServer: false,
     hasExtensions: false,
     isVersionKnown: true,
   };
@@ -40,10 +40,13 @@ export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
     const { questions, additionals = [] } = decode(bytes);
     const { name, type, class: kind } = questions![0]!;
     const extensions = additionals.find((record) => record.type === "OPT");
+    const acceptedBytes = Math.max(plainBytesMax, extensions?.udpPayloadSize ?? 0);
     const query: Query = {
       bytes,
       questionEnd,
-      bytesMax: isTcp ? tcpBytesMax : Math.min(udpBytesMax, Math.max(plainBytesMax, extensions?.udpPayloadSize ?? 0)),
+      bytesMax: isTcp ? tcpBytesMax : Math.min(maxUdpPayloadBytes, acceptedBytes),
+      maxUdpPayloadBytes,
+      isLimitedByServer: !isTcp && acceptedBytes > maxUdpPayloadBytes,
       hasExtensions: extensions !== undefined,
       isVersionKnown: (extensions?.ednsVersion ?? 0) === 0,
     };

@@ -119,3 +119,6 @@ export function below(labels: readonly string[], zone: readonly string[]): reado
   const at = labels.length - zone.length;
   return at >= 0 && zone.every((label, index) => labels[at + index] === label) ? labels.slice(0, at) : undefined;
 }
+
+/** Every client accepts 512 bytes (RFC 1035), and an IPv4 datagram holds at most 65,507. */
+export const isUdpPayloadSize = (bytes: number): boolean => bytes >= 512 && bytes <= 65_507;

@@ -1,7 +1,8 @@
 // Maps a query packet to its response. Most queries are identical except for their ID, so encoded responses are cached,
 // one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
-import { bytesOf, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { bytesOf, isTruncated, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
 import { readQuery } from "./query-reader.ts";
 import { type DnsRecord, isWritable, type Question, type Zone, type ZoneResult } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
@@ -13,7 +14,13 @@ export interface ResponderOptions {
   readonly upstream: Upstream | undefined;
   /** TTL of addresses that were resolved upstream. */
   readonly ttlSeconds: number;
+  /** Maximum size of a UDP response to a client that accepts as much. Default: 1,232. */
+  readonly maxUdpPayloadBytes?: number | undefined;
+  readonly logger?: Logger;
 }
+
+/** Larger datagrams risk IP fragmentation, and fragments are often dropped. */
+const defaultMaxUdpPayloadBytes = 1_232;
 
 /**
  * Size limit of the cache. Many resolvers randomize each query, so most entries are never reused, and one TCP response
@@ -50,6 +57,7 @@ export class Responder {
   readonly #kept = new Map<string, Kept>();
   #keptBytes = 0;
   #spread = 0;
+  #hasWarnedOfTruncation = false;
 
   constructor(options: ResponderOptions) {
     this.#options = options;
@@ -66,7 +74,7 @@ export class Responder {
       kept.next = (kept.next + 1) % kept.turnCount;
       return numbered(ready, packet);
     }
-    const read = readQuery(packet, isTcp);
+    const read = readQuery(packet, isTcp, this.#options.maxUdpPayloadBytes ?? defaultMaxUdpPayloadBytes);
     if (read.kind === "ignored") return undefined;
     const { query } = read;
     if (read.kind !== "question") return this.#refuse(query, read.kind);
@@ -90,12 +98,21 @@ export class Responder {
   /** Encodes and caches the next rotation. */
   #writeTurn(kept: Kept, query: Query, parts: PacketParts): Buffer {
     const written = writePacket(query, parts, kept.first + kept.next);
+    if (query.isLimitedByServer && isTruncated(written)) this.#warnOfTruncation(query, parts);
     // Copy, so that the cache does not retain the writer's spare capacity.
     kept.turns.push(Buffer.from(written));
     kept.next = (kept.next + 1) % kept.turnCount;
     if (kept.next === 0) kept.parts = undefined;
     this.#countBytes(written.length + objectBytes);
     return written;
+  }
+
+  /** Logs only once, because most clients retry over TCP and are not affected. */
+  #warnOfTruncation({ maxUdpPayloadBytes }: Query, { records }: PacketParts): void {
+    if (this.#hasWarnedOfTruncation) return;
+    this.#hasWarnedOfTruncation = true;
+    const message = "truncated a UDP response; for clients that never use TCP, raise --max-udp-payload-bytes";
+    this.#options.logger?.log("warn", message, { records: records.length, limit: maxUdpPayloadBytes });
   }
 
   #keep(key: string, { version }: ZoneResult, { records }: PacketParts): Kept {

@@ -9,6 +9,7 @@
 import { isIP, isIPv6 } from "node:net";
 import type { Instance } from "../instance.ts";
 import { fieldsOf } from "../instance.ts";
+import { integerWeights } from "../integer-weights.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { addressToHex, canonical, hexToAddress } from "./address-names.ts";
 import {
@@ -44,9 +45,8 @@ interface Selected {
 }
 
 const srvPriority = 1;
-/** Instance weights can be fractional, whereas SRV weights are integers. */
-const weightScale = 100;
-const weightMax = 65_535;
+/** HAProxy divides SRV weights by 256 and rounds up, so smaller differences would be lost. */
+const srvWeightUnit = 256;
 const textBytesMax = 255;
 /** Limit on the TXT data of one instance, so that other instances fit in the response. */
 const textsBytesMax = 4_096;
@@ -193,10 +193,18 @@ export class ServiceZone implements Zone {
   #recordsOf(instances: readonly Selected[], type: string): readonly DnsRecord[] {
     const { ttlSeconds } = this.#options;
     switch (type) {
-      case "SRV":
-        return instances.flatMap(({ instance, port }) =>
-          port === undefined ? [] : this.#serviceRecord(instance, port),
+      case "SRV": {
+        const weightOf = integerWeights(
+          instances.map(({ instance }) => instance),
+          srvWeightUnit,
         );
+        // A truncated response keeps the first records, so the heaviest instances come first.
+        return instances
+          .toSorted((a, b) => b.instance.weight - a.instance.weight)
+          .flatMap(({ instance, port }) =>
+            port === undefined ? [] : this.#serviceRecord(instance.host, port, weightOf(instance)),
+          );
+      }
       case "TXT":
         return instances.map(({ instance }) => ({ type: "TXT", ttlSeconds, data: textOf(instance) }));
       case "A":
@@ -208,11 +216,10 @@ export class ServiceZone implements Zone {
     }
   }
 
-  #serviceRecord({ host, weight: share }: Instance, port: number): DnsRecord {
+  #serviceRecord(host: string, port: number, weight: number): DnsRecord {
     const { ttlSeconds, domain } = this.#options;
     const isAddress = isIP(host) !== 0;
     const target = isAddress ? `${addressToHex(host)}.addr.${domain}` : host;
-    const weight = Math.min(weightMax, Math.round(share * weightScale));
     const data = { priority: srvPriority, weight, port, target };
     return { type: "SRV", ttlSeconds, data, ...(isAddress ? { addresses: [canonical(host)] } : {}) };
   }

@@ -1,18 +1,18 @@
-// The read-only HTTP server for the Consul API and Prometheus service discovery.
+// The HTTP server for the Consul API and Prometheus service discovery.
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
-import type { AddressInfo, Socket } from "node:net";
+import { type AddressInfo, isIPv6, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
-import { ConsulApi } from "./consul/consul-api.ts";
+import { ConsulApi, type ConsulFeatures } from "./consul/consul-api.ts";
 import { prometheusRoutes } from "./prometheus-targets.ts";
-import { parseTarget } from "./request.ts";
-import { HttpError, type HttpResponse, text } from "./response.ts";
+import { type HttpRequest, parseTarget, readJson } from "./request.ts";
+import { ConnectionAbortError, HttpError, type HttpResponse, text } from "./response.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { findRoute, type Route } from "./route.ts";
 import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
@@ -25,6 +25,8 @@ export interface DiscoveryHttpOptions {
   readonly datacenter: string;
   /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
+  /** Default: only the catalog and health endpoints. */
+  readonly consul?: ConsulFeatures | undefined;
   readonly metrics: MetricsPage;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -64,6 +66,8 @@ export class DiscoveryHttp {
     this.#consul = new ConsulApi({
       view,
       datacenter,
+      features: options.consul,
+      logger,
       recent: this.#recent,
       held: new BlockingQueries({ countMax: heldMax, clock, metrics }),
       clock,
@@ -97,6 +101,7 @@ export class DiscoveryHttp {
       await new Promise<void>((resolve, reject) => server.once("error", reject).listen({ host, port }, resolve));
     } catch (error) {
       http.#unsubscribe();
+      await http.#consul.closeClients();
       throw error;
     }
     // Accept errors, such as EMFILE.
@@ -118,6 +123,7 @@ export class DiscoveryHttp {
     const timer = this.#clock.setTimer(timeoutMs, () => this.#server.closeAllConnections());
     await closed;
     timer.cancel();
+    await this.#consul.closeClients();
   }
 
   /** Unsubscribes from the view and ends all blocking queries. */
@@ -129,30 +135,30 @@ export class DiscoveryHttp {
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const signal = this.#untilGone(request.socket);
     let endpoint = "unknown";
-    let answer: HttpResponse;
+    let result: HttpResponse | undefined;
     try {
-      // Health checkers may send HEAD. Node.js omits the response body automatically.
-      if (request.method !== "GET" && request.method !== "HEAD")
-        throw new HttpError(405, "method not allowed: this API is read-only", { Allow: "GET, HEAD" });
       const { path, query } = parseTarget(request.url ?? "");
-      const found = findRoute(this.#routes, path);
-      if (found === undefined) throw new HttpError(404, "not found; GET / lists the endpoints");
-      endpoint = found.route.path;
-      answer = await found.route.answer({ query, host: request.headers.host, signal }, found.name);
+      const { route, name } = findRoute(this.#routes, request.method ?? "", path);
+      endpoint = route.path;
+      result = await route.handle(toHttpRequest(request, query, signal), name);
     } catch (error) {
-      answer = this.#answerFor(error, request);
+      if (!(error instanceof ConnectionAbortError)) result = this.#errorResponse(error, endpoint);
     }
-    const { status, type, headers, body } = answer;
-    this.#metrics.counter("quorate_discovery_http_requests_total", { endpoint, code: String(status) }).add(1);
+    this.#metrics
+      .counter("quorate_discovery_http_requests_total", { endpoint, code: String(result?.status ?? "aborted") })
+      .add(1);
+    if (result === undefined) return void request.socket.destroy();
     if (signal.aborted) return;
+    const { status, type, headers, body } = result;
     const ending = this.#isClosing ? { Connection: "close" } : {};
-    const length = { "Content-Length": Buffer.byteLength(body) };
-    response.writeHead(status, { "Content-Type": type, ...length, ...headers, ...ending }).end(body);
+    const common = { "Content-Length": Buffer.byteLength(body), "X-Content-Type-Options": "nosniff" };
+    response.writeHead(status, { "Content-Type": type, ...common, ...headers, ...ending }).end(body);
   }
 
-  #answerFor(error: unknown, { url }: IncomingMessage): HttpResponse {
+  #errorResponse(error: unknown, endpoint: string): HttpResponse {
     if (error instanceof HttpError) return { ...text(`${error.message}\n`, error.status), headers: error.headers };
-    this.#logger.log("error", "failed to handle HTTP request", { url, error });
+    // The URL is not logged, because its query can contain a token.
+    this.#logger.log("error", "failed to handle HTTP request", { endpoint, error });
     return text("internal server error; see the server log\n", 500);
   }
 
@@ -166,3 +172,19 @@ export class DiscoveryHttp {
     return gone.signal;
   }
 }
+
+function toHttpRequest(request: IncomingMessage, query: URLSearchParams, signal: AbortSignal): HttpRequest {
+  const { headers, socket } = request;
+  const local = unmapped(socket.localAddress);
+  return {
+    query,
+    headers,
+    signal,
+    remoteAddress: unmapped(socket.remoteAddress),
+    localAddress: `${isIPv6(local) ? `[${local}]` : local}:${socket.localPort}`,
+    readJson: () => readJson(request),
+  };
+}
+
+/** A dual-stack listener reports IPv4 addresses in their IPv6 form. */
+const unmapped = (address = ""): string => address.replace(/^::ffff:(?=\d+\.)/, "");

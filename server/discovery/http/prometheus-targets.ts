@@ -22,7 +22,7 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
     texts.set(instance, text);
     return text;
   };
-  const answer = (path: string, name: string, { query }: HttpRequest): HttpResponse => {
+  const respond = (path: string, name: string, { query }: HttpRequest): HttpResponse => {
     const list = (): string => {
       const instances = (name === "" ? view.names : [name]).flatMap((service) => view.instances(service));
       const groups = instances.filter((one) => hasTags(one, query)).map(textOf);
@@ -33,7 +33,7 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
   };
   return ["/prometheus/targets", "/prometheus/targets/"].map((path) => ({
     path,
-    answer: (request, name) => answer(path, name, request),
+    handle: (request, name) => respond(path, name, request),
   }));
 }
 

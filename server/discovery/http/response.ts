@@ -23,3 +23,13 @@ export class HttpError extends Error {
 
 /** Creates a 503 error for a transient condition. */
 export const unavailable = (message: string): HttpError => new HttpError(503, message, { "Retry-After": "1" });
+
+/** Some clients parse the body only if the content type has no charset parameter. */
+export const json = (body: string | Buffer): HttpResponse => ({ status: 200, type: "application/json", body });
+
+/** Serializes a value, with indentation if the query has `pretty`. */
+export const formatJson = (value: unknown, query: URLSearchParams): string =>
+  `${JSON.stringify(value, undefined, query.has("pretty") ? 4 : undefined)}\n`;
+
+/** Closes the connection without a response. */
+export class ConnectionAbortError extends Error {}

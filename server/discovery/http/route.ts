@@ -1,4 +1,4 @@
-// Routes requests by path.
+// Routes requests by method and path.
 
 import type { HttpRequest } from "./request.ts";
 import { HttpError, type HttpResponse } from "./response.ts";
@@ -6,24 +6,33 @@ import { HttpError, type HttpResponse } from "./response.ts";
 export interface Route {
   /** A path that ends with a slash is a prefix, followed by a name. */
   readonly path: string;
+  /** Default: GET, which includes HEAD. */
+  readonly method?: "PUT" | "any";
   /** `name` is empty for a route that takes none. */
-  readonly answer: (request: HttpRequest, name: string) => HttpResponse | Promise<HttpResponse>;
+  readonly handle: (request: HttpRequest, name: string) => HttpResponse | Promise<HttpResponse>;
 }
 
-export interface Found {
+export interface RouteMatch {
   readonly route: Route;
   readonly name: string;
 }
 
-export function findRoute(routes: readonly Route[], path: string): Found | undefined {
-  const route = routes.find((one) =>
+/** Returns the first matching route. @throws {HttpError} 404 or 405. */
+export function findRoute(routes: readonly Route[], method: string, path: string): RouteMatch {
+  const candidates = routes.filter((one) =>
     one.path.length > 1 && one.path.endsWith("/") ? path.startsWith(one.path) : path === one.path,
   );
-  return route && { route, name: decodedName(path.slice(route.path.length)) };
+  if (candidates.length === 0) throw new HttpError(404, "not found; GET / lists the endpoints");
+  // Health checkers may send HEAD. Node.js omits the response body automatically.
+  const isRead = method === "GET" || method === "HEAD";
+  const route = candidates.find((one) => one.method === "any" || one.method === (isRead ? undefined : method));
+  if (route !== undefined) return { route, name: decodeName(path.slice(route.path.length)) };
+  const allowed = candidates[0]!.method ?? "GET, HEAD";
+  throw new HttpError(405, `method not allowed: use ${allowed}`, { Allow: allowed });
 }
 
-/** Service names may contain slashes, which only some clients percent-encode. */
-function decodedName(escaped: string): string {
+/** Names may contain slashes, which only some clients percent-encode. */
+function decodeName(escaped: string): string {
   try {
     return decodeURIComponent(escaped);
   } catch {

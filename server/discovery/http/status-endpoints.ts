@@ -23,11 +23,11 @@ export interface PagesOptions {
 
 export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readonly Route[] {
   return [
-    { path: "/", answer: (request) => text(contents(view, baseOf(request, url()))) },
-    { path: "/health", answer: () => text("ok\n") },
+    { path: "/", handle: (request) => text(contents(view, baseOf(request, url()))) },
+    { path: "/health", handle: () => text("ok\n") },
     {
       path: "/ready",
-      answer: () => {
+      handle: () => {
         recent.assertReady();
         const staleSeconds = Math.round(view.staleForMs() / 1000);
         return text(staleSeconds === 0 ? "ready\n" : `ready; the cluster has been unavailable for ${staleSeconds} s\n`);
@@ -35,7 +35,7 @@ export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readon
     },
     {
       path: "/metrics",
-      answer: async () => {
+      handle: async () => {
         showView(view, metrics);
         return { status: 200, type: metrics.contentType, body: await metrics.scrape() };
       },
@@ -43,14 +43,14 @@ export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readon
   ];
 }
 
-function baseOf({ host = "" }: HttpRequest, url: string): string {
+function baseOf({ headers: { host = "" } }: HttpRequest, url: string): string {
   return /^[\w.:[\]-]+$/.test(host) ? `${new URL(url).protocol}//${host}` : url;
 }
 
 function contents(view: RegistryView, base: string): string {
   // Users paste the examples into a shell, so a service name must not be able to close the quotes.
   const service = encodeURIComponent(view.names[0] ?? "billing").replaceAll("'", "%27");
-  return `Read-only service discovery API of a Quorate or etcd cluster.
+  return `Service discovery API of a Quorate or etcd cluster.
 
 Prometheus HTTP service discovery (http_sd_configs):
   curl '${base}/prometheus/targets'
@@ -63,6 +63,12 @@ Consul catalog and health API, for Traefik, consul-template and other Consul cli
 
 Blocking query; set index to the X-Consul-Index of the previous response:
   curl -i '${base}/v1/health/service/${service}?index=1&wait=30s'
+
+Consul registration (with --consul-register) and KV reads (with --consul-kv-prefix):
+  curl -X PUT '${base}/v1/agent/service/register' -d '{"Name":"web","Port":8080,"Check":{"TTL":"30s"}}'
+  curl -X PUT '${base}/v1/agent/check/pass/service:web'
+  curl -X PUT '${base}/v1/agent/service/deregister/web'
+  curl -H 'X-Consul-Token: USER:PASSWORD' '${base}/v1/kv/config/?recurse&pretty'
 
 Health, readiness and metrics:
   curl '${base}/health'

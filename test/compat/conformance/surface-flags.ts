@@ -155,4 +155,10 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     "console console-addr console-write registry-dns-addr registry-http-addr registry-domain",
     inFile("e2e/cli/sidecars")("requested sidecars start with the member and exit when it is killed"),
   ],
+  [
+    "registry-check-allow registry-consul-register registry-consul-kv-prefix registry-max-udp-payload-bytes",
+    inFile("server/discovery/consul-auth")(
+      "the sidecar runs checks as its own user, and Consul requests as the caller",
+    ),
+  ],
 ];

@@ -51,6 +51,17 @@ test("requested sidecars start with the member and exit when it is killed", asyn
   }
 });
 
+test("Consul registration requires an HTTP address and a valid allow list", async () => {
+  for (const flags of [[], ["--registry-check-allow=10.0.0.0/8"]]) {
+    const resolved = await resolveConfig(["--registry-consul-register", ...flags], {});
+    assert(resolved.kind === "problems");
+    assert.deepEqual(resolved.problems.map(({ type }) => type).sort(), [
+      "--registry-check-allow=10.0.0.0/8:8080",
+      "--registry-http-addr=127.0.0.1:8500",
+    ]);
+  }
+});
+
 test("an invalid sidecar address or domain prevents startup", async () => {
   const resolved = await resolveConfig(
     ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],

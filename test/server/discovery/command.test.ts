@@ -10,6 +10,11 @@ test("`discovery` rejects invalid flags before it starts", async () => {
       /^Error: failed to read \/nonexistent\/a\.pem: /,
     ],
     [["--domain=a..b"], /^Error: invalid --domain: expected a domain name such as quorate, got "a\.\.b"/],
+    [["--max-udp-payload-bytes=100"], /expected 512 to 65507/],
+    [["--check-allow=10.0.0.0/8"], /invalid --check-allow/],
+    [["--consul-register"], /--consul-register requires --check-allow/],
+    [["--consul-register", "--check-allow=none", "--consul-id-scope=host"], /expected address or global/],
+    [["--consul-kv-prefix=config/", "--http-addr="], /require --http-addr/],
     [["--domain="], /--domain: .* got ""/],
     [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
   ] as const) {

@@ -8,7 +8,7 @@ import { DiscoveryServer } from "../../../server/discovery/discovery-server.ts";
 import { MessageReader, prefixed } from "../../../server/discovery/dns/tcp-messages.ts";
 import type { RegistryView } from "../../../server/discovery/registry-view.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
+import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { discoveryDescriptions } from "../../../server/services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
@@ -21,6 +21,8 @@ export interface TestDns extends AsyncDisposable {
 export interface TestDnsOptions {
   readonly host?: string;
   readonly clock?: Clock;
+  readonly logger?: Logger;
+  readonly maxUdpPayloadBytes?: number;
   readonly upstreamPort?: number;
   readonly skyDomains?: readonly string[];
 }
@@ -36,12 +38,13 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
       address: { host, port: 0 },
       domain: "quorate",
       ttlSeconds: 5,
+      maxUdpPayloadBytes: options.maxUdpPayloadBytes,
       skydns: { prefix: "/skydns", domains: skyDomains },
       upstream: upstreamPort === undefined ? [] : [{ host: "127.0.0.1", port: upstreamPort }],
     },
     metrics: new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions }),
     clock: options.clock ?? systemClock,
-    logger: silentLogger,
+    logger: options.logger ?? silentLogger,
   });
   return { port: server.dnsPort!, view: server.view, [Symbol.asyncDispose]: () => server.close(1_000) };
 }

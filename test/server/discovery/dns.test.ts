@@ -52,7 +52,7 @@ testEachStore("resolves a service by name, tag and port name, with address, SRV 
   assert.deepEqual(await resolver.resolve4("v2.web.shop.service.quorate"), ["10.0.0.7"]);
   await assert.rejects(resolver.resolve4("v3.web.shop.service.quorate"), { code: "ENOTFOUND" });
   await assert.rejects(resolver.resolve6("v2.web.shop.service.quorate"), { code: "ENODATA" });
-  const grpc = { name: "0a000007.addr.quorate", port: 9443, priority: 1, weight: 100 };
+  const grpc = { name: "0a000007.addr.quorate", port: 9443, priority: 1, weight: 256 };
   const found = await resolver.resolveSrv("_grpc._tcp.web.shop.service.quorate");
   assert.deepEqual(
     found.map(({ name, port, priority, weight }) => ({ name, port, priority, weight })),

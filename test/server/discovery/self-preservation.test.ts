@@ -14,6 +14,12 @@ const instance = (service: string, number: number): Instance => ({
   weight: 1,
   metadata: undefined,
   revision: 1n,
+  isPersistent: false,
+  state: "listed",
+  reason: undefined,
+  checks: [],
+  isCheckerMissing: false,
+  consul: undefined,
 });
 
 /** Self-preservation over a registry that the test controls. */

@@ -24,12 +24,18 @@ export function parseIndex(text: string | null): number {
   return Number(text);
 }
 
+/** Parses a duration in Go's syntax, such as `1m30s`. An empty string is 0, and an invalid one `undefined`. */
+export function parseDurationMs(text: string): number | undefined {
+  if (text !== "" && text !== "0" && !duration.test(text)) return undefined;
+  const parts = [...text.matchAll(/([\d.]+)([^\d.]+)/g)];
+  return parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs[unit!]!, 0);
+}
+
 /** Returns the wait time with jitter. `random` is in [0, 1]. */
 export function parseWaitMs(text: string | null, random: number): number {
-  if (text !== null && text !== "" && text !== "0" && !duration.test(text)) {
+  const waitMs = parseDurationMs(text ?? "");
+  if (waitMs === undefined) {
     throw new HttpError(400, 'Invalid wait time: expected a number with its unit, such as "30s" or "5m"');
   }
-  const parts = (text ?? "").matchAll(/([\d.]+)([^\d.]+)/g);
-  const asked = [...parts].reduce((sum, [, count, unit]) => sum + Number(count) * unitMs[unit!]!, 0);
-  return Math.min(asked === 0 ? waitMsDefault : asked, waitMsMax) * (1 + random * jitterShare);
+  return Math.min(waitMs || waitMsDefault, waitMsMax) * (1 + random * jitterShare);
 }

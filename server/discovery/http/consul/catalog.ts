@@ -45,7 +45,7 @@ export class ConsulCatalog {
   constructor(view: RegistryView, onChange: (subjects: ReadonlySet<Subject>) => void) {
     this.#view = view;
     this.#unsubscribe = view.onChange((changed) => onChange(this.#take(changed)));
-    if (view.isReady) this.#take(view.names);
+    if (view.isReady) this.#take(view.allNames);
   }
 
   /** Returns an index that changes whenever the subject does, and rarely otherwise. */
@@ -85,7 +85,7 @@ export class ConsulCatalog {
     const isFirst = this.#servicesIndex === 0;
     for (const name of changed) {
       subjects.add(serviceSubject(name));
-      const now = this.#view.instances(name);
+      const now = this.#view.allInstances(name);
       if (this.#takeTags(name, now)) subjects.add("services");
       const hostsBefore = byHost(this.#instances.get(name) ?? []);
       const hostsNow = byHost(now);

@@ -1,20 +1,35 @@
-// The read-only part of Consul's catalog and health APIs under /v1/.
+// Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
 import type { Clock } from "../../../lib/clock.ts";
+import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";
+import { createSampledLogger } from "../../../lib/sampled-logger.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
-import { HttpError, type HttpResponse } from "../response.ts";
+import { formatJson, HttpError, type HttpResponse, json } from "../response.ts";
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
+import { ConsulAgent, type RegistrationOptions } from "./agent.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";
+import { Callers, type CallersOptions } from "./callers.ts";
 import { ConsulCatalog, type Subject } from "./catalog.ts";
+import { ConsulKv } from "./kv.ts";
 import { type Reading, Readings } from "./readings.ts";
 
+/** The features that act on the cluster as the caller. */
+export interface ConsulFeatures extends Omit<CallersOptions, "clock"> {
+  /** Default: registration is disabled. */
+  readonly registration?: RegistrationOptions | undefined;
+  /** The key prefixes that KV reads may access. An empty list disables them. */
+  readonly kvPrefixes: readonly string[];
+}
+
 export interface ConsulApiOptions {
+  readonly features: ConsulFeatures | undefined;
+  readonly logger: Logger;
   readonly view: RegistryView;
   readonly datacenter: string;
-  readonly held: BlockingQueries<Subject>;
+  readonly held: BlockingQueries<Subject | symbol>;
   readonly recent: ResponseCache;
   readonly clock: Clock;
   readonly random: Random;
@@ -26,20 +41,27 @@ export interface ConsulApiOptions {
  */
 const strangeIndexWaitMs = 5000;
 
+/** A reconnect or an election shorter than this is not reported as the loss of the leader. */
+const leaderGraceMs = 5000;
+
 /** Parameters that do not affect the response body, and are excluded from the cache key. */
-const timing = new Set(["index", "wait", "stale", "consistent", "cached", "near"]);
+const uncachedParameters = new Set(["token", "index", "wait", "stale", "consistent", "cached", "near"]);
 
 export class ConsulApi {
   readonly #view: RegistryView;
   readonly #datacenter: string;
   readonly #clock: Clock;
   readonly #random: Random;
-  readonly #held: BlockingQueries<Subject>;
+  readonly #held: BlockingQueries<Subject | symbol>;
   readonly #catalog: ConsulCatalog;
   readonly #recent: ResponseCache;
+  readonly #callers: Callers | undefined;
+  readonly #agent: ConsulAgent | undefined;
+  readonly #kv: ConsulKv | undefined;
   readonly routes: readonly Route[];
 
-  constructor({ view, datacenter, held, recent, clock, random }: ConsulApiOptions) {
+  constructor(options: ConsulApiOptions) {
+    const { view, datacenter, features, held, recent, clock, random } = options;
     this.#view = view;
     this.#datacenter = datacenter;
     this.#clock = clock;
@@ -48,16 +70,32 @@ export class ConsulApi {
     this.#recent = recent;
     this.#catalog = new ConsulCatalog(view, (subjects) => held.onChanged(subjects));
     const readings = new Readings({ view, catalog: this.#catalog, datacenter, clock });
+    const logger = createSampledLogger(options.logger, clock).child("discovery/consul-api");
+    if (features !== undefined) {
+      const { registration, kvPrefixes: prefixes } = features;
+      this.#callers = new Callers({ ...features, clock });
+      const common = { callers: this.#callers, held, clock, logger };
+      if (registration !== undefined) this.#agent = new ConsulAgent({ ...common, ...registration, view, recent });
+      if (prefixes.length > 0) this.#kv = new ConsulKv({ ...common, prefixes, random });
+    }
+    // Clients test only whether there is a leader, so this server stands for the cluster.
+    const leader = ({ localAddress }: HttpRequest): string =>
+      view.isReady && view.staleForMs() < leaderGraceMs ? localAddress : "";
     this.routes = [
+      { path: "/v1/status/leader", handle: (request) => json(formatJson(leader(request), request.query)) },
+      { path: "/v1/status/peers", handle: ({ localAddress, query }) => json(formatJson([localAddress], query)) },
+      { path: "/v1/kv/", handle: (request, key) => this.#readKv(request, key) },
+      ...unsupportedRoutes,
+      ...(this.#agent?.routes ?? disabledAgentRoutes(logger)),
       this.#constant("/v1/agent/self", { Config: { Datacenter: datacenter, NodeName: "quorate" } }),
       this.#constant("/v1/catalog/datacenters", [datacenter]),
-      this.#reading("/v1/catalog/services", (...asked) => readings.services(...asked)),
-      this.#reading("/v1/catalog/service/", (...asked) => readings.serviceInstances(...asked)),
-      this.#reading("/v1/catalog/nodes", (...asked) => readings.nodes(...asked)),
-      this.#reading("/v1/catalog/node/", (...asked) => readings.node(...asked)),
-      this.#reading("/v1/health/service/", (...asked) => readings.health(...asked)),
-      this.#reading("/v1/health/checks/", (...asked) => readings.checks(...asked)),
-      this.#reading("/v1/health/state/", (...asked) => readings.state(...asked)),
+      this.#reading("/v1/catalog/services", (...args) => readings.services(...args)),
+      this.#reading("/v1/catalog/service/", (...args) => readings.serviceInstances(...args)),
+      this.#reading("/v1/catalog/nodes", (...args) => readings.nodes(...args)),
+      this.#reading("/v1/catalog/node/", (...args) => readings.node(...args)),
+      this.#reading("/v1/health/service/", (...args) => readings.health(...args)),
+      this.#reading("/v1/health/checks/", (...args) => readings.checks(...args)),
+      this.#reading("/v1/health/state/", (...args) => readings.state(...args)),
     ];
   }
 
@@ -65,23 +103,41 @@ export class ConsulApi {
   close(): void {
     this.#held.close();
     this.#catalog.close();
+    this.#agent?.close();
+  }
+
+  /** Closes the callers' clients. Call this after the last request has ended. */
+  async closeClients(): Promise<void> {
+    await this.#callers?.close();
+  }
+
+  #readKv(request: HttpRequest, key: string): Promise<HttpResponse> {
+    if (this.#kv === undefined) {
+      throw new HttpError(403, "KV reads are disabled; start quorate discovery with --consul-kv-prefix");
+    }
+    this.#checkParameters(request.query);
+    return this.#kv.get(request, key);
   }
 
   #constant(path: string, value: unknown): Route {
-    return { path, answer: ({ query }) => json(jsonOf(value, query)) };
+    return { path, handle: ({ query }) => json(formatJson(value, query)) };
   }
 
   #reading(path: string, find: (name: string, query: URLSearchParams) => Reading): Route {
-    const answer = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
+    const handle = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
       const { query } = request;
       if (path.endsWith("/") && name === "") throw new HttpError(400, `Missing name: expected ${path}NAME`);
-      this.#check(query);
+      this.#recent.assertReady();
+      this.#checkParameters(query);
+      if (query.has("consistent") && this.#view.staleForMs() > 0) {
+        throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
+      }
       const reading = find(name, query);
       await this.#untilChanged(reading.subject, request);
       const staleForMs = this.#view.staleForMs();
-      const asked = new URLSearchParams([...query].filter(([parameter]) => !timing.has(parameter)));
+      const parameters = new URLSearchParams([...query].filter(([parameter]) => !uncachedParameters.has(parameter)));
       return {
-        ...json(this.#recent.find(`${path} ${name} ${asked}`, () => jsonOf(reading.read(), query))),
+        ...json(this.#recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
         headers: {
           "X-Consul-Index": String(this.#catalog.indexOf(reading.subject)),
           "X-Consul-KnownLeader": String(staleForMs === 0),
@@ -89,11 +145,10 @@ export class ConsulApi {
         },
       };
     };
-    return { path, answer };
+    return { path, handle };
   }
 
-  #check(query: URLSearchParams): void {
-    this.#recent.assertReady();
+  #checkParameters(query: URLSearchParams): void {
     const datacenter = query.get("dc") ?? "";
     if (datacenter !== "" && datacenter !== this.#datacenter) {
       throw new HttpError(500, `No path to datacenter: only ${this.#datacenter} is served`);
@@ -102,10 +157,8 @@ export class ConsulApi {
       if (!["", "default"].includes(query.get(name) ?? ""))
         throw new HttpError(400, `Invalid ${name}: only "default" is supported`);
     }
-    if (!query.has("consistent")) return;
-    if (query.has("stale")) throw new HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.");
-    if (this.#view.staleForMs() > 0)
-      throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
+    if (query.has("consistent") && query.has("stale"))
+      throw new HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.");
   }
 
   /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
@@ -122,8 +175,31 @@ export class ConsulApi {
   }
 }
 
-/** Some clients parse the body only if the content type has no charset parameter. */
-const json = (body: string | Buffer): HttpResponse => ({ status: 200, type: "application/json", body });
+const rejectAll = (path: string, status: number, message: string): Route => ({
+  path,
+  method: "any",
+  handle: () => {
+    throw new HttpError(status, message, status === 405 ? { Allow: "GET, HEAD" } : {});
+  },
+});
 
-const jsonOf = (value: unknown, query: URLSearchParams): string =>
-  `${JSON.stringify(value, undefined, query.has("pretty") ? 4 : undefined)}\n`;
+/** The rejection is logged, because some clients continue unregistered and log nothing. */
+const disabledAgentRoutes = (logger: Logger): readonly Route[] =>
+  ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/services", "/v1/agent/checks"].map((path) => ({
+    path,
+    method: "any",
+    handle: ({ remoteAddress }) => {
+      const error = "registration is disabled; start quorate discovery with --consul-register";
+      logger.log("warn", "rejected a Consul agent request", { path, remote: remoteAddress, error });
+      throw new HttpError(403, error);
+    },
+  }));
+
+const unsupportedRoutes: readonly Route[] = [
+  rejectAll("/v1/kv/", 405, "KV writes are not supported; use `quorate put` or an etcd client"),
+  rejectAll("/v1/txn", 501, "transactions are not supported; use an etcd client"),
+  rejectAll("/v1/session/", 501, "sessions and locks are not supported; use `quorate lock` or an etcd client"),
+  ...["/v1/catalog/register", "/v1/catalog/deregister", "/v1/agent/check/register", "/v1/agent/check/deregister/"].map(
+    (path) => rejectAll(path, 501, `${path} is not supported; use /v1/agent/service/register with Checks`),
+  ),
+];

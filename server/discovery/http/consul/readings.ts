@@ -2,11 +2,12 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
+import { isEnabled } from "../request.ts";
 import { HttpError } from "../response.ts";
 import { hasTags } from "../selection.ts";
 import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
-import { catalogRecord, checkRecord, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
+import { catalogRecord, checkRecords, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
 
 export interface Reading {
   /** The response changes only when this subject does. */
@@ -40,6 +41,12 @@ const bare: Instance = {
   weight: 1,
   metadata: undefined,
   revision: 0n,
+  isPersistent: false,
+  state: "listed",
+  reason: undefined,
+  checks: [],
+  isCheckerMissing: false,
+  consul: undefined,
 };
 
 const everything: Filter = () => true;
@@ -61,11 +68,11 @@ export class Readings {
     if (!query.has("filter") && !query.has("node-meta")) {
       return { subject: "services", read: () => Object.fromEntries(this.#catalog.services) };
     }
-    const toRecord = (instance: Instance) => catalogRecord(instance, this.#datacenter);
+    const toRecord = (instance: Instance) => catalogRecord(instance, this.#view, this.#datacenter);
     const passes = filterOf(query, toRecord(bare));
     const read = (): object => {
       const tags = new Map<string, Set<string>>();
-      for (const name of this.#view.names) {
+      for (const name of this.#view.allNames) {
         for (const { instance } of this.#instances(name, query)) {
           if (passes(toRecord(instance))) tags.set(name, new Set([...(tags.get(name) ?? []), ...instance.tags]));
         }
@@ -76,31 +83,31 @@ export class Readings {
   }
 
   serviceInstances(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance }) => catalogRecord(instance, this.#datacenter));
+    return this.#ofService(name, query, ({ instance }) => [catalogRecord(instance, this.#view, this.#datacenter)]);
   }
 
   health(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance, keptSince }) =>
-      healthRecord(instance, keptSince, this.#datacenter),
-    );
+    const isPassingOnly = isEnabled(query, "passing");
+    return this.#ofService(name, query, ({ instance, keptSince }) => {
+      const record = healthRecord(instance, keptSince, this.#view, this.#datacenter);
+      return isPassingOnly && record.Checks.some(({ Status }) => Status !== "passing") ? [] : [record];
+    });
   }
 
   checks(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance, keptSince }) => checkRecord(instance, keptSince));
+    return this.#ofService(name, query, ({ instance, keptSince }) => checkRecords(instance, keptSince));
   }
 
   state(state: string, query: URLSearchParams): Reading {
     if (!["any", "passing", "warning", "critical"].includes(state)) {
       throw new HttpError(400, "Invalid state: expected any, passing, warning or critical");
     }
-    const passes = filterOf(query, checkRecord(bare, undefined));
-    // Unhealthy instances deregister, so every listed instance is passing.
-    const names = (): readonly string[] => (state === "any" || state === "passing" ? this.#view.names : []);
+    const passes = filterOf(query, checkRecords(bare, undefined)[0]!);
     const read = (): object =>
-      names()
+      this.#view.allNames
         .flatMap((name) => this.#instances(name, query))
-        .map(({ instance, keptSince }) => checkRecord(instance, keptSince))
-        .filter(passes);
+        .flatMap(({ instance, keptSince }) => checkRecords(instance, keptSince))
+        .filter((check) => (state === "any" || check.Status === state) && passes(check));
     return { subject: "health", read };
   }
 
@@ -115,37 +122,39 @@ export class Readings {
   }
 
   node(name: string, query: URLSearchParams): Reading {
-    const passes = filterOf(query, serviceRecord(bare));
+    const passes = filterOf(query, serviceRecord(bare, this.#view));
     const read = (): unknown => {
       const node = this.#catalog.node(name);
       if (node === undefined) return null;
-      const instances = [...node.services.values()].flat().filter((instance) => passes(serviceRecord(instance)));
+      const instances = [...node.services.values()]
+        .flat()
+        .filter((instance) => passes(serviceRecord(instance, this.#view)));
       return {
         Node: nodeRecord(node, this.#datacenter),
         // Instance IDs are unique only within a service.
         Services: Object.fromEntries(
-          instances.map((instance) => [`${instance.service}/${instance.id}`, serviceRecord(instance)]),
+          instances.map((instance) => [`${instance.service}/${instance.id}`, serviceRecord(instance, this.#view)]),
         ),
       };
     };
     return { subject: nodeSubject(name), read };
   }
 
-  #ofService(name: string, query: URLSearchParams, toRecord: (listed: Listed) => object): Reading {
-    const passes = filterOf(query, toRecord({ instance: bare, keptSince: undefined }));
+  #ofService(name: string, query: URLSearchParams, toRecords: (listed: Listed) => readonly object[]): Reading {
+    const passes = filterOf(query, toRecords({ instance: bare, keptSince: undefined })[0]!);
     const read = (): object =>
       this.#catalog
         .namesLike(name)
         .flatMap((one) => this.#instances(one, query))
-        .map(toRecord)
+        .flatMap(toRecords)
         .filter(passes);
     return { subject: serviceSubject(name), read };
   }
 
   #instances(name: string, query: URLSearchParams): readonly Listed[] {
-    const { instances, kept, keptForMs = 0 } = this.#view.service(name);
+    const { all, kept, keptForMs = 0 } = this.#view.service(name);
     const since = new Date(this.#clock.wallMs() - keptForMs);
-    return instances
+    return all
       .filter((instance) => hasTags(instance, query) && hasNodeMeta(instance.zone, query))
       .map((instance) => ({ instance, keptSince: kept.has(instance) ? since : undefined }));
   }

@@ -1,5 +1,8 @@
 // Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
+import type { CheckStatus } from "../../../../recipes/index.ts";
 import type { Instance } from "../../instance.ts";
+import { integerWeights } from "../../integer-weights.ts";
+import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
 
@@ -31,7 +34,7 @@ export interface CheckRecord {
   readonly Node: string;
   readonly CheckID: string;
   readonly Name: string;
-  readonly Status: "passing";
+  readonly Status: CheckStatus;
   readonly Notes: string;
   readonly Output: string;
   readonly ServiceID: string;
@@ -51,8 +54,17 @@ export interface HealthRecord {
   readonly Checks: readonly CheckRecord[];
 }
 
-/** Consul weights are integers. */
-const weightMax = 65_535;
+/** The conversion of weights for each list of instances. A service gets a new list with every change. */
+const weightConversions = new WeakMap<readonly Instance[], (instance: Instance) => number>();
+
+function weightOf(instance: Instance, view: RegistryView): number {
+  const instances = view.allInstances(instance.service);
+  const convert = weightConversions.get(instances) ?? integerWeights(instances, 1);
+  weightConversions.set(instances, convert);
+  return convert(instance);
+}
+
+const consulIdOf = ({ id, consul }: Instance): string => consul?.id ?? id;
 
 export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
   return {
@@ -65,52 +77,86 @@ export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacent
   };
 }
 
-export function serviceRecord(instance: Instance): ServiceRecord {
-  const { service, id, host, port, ports, tags, weight } = instance;
+export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
+  const { service, host, port, ports, tags } = instance;
   return {
-    ID: id,
+    ID: consulIdOf(instance),
     Service: service,
     Tags: tags,
     Address: host,
     TaggedAddresses: Object.fromEntries([...ports].map(([name, Port]) => [name, { Address: host, Port }])),
     Meta: Object.fromEntries(textsOfMetadata(instance)),
     Port: port ?? 0,
-    Weights: { Passing: weight === 0 ? 0 : Math.min(weightMax, Math.max(1, Math.round(weight))), Warning: 1 },
+    Weights: { Passing: weightOf(instance, view), Warning: 1 },
   };
 }
 
-/** Builds an instance's check, which is always passing. `keptSince` is set during self-preservation. */
-export function checkRecord({ service, id, host, tags, revision }: Instance, keptSince: Date | undefined): CheckRecord {
-  return {
+/**
+ * Builds an instance's checks, of which at least one is critical unless the instance receives traffic. `keptSince` is
+ * set during self-preservation.
+ */
+export function checkRecords(instance: Instance, keptSince: Date | undefined): readonly CheckRecord[] {
+  const { service, host, tags, revision, state, reason, checks, isCheckerMissing } = instance;
+  const id = consulIdOf(instance);
+  const lease: CheckRecord = {
     Node: host,
     CheckID: `service:${id}`,
-    Name: "Registry lease",
-    Status: "passing",
+    Name: "Registration",
+    Status: state === "unhealthy" ? "critical" : "passing",
     Notes: "",
-    Output:
-      keptSince === undefined
-        ? "The instance is registered."
-        : `The lease expired during a suspected outage; preserved since ${keptSince.toISOString()}.`,
+    Output: (state === "unhealthy" ? reason : undefined) ?? "The instance is registered.",
     ServiceID: id,
     ServiceName: service,
     ServiceTags: tags,
     Type: "ttl",
     ModifyIndex: Number(revision),
   };
+  const records = checks.map(
+    (check): CheckRecord => ({
+      ...lease,
+      // Consul's check IDs are unique per node, whereas the registry's are unique per instance.
+      CheckID: instance.consul === undefined ? `service:${id}:${check.id}` : check.id,
+      Name: check.name ?? `Service '${service}' check`,
+      Status: check.status,
+      Notes: isCheckerMissing && check.type !== "ttl" ? "No checker is running; see --check-allow." : "",
+      Output: check.output,
+      Type: check.type === "self" ? "ttl" : check.type,
+    }),
+  );
+  const isExplained = state !== "unhealthy" || records.some(({ Status }) => Status === "critical");
+  if (records.length === 0) records.push(lease);
+  else if (!isExplained) records.push({ ...lease, CheckID: `_registration:${id}` });
+  if (state === "drained" || state === "leaving") {
+    const Notes = reason ?? "The instance is drained.";
+    const maintenance = {
+      CheckID: `_service_maintenance:${id}`,
+      Name: "Service Maintenance Mode",
+      Type: "maintenance",
+    };
+    records.push({ ...lease, ...maintenance, Status: "critical", Notes, Output: Notes });
+  }
+  if (keptSince === undefined) return records;
+  const Output = `The lease expired during a suspected outage; preserved since ${keptSince.toISOString()}.`;
+  return records.map((record) => ({ ...record, Output }));
 }
 
-export function healthRecord(instance: Instance, keptSince: Date | undefined, datacenter: string): HealthRecord {
+export function healthRecord(
+  instance: Instance,
+  keptSince: Date | undefined,
+  view: RegistryView,
+  datacenter: string,
+): HealthRecord {
   return {
     Node: nodeRecord({ name: instance.host, zone: instance.zone }, datacenter),
-    Service: serviceRecord(instance),
-    Checks: [checkRecord(instance, keptSince)],
+    Service: serviceRecord(instance, view),
+    Checks: checkRecords(instance, keptSince),
   };
 }
 
 /** Builds the flattened node and service record of `/v1/catalog/service/`. */
-export function catalogRecord(instance: Instance, datacenter: string) {
+export function catalogRecord(instance: Instance, view: RegistryView, datacenter: string) {
   const { Meta, ...node } = nodeRecord({ name: instance.host, zone: instance.zone }, datacenter);
-  const service = serviceRecord(instance);
+  const service = serviceRecord(instance, view);
   return {
     ...node,
     NodeMeta: Meta,

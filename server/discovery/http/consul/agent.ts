@@ -1,0 +1,263 @@
+// Consul's agent endpoints: registration, heartbeats and maintenance mode. A registration is a persistent instance, so
+// it outlives its TTL, and any discovery server can take its next heartbeat.
+import { createHash } from "node:crypto";
+import { isIPv6 } from "node:net";
+import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../recipes/index.ts";
+import { ClientError } from "../../../../sdk/index.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import type { Logger } from "../../../lib/logger.ts";
+import type { Instance } from "../../instance.ts";
+import type { RegistryView } from "../../registry-view.ts";
+import type { BlockingQueries } from "../blocking-queries.ts";
+import { type HttpRequest, isEnabled } from "../request.ts";
+import { formatJson, HttpError, type HttpResponse, json, text, unavailable } from "../response.ts";
+import type { ResponseCache } from "../response-cache.ts";
+import type { Route } from "../route.ts";
+import { type Callers, isDenied } from "./callers.ts";
+import { checkRecords, serviceRecord } from "./records.ts";
+import { RegistrationIndex } from "./registration-index.ts";
+import { Fields, parseServiceDefinition, parseStatus, type ServiceDefinition } from "./service-definition.ts";
+
+export interface RegistrationOptions {
+  /**
+   * Where a service ID is unique. Consul has one agent per host, so clients assume `address`: the caller's IP address.
+   * `global` is for callers behind a proxy or NAT.
+   */
+  readonly idScope: "address" | "global";
+  /** Maximum number of instances registered through the Consul API. */
+  readonly maxRegistrations: number;
+  /** The default of `DeregisterCriticalServiceAfter`. 0 means never. */
+  readonly deregisterAfterMs: number;
+}
+
+export interface ConsulAgentOptions extends RegistrationOptions {
+  readonly view: RegistryView;
+  readonly recent: ResponseCache;
+  readonly callers: Callers;
+  readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** Covers a leader election. Clients do not retry a failed registration. */
+const writeTimeoutMs = 10_000;
+/** How long a request waits until the view shows its own write. */
+const ownWriteWaitMs = 5_000;
+/** How long a request waits for an unknown ID, which may just have been registered through another server. */
+const unknownIdWaitMs = 500;
+
+export class ConsulAgent {
+  readonly #options: ConsulAgentOptions;
+  readonly #index: RegistrationIndex;
+  readonly #indexChanged = Symbol();
+  /** New registrations that are in flight, which count toward the limit. */
+  #pendingRegistrations = 0;
+  readonly routes: readonly Route[];
+
+  constructor(options: ConsulAgentOptions) {
+    this.#options = options;
+    this.#index = new RegistrationIndex(options.view, () => options.held.onChanged([this.#indexChanged]));
+    const heartbeat = (verb: string, status: CheckStatus): Route =>
+      this.#write(`/v1/agent/check/${verb}/`, (request, id) =>
+        this.#heartbeat(request, id, status, request.query.get("note") ?? ""),
+      );
+    this.routes = [
+      this.#write("/v1/agent/service/register", (request) => this.#register(request)),
+      this.#write("/v1/agent/service/deregister/", (request, id) => this.#deregister(request, id)),
+      this.#write("/v1/agent/service/maintenance/", (request, id) => this.#setMaintenance(request, id)),
+      heartbeat("pass", "passing"),
+      heartbeat("warn", "warning"),
+      heartbeat("fail", "critical"),
+      this.#write("/v1/agent/check/update/", async (request, id) => {
+        const fields = new Fields(await request.readJson(), "the check update");
+        await this.#heartbeat(request, id, parseStatus(fields.string("Status")), fields.string("Output"));
+      }),
+      this.#list("/v1/agent/services", (instance) => [[instance.consul!.id, serviceRecord(instance, options.view)]]),
+      this.#list("/v1/agent/checks", (instance) => checkRecords(instance, undefined).map((one) => [one.CheckID, one])),
+    ];
+  }
+
+  close(): void {
+    this.#index.close();
+  }
+
+  async #register(request: HttpRequest): Promise<void> {
+    const { view, idScope, maxRegistrations, deregisterAfterMs } = this.#options;
+    const definition = parseServiceDefinition(await request.readJson(), deregisterAfterMs);
+    const { id, name, host } = definition;
+    if (!name.startsWith(view.prefix)) {
+      throw new HttpError(403, `Permission denied: only services with the prefix "${view.prefix}" are served`);
+    }
+    if (host === "" && idScope === "global") throw new HttpError(400, "Missing Address: the caller's is unknown");
+    const scope = this.#scopeOf(request);
+    await this.#asCaller(request, async (instances) => {
+      const previous = this.#index.byId(scope, id);
+      const added = previous.some(({ service }) => service === name) ? 0 : 1;
+      if (added > 0 && this.#index.size + this.#pendingRegistrations >= maxRegistrations) {
+        throw new HttpError(429, `too many registrations (limit ${maxRegistrations}); see --consul-max-registrations`);
+      }
+      this.#pendingRegistrations += added;
+      try {
+        const version = await this.#store(instances, definition, request);
+        await this.#waitFor(request, ownWriteWaitMs, () =>
+          this.#index.byId(scope, id).some((one) => one.service === name && one.consul!.version === version),
+        );
+      } finally {
+        this.#pendingRegistrations -= added;
+      }
+      // The ID now belongs to the new name. An instance that the caller cannot remove is another user's.
+      for (const old of previous.filter(({ service }) => service !== name)) {
+        await instances.remove(refOf(old), { timeout: writeTimeoutMs }).catch((error: unknown) => {
+          if (!isDenied(error)) throw error;
+        });
+      }
+    });
+  }
+
+  /** Returns the version of the stored definition. */
+  async #store(instances: PersistentInstances, definition: ServiceDefinition, request: HttpRequest): Promise<string> {
+    const { id, name, port, tags, meta, weight } = definition;
+    const scope = this.#scopeOf(request);
+    const host = definition.host || request.remoteAddress;
+    const address = `${isIPv6(host) ? `[${host}]` : host}${port === undefined ? "" : `:${port}`}`;
+    const ref = { service: name, id: `${encodeURIComponent(id)}@${scope}` };
+    const wait = { timeout: writeTimeoutMs };
+    const stored = await instances.get(ref, wait);
+    if (stored !== undefined && stored.address !== address) {
+      const message = "a Consul registration changed its address; instances behind a proxy or NAT need unique IDs";
+      this.#options.logger.log("warn", message, { ...ref, from: stored.address, to: address });
+    }
+    const replacesChecks = isEnabled(request.query, "replace-existing-checks");
+    const ids = new Set(definition.checks.map((check) => check.id));
+    const kept = replacesChecks ? [] : (stored?.checks ?? []).filter((check) => !ids.has(check.id));
+    const version = createHash("sha256")
+      .update(JSON.stringify([definition, replacesChecks]))
+      .digest("hex")
+      .slice(0, 12);
+    await instances.add({
+      ...ref,
+      ...wait,
+      address,
+      metadata: tags.length === 0 ? meta : { ...meta, tags },
+      ...(meta["zone"] ? { zone: meta["zone"] } : {}),
+      ...(weight === undefined ? {} : { weight }),
+      checks: [...kept, ...definition.checks],
+      annotations: { consulId: id, consulScope: scope, consulVersion: version },
+    });
+    if (replacesChecks && stored !== undefined) await instances.update(ref, { drained: false }, wait);
+    return version;
+  }
+
+  async #deregister(request: HttpRequest, id: string): Promise<void> {
+    const find = () => this.#index.byId(this.#scopeOf(request), id);
+    const removed = await this.#applyToAll(request, `service ID "${id}"`, find, (instances, ref) =>
+      instances.remove(ref, { timeout: writeTimeoutMs }),
+    );
+    await this.#waitFor(request, ownWriteWaitMs, () => !find().some(({ service }) => removed.has(service)));
+  }
+
+  async #setMaintenance(request: HttpRequest, id: string): Promise<void> {
+    if (!request.query.has("enable")) throw new HttpError(400, "Missing value for enable");
+    const drained = isEnabled(request.query, "enable");
+    const reason = request.query.get("reason") ?? "";
+    const change = drained && reason !== "" ? { drained, reason } : { drained };
+    const find = () => this.#index.byId(this.#scopeOf(request), id);
+    await this.#applyToAll(request, `service ID "${id}"`, find, (instances, ref) =>
+      instances.update(ref, change, { timeout: writeTimeoutMs }),
+    );
+  }
+
+  async #heartbeat(request: HttpRequest, check: string, status: CheckStatus, output: string): Promise<void> {
+    const find = () => this.#index.byCheck(this.#scopeOf(request), check);
+    await this.#applyToAll(request, `TTL check ID "${check}"`, find, (instances, ref) =>
+      instances.heartbeat(ref, { check, status, output, timeout: writeTimeoutMs }),
+    );
+  }
+
+  /**
+   * Applies a change to each matching instance that the caller may write, and returns their services. Another user can
+   * register the same ID under another service, which must not block this caller.
+   */
+  #applyToAll(
+    request: HttpRequest,
+    subject: string,
+    find: () => readonly Instance[],
+    change: (instances: PersistentInstances, ref: ReturnType<typeof refOf>) => Promise<boolean>,
+  ): Promise<ReadonlySet<string>> {
+    return this.#asCaller(request, async (instances) => {
+      await this.#waitFor(request, unknownIdWaitMs, () => find().length > 0);
+      const changed = new Set<string>();
+      let failure: unknown = new HttpError(404, `Unknown ${subject}; register the service again`);
+      for (const instance of find()) {
+        try {
+          if (await change(instances, refOf(instance))) changed.add(instance.service);
+        } catch (error) {
+          if (!isDenied(error)) throw error;
+          failure = error;
+        }
+      }
+      if (changed.size === 0) throw failure;
+      return changed;
+    });
+  }
+
+  #asCaller<T>(request: HttpRequest, work: (instances: PersistentInstances) => Promise<T>): Promise<T> {
+    return this.#options.callers.run(request, (client) => work(new Registry(client).persistent));
+  }
+
+  async #waitFor({ signal }: HttpRequest, waitMs: number, condition: () => boolean): Promise<void> {
+    const { held, clock } = this.#options;
+    const endMs = clock.nowMs() + waitMs;
+    try {
+      while (!condition() && clock.nowMs() < endMs) await held.hold(this.#indexChanged, endMs - clock.nowMs(), signal);
+    } catch (error) {
+      // Waiting is optional. A write must not fail because of the limit on blocking queries or a disconnect.
+      if (!(error instanceof HttpError)) throw error;
+    }
+  }
+
+  #scopeOf({ remoteAddress }: HttpRequest): string {
+    return this.#options.idScope === "global" ? "consul" : remoteAddress;
+  }
+
+  #write(path: string, work: (request: HttpRequest, id: string) => Promise<void>): Route {
+    const handle = async (request: HttpRequest, id: string): Promise<HttpResponse> => {
+      try {
+        if (path.endsWith("/") && id === "") throw new HttpError(400, `Missing ID: expected ${path}ID`);
+        this.#options.recent.assertReady();
+        await work(request, id);
+        return text("");
+      } catch (cause) {
+        const error = toHttpError(cause, this.#options.view);
+        // Some clients continue unregistered and log nothing.
+        const fields = { path: path + id, remote: request.remoteAddress, status: error.status, error: error.message };
+        this.#options.logger.log("warn", "rejected a Consul agent request", { ...fields, reason: path });
+        throw error;
+      }
+    };
+    return { path, method: "PUT", handle };
+  }
+
+  /** Lists the caller's own registrations, as the agent on its host would. */
+  #list(path: string, entriesOf: (instance: Instance) => readonly (readonly [string, object])[]): Route {
+    const handle = (request: HttpRequest): HttpResponse => {
+      this.#options.recent.assertReady();
+      const entries = this.#index.inScope(this.#scopeOf(request)).flatMap(entriesOf);
+      return json(formatJson(Object.fromEntries(entries), request.query));
+    };
+    return { path, handle };
+  }
+}
+
+const refOf = ({ service, id }: Instance) => ({ service, id });
+
+/** Maps an expected failure to its status, and rethrows any other. */
+function toHttpError(error: unknown, view: RegistryView): HttpError {
+  if (error instanceof HttpError) {
+    // A stale view may lack the ID, and 404 would tell the client that its registration is gone.
+    return error.status === 404 && view.staleForMs() > 0 ? unavailable("the cluster is unavailable") : error;
+  }
+  if (!(error instanceof ClientError || error instanceof RecipeError)) throw error;
+  if (error.code === "INVALID_ARGUMENT") return new HttpError(400, error.message);
+  return error.code === "CONFLICT" ? new HttpError(409, error.message) : unavailable(error.message);
+}

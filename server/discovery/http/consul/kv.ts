@@ -1,0 +1,214 @@
+// Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
+import { bytes, type Client, ClientError, type KeyInfo, type KeyOrRange } from "../../../../sdk/index.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import type { Logger } from "../../../lib/logger.ts";
+import type { Random } from "../../../lib/random.ts";
+import type { BlockingQueries } from "../blocking-queries.ts";
+import type { HttpRequest } from "../request.ts";
+import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
+import { parseIndex, parseWaitMs } from "./blocking.ts";
+import type { Callers } from "./callers.ts";
+
+export interface ConsulKvOptions {
+  /** Only keys with one of these prefixes can be read. */
+  readonly prefixes: readonly string[];
+  readonly callers: Callers;
+  readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+interface Snapshot {
+  readonly revision: bigint;
+  /** At most {@link maxKeys} keys. A keys-only read has no values. */
+  readonly items: readonly (KeyInfo & { readonly value?: Uint8Array })[];
+  readonly count: number;
+  /** Whether a member served the read without a quorum. */
+  readonly isStale: boolean;
+}
+
+const maxKeys = 10_000;
+/** An index is a revision times this factor, plus the number of keys in the range at that revision. */
+const indexFactor = 100_000;
+const maxRememberedIndexes = 2_000;
+/** Covers a leader election. */
+const readTimeoutMs = 3_000;
+/**
+ * Spring Cloud Consul polls its prefixes one after another with `wait=55s`, so a change would wait for the queries of
+ * all other prefixes. Its queries return early, with an unchanged index.
+ */
+const springWaitMs = 1_000;
+
+export class ConsulKv {
+  readonly #options: ConsulKvOptions;
+  /** The last index of recently read ranges, so that deleting the newest key does not lower it. */
+  readonly #lastIndexes = new Map<string, number>();
+
+  constructor(options: ConsulKvOptions) {
+    this.#options = options;
+  }
+
+  async get(request: HttpRequest, key: string): Promise<HttpResponse> {
+    const { prefixes, callers, logger } = this.#options;
+    const isPrefix = request.query.has("recurse") || request.query.has("keys");
+    if (key === "" && !isPrefix) throw new HttpError(400, "Missing key name");
+    if (!prefixes.some((prefix) => key.startsWith(prefix))) {
+      throw new HttpError(403, `Permission denied: "${key}" is outside --consul-kv-prefix`);
+    }
+    try {
+      return await callers.run(request, (client) => this.#query(client, request, key, isPrefix));
+    } catch (error) {
+      if (error instanceof ClientError && error.message.includes("larger than max")) throw tooLarge(key);
+      if (!(error instanceof ClientError) && !(error instanceof HttpError && error.status >= 500)) throw error;
+      if (!request.signal.aborted) logger.log("warn", "failed to read Consul KV", { key, error });
+      // After a 5xx response, Spring drops its configuration and never retries. After a lost connection it keeps it.
+      throw new ConnectionAbortError();
+    }
+  }
+
+  async #query(client: Client, request: HttpRequest, key: string, isPrefix: boolean): Promise<HttpResponse> {
+    const { clock, random } = this.#options;
+    const { query, signal } = request;
+    const range = isPrefix ? { prefix: key } : key;
+    const seen = Math.min(parseIndex(query.get("index")), Number.MAX_SAFE_INTEGER);
+    const isSpring = query.has("recurse") && query.get("wait") === "55s";
+    const endMs = clock.nowMs() + (isSpring ? springWaitMs : parseWaitMs(query.get("wait"), random.next()));
+    while (seen > 0) {
+      const revision = await revisionIfUnchanged(client, range, seen, request);
+      if (revision === undefined) break;
+      await this.#waitForEvent(client, range, revision, endMs - clock.nowMs(), signal);
+      if (clock.nowMs() >= endMs) break;
+    }
+    const snapshot = await read(client, range, request, query.has("keys"));
+    if (snapshot.count > maxKeys) throw tooLarge(key);
+    if (snapshot.isStale && snapshot.revision < revisionOf(seen)) throw new HttpError(503, "the member is behind");
+    const headers = {
+      "X-Consul-Index": String(this.#indexOf(`${isPrefix} ${key}`, snapshot, seen)),
+      "X-Consul-KnownLeader": String(!snapshot.isStale),
+      "X-Consul-LastContact": "0",
+    };
+    return { ...responseOf(snapshot, key, query), headers };
+  }
+
+  /** Waits for a change after `revision`, or for `waitMs`. */
+  async #waitForEvent(
+    client: Client,
+    range: KeyOrRange,
+    revision: bigint,
+    waitMs: number,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { held } = this.#options;
+    const subject = Symbol();
+    const watch = client.watch(range, { codec: bytes, startRevision: revision + 1n, resync: "error" });
+    let failure: unknown;
+    const watching = (async () => {
+      try {
+        for await (const _ of watch) break;
+      } catch (error) {
+        // After a compaction, the next read shows whether anything has changed.
+        if (!(error instanceof ClientError && error.code === "COMPACTED")) failure = error;
+      }
+      held.onChanged([subject]);
+    })();
+    try {
+      await held.hold(subject, Math.max(0, waitMs), signal);
+      if (failure !== undefined) throw failure;
+    } finally {
+      await watch.close();
+      await watching;
+    }
+  }
+
+  /** Returns the previous index while the range is unchanged, and a higher one after any change. */
+  #indexOf(range: string, snapshot: Snapshot, seen: number): number {
+    const previous = seen > 0 ? seen : (this.#lastIndexes.get(range) ?? 0);
+    const newest = toIndex(newestRevision(snapshot), snapshot.count);
+    const hasNewKey = snapshot.count > 0 && revisionOf(newest) > revisionOf(previous);
+    const changed = hasNewKey ? newest : toIndex(snapshot.revision, snapshot.count);
+    const index = previous > 0 && isUnchanged(snapshot, previous) ? previous : changed;
+    if (this.#lastIndexes.size >= maxRememberedIndexes) this.#lastIndexes.clear();
+    // A client's own index is not trusted for other clients.
+    if (index !== seen) this.#lastIndexes.set(range, index);
+    return index;
+  }
+}
+
+const toIndex = (revision: bigint, count: number): number => Number(revision) * indexFactor + count;
+
+const revisionOf = (index: number): bigint => BigInt(Math.floor(index / indexFactor));
+
+const newestRevision = ({ items }: Snapshot): bigint =>
+  items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
+
+/**
+ * If no key was written after the index's revision, keys can only have been deleted, which the count shows. Any server
+ * can therefore evaluate any index, without history. An index from the future predates a snapshot restore.
+ */
+const isUnchanged = (snapshot: Snapshot, index: number): boolean =>
+  snapshot.count === index % indexFactor &&
+  newestRevision(snapshot) <= revisionOf(index) &&
+  revisionOf(index) <= snapshot.revision;
+
+/** Returns only the revision, so that a blocked query retains no keys. */
+async function revisionIfUnchanged(
+  client: Client,
+  range: KeyOrRange,
+  index: number,
+  request: HttpRequest,
+): Promise<bigint | undefined> {
+  const snapshot = await read(client, range, request, true);
+  return snapshot.count <= maxKeys && isUnchanged(snapshot, index) ? snapshot.revision : undefined;
+}
+
+/** Without a quorum, falls back to one member's state, unless the query has `consistent`. */
+async function read(client: Client, range: KeyOrRange, request: HttpRequest, keysOnly: boolean): Promise<Snapshot> {
+  const list = async (serializable: boolean): Promise<Snapshot> => {
+    const options = { signal: request.signal, timeout: readTimeoutMs, serializable };
+    const { revision, count, items } = await client.kv.list(range, {
+      ...options,
+      codec: bytes,
+      limit: keysOnly ? 1 : maxKeys,
+    });
+    const isComplete = !keysOnly || count <= 1 || count > maxKeys;
+    const all = isComplete ? items : await client.kv.keys(range, { ...options, revision, serializable: true });
+    return { revision, count, items: all, isStale: serializable };
+  };
+  try {
+    return await list(false);
+  } catch (error) {
+    const isOutage = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
+    if (!isOutage || request.query.has("consistent")) throw error;
+    return list(true);
+  }
+}
+
+function responseOf({ items }: Snapshot, key: string, query: URLSearchParams): HttpResponse {
+  // Spring fails to start if this response has a body.
+  if (items.length === 0) return text("", 404);
+  if (query.has("keys")) {
+    const separator = query.get("separator") ?? "";
+    const names = items.map((item) => {
+      const at = separator === "" ? -1 : item.key.indexOf(separator, key.length);
+      return at < 0 ? item.key : item.key.slice(0, at + separator.length);
+    });
+    return json(formatJson([...new Set(names)], query));
+  }
+  if (query.has("raw") && !query.has("recurse")) {
+    return { status: 200, type: "text/plain", body: Buffer.from(items[0]!.value!) };
+  }
+  const pairs = items.map(({ key, value = new Uint8Array(), createRevision, modRevision }) => ({
+    LockIndex: 0,
+    Key: key,
+    Flags: 0,
+    Value: value.length === 0 ? null : Buffer.from(value).toString("base64"),
+    // Clients may use ModifyIndex as the index of a blocking query.
+    CreateIndex: toIndex(createRevision, 1),
+    ModifyIndex: toIndex(modRevision, 1),
+  }));
+  return json(formatJson(pairs, query));
+}
+
+const tooLarge = (key: string): HttpError =>
+  new HttpError(413, `failed to read "${key}": it has more than ${maxKeys} keys or 16 MiB; use a longer prefix`);

@@ -1,0 +1,70 @@
+// Finds the instances that were registered through the Consul API. Heartbeats and deregistrations carry only an ID,
+// without the service name.
+import type { Instance } from "../../instance.ts";
+import type { RegistryView } from "../../registry-view.ts";
+
+export class RegistrationIndex {
+  readonly #view: RegistryView;
+  readonly #unsubscribe: () => void;
+  readonly #byService = new Map<string, readonly Instance[]>();
+  readonly #byKey = new Map<string, Set<Instance>>();
+  #size = 0;
+
+  constructor(view: RegistryView, onChange: () => void) {
+    this.#view = view;
+    this.#update(view.allNames);
+    this.#unsubscribe = view.onChange((names) => {
+      this.#update(names);
+      onChange();
+    });
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  inScope(scope: string): readonly Instance[] {
+    return this.#find(scope);
+  }
+
+  byId(scope: string, id: string): readonly Instance[] {
+    return this.#find(`${scope} service ${id}`);
+  }
+
+  byCheck(scope: string, checkId: string): readonly Instance[] {
+    return this.#find(`${scope} check ${checkId}`);
+  }
+
+  close(): void {
+    this.#unsubscribe();
+  }
+
+  #find(key: string): readonly Instance[] {
+    return [...(this.#byKey.get(key) ?? [])];
+  }
+
+  #update(names: Iterable<string>): void {
+    for (const name of names) {
+      const before = this.#byService.get(name) ?? [];
+      const after = this.#view.allInstances(name).filter(({ consul }) => consul !== undefined);
+      for (const instance of before) {
+        for (const key of keysOf(instance)) {
+          const instances = this.#byKey.get(key)!;
+          instances.delete(instance);
+          if (instances.size === 0) this.#byKey.delete(key);
+        }
+      }
+      for (const instance of after) {
+        for (const key of keysOf(instance)) this.#byKey.set(key, (this.#byKey.get(key) ?? new Set()).add(instance));
+      }
+      this.#size += after.length - before.length;
+      if (after.length === 0) this.#byService.delete(name);
+      else this.#byService.set(name, after);
+    }
+  }
+}
+
+function keysOf({ consul, checks }: Instance): ReadonlySet<string> {
+  const { scope, id } = consul!;
+  return new Set([scope, `${scope} service ${id}`, ...checks.map((check) => `${scope} check ${check.id}`)]);
+}

@@ -1,0 +1,192 @@
+// Parses the body of `PUT /v1/agent/service/register`. As in Consul, field names are case-insensitive, `null` means
+// absent, and an unknown field is an error.
+import { isIP } from "node:net";
+import type { CheckOptions, CheckStatus } from "../../../../recipes/index.ts";
+import { HttpError } from "../response.ts";
+import { parseDurationMs } from "./blocking.ts";
+
+export interface ServiceDefinition {
+  readonly id: string;
+  readonly name: string;
+  /** Empty if the client did not specify one. */
+  readonly host: string;
+  readonly port: number | undefined;
+  readonly tags: readonly string[];
+  readonly meta: { readonly [name: string]: string };
+  readonly weight: number | undefined;
+  readonly checks: readonly CheckOptions[];
+}
+
+const maxNameLength = 256;
+/** Consul's minimum. A new check starts critical, so a shorter time could remove a healthy instance. */
+const minDeregisterAfterMs = 60_000;
+const defaultProbeTimeoutMs = 10_000;
+
+const invalid = (message: string): HttpError => new HttpError(400, `Invalid request: ${message}`);
+
+/** The fields of one JSON object. Reading a field consumes it, and {@link end} rejects the rest. */
+export class Fields {
+  readonly #fields = new Map<string, { readonly name: string; readonly value: unknown }>();
+
+  constructor(value: unknown, subject: string) {
+    if (!isObject(value)) throw invalid(`${subject} must be a JSON object`);
+    for (const [name, field] of Object.entries(value)) {
+      if (field !== null) this.#fields.set(normalize(name), { name, value: field });
+    }
+  }
+
+  take(name: string): unknown {
+    const field = this.#fields.get(normalize(name));
+    this.#fields.delete(normalize(name));
+    return field?.value;
+  }
+
+  string(name: string): string {
+    return this.#typed(name, "a string", isString) ?? "";
+  }
+
+  boolean(name: string): boolean {
+    return this.#typed(name, "a boolean", (value) => typeof value === "boolean") ?? false;
+  }
+
+  /** Returns `undefined` for 0, which Go clients send for an unset field. */
+  uint16(name: string): number | undefined {
+    const isValid = (value: unknown): value is number => typeof value === "number" && (value & 0xffff) === value;
+    return this.#typed(name, "an integer from 0 to 65535", isValid) || undefined;
+  }
+
+  list(name: string): readonly unknown[] {
+    return this.#typed(name, "an array", Array.isArray) ?? [];
+  }
+
+  strings(name: string): readonly string[] {
+    return this.#typed(name, "an array of strings", isStrings) ?? [];
+  }
+
+  map<T>(name: string, expected: string, isValue: (value: unknown) => value is T): { readonly [name: string]: T } {
+    const isValid = (value: unknown): value is { [name: string]: T } =>
+      isObject(value) && Object.values(value).every(isValue);
+    return this.#typed(name, `an object of ${expected}`, isValid) ?? {};
+  }
+
+  /** Accepts Go's syntax, or a number of nanoseconds. Returns `undefined` for an empty or zero duration. */
+  durationMs(name: string): number | undefined {
+    const value = this.take(name) ?? "";
+    const ms = typeof value === "number" ? value / 1e6 : isString(value) ? parseDurationMs(value) : undefined;
+    if (ms === undefined || ms < 0) throw invalid(`${name} must be a duration with a unit, such as "30s"`);
+    return Math.ceil(ms) || undefined;
+  }
+
+  /** `ignored` fields have no effect here. `unsupported` ones are accepted only if they are empty. */
+  end(ignored: readonly string[], unsupported: readonly string[] = []): void {
+    for (const name of ignored) this.take(name);
+    for (const name of unsupported) if (!isEmpty(this.take(name))) throw invalid(`${name} is not supported`);
+    for (const { name } of this.#fields.values()) throw invalid(`unknown field "${name}"`);
+  }
+
+  #typed<T>(name: string, expected: string, isValid: (value: unknown) => value is T): T | undefined {
+    const value = this.take(name);
+    if (value === undefined || isValid(value)) return value;
+    throw invalid(`${name} must be ${expected}`);
+  }
+}
+
+/** @param defaultDeregisterAfterMs Applies to checks without `DeregisterCriticalServiceAfter`. 0 means never. */
+export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: number): ServiceDefinition {
+  const fields = new Fields(body, "the service definition");
+  const name = fields.string("Name");
+  if (name === "") throw new HttpError(400, "Missing service name");
+  const id = fields.string("ID") || name;
+  if (Math.max(name.length, id.length) > maxNameLength || /\p{Surrogate}/u.test(id)) {
+    throw invalid(`Name and ID must be valid Unicode of at most ${maxNameLength} characters`);
+  }
+  const host = fields.string("Address").replace(/^\[(.*)\]$/, "$1");
+  if (isIP(host) === 0 ? !/^[\w.-]*$/.test(host) : /^[0.:]+$/.test(host)) {
+    throw invalid(`Address must be a hostname or an IP address other than a wildcard, got "${host}"`);
+  }
+  const meta = fields.map("Meta", "strings", isString);
+  for (const key of Object.keys(meta)) {
+    if (!/^[\w-]{1,128}$/.test(key)) throw invalid(`Meta key "${key}" must have 1 to 128 letters, digits, _ or -`);
+    if (key === "tags" || key === "ports") throw invalid(`Meta key "${key}" is reserved`);
+  }
+  const weights = new Fields(fields.take("Weights") ?? {}, "Weights");
+  const weight = weights.uint16("Passing");
+  weights.end(["Warning"]);
+  const definitions = [fields.take("Check"), ...fields.list("Checks")].filter((check) => !isEmpty(check));
+  const checks = definitions.map((check, index) =>
+    parseCheck(
+      check,
+      definitions.length === 1 ? `service:${id}` : `service:${id}:${index + 1}`,
+      defaultDeregisterAfterMs,
+    ),
+  );
+  const [port, tags] = [fields.uint16("Port"), fields.strings("Tags")];
+  for (const scope of ["Namespace", "Partition"]) {
+    if (!["", "default"].includes(fields.string(scope))) throw invalid(`${scope} must be "default"`);
+  }
+  fields.end(
+    ["EnableTagOverride", "TaggedAddresses", "Locality"],
+    ["Kind", "Proxy", "Connect", "SocketPath", "Ports", "Token"],
+  );
+  return { id, name, host, port, tags, meta, weight, checks };
+}
+
+export function parseStatus(status: string): CheckStatus {
+  if (status === "passing" || status === "warning" || status === "critical") return status;
+  throw invalid(`Status must be passing, warning or critical, got "${status}"`);
+}
+
+function parseCheck(definition: unknown, defaultId: string, defaultDeregisterAfterMs: number): CheckOptions {
+  const fields = new Fields(definition, "a check");
+  const [http, tcp, grpc] = [fields.string("HTTP"), fields.string("TCP"), fields.string("GRPC")];
+  const [ttl, interval] = [fields.durationMs("TTL"), fields.durationMs("Interval")];
+  const deregisterAfterMs = fields.durationMs("DeregisterCriticalServiceAfter") ?? defaultDeregisterAfterMs;
+  const name = fields.string("Name");
+  const common = {
+    id: fields.string("CheckID") || defaultId,
+    status: parseStatus(fields.string("Status") || "critical"),
+    ...(name === "" ? {} : { name }),
+    ...(deregisterAfterMs === 0 ? {} : { deregisterAfter: Math.max(minDeregisterAfterMs, deregisterAfterMs) }),
+  };
+  const timeout = fields.durationMs("Timeout") ?? defaultProbeTimeoutMs;
+  const failureThreshold = fields.uint16("FailuresBeforeCritical") ?? 1;
+  const tlsServerName = fields.string("TLSServerName");
+  const tls = { tlsSkipVerify: fields.boolean("TLSSkipVerify"), ...(tlsServerName === "" ? {} : { tlsServerName }) };
+  const method = fields.string("Method").toUpperCase() || "GET";
+  const header = Object.entries(fields.map("Header", "string arrays", isStrings));
+  const grpcScheme = fields.boolean("GRPCUseTLS") ? "https://" : "";
+  fields.end(
+    ["ID", "Notes", "OutputMaxSize", "SuccessBeforePassing", "FailuresBeforeWarning", "DisableRedirects"],
+    unsupportedCheckFields,
+  );
+  if ([http, tcp, grpc, ttl].filter(Boolean).length !== 1) {
+    throw invalid("a check must have exactly one of TTL, HTTP, TCP and GRPC");
+  }
+  if (ttl !== undefined) return { ...common, ttl };
+  if (interval === undefined) throw invalid("an HTTP, TCP or GRPC check must have an Interval");
+  const probe = { ...common, interval, timeout, failureThreshold };
+  if (tcp !== "") return { ...probe, tcp };
+  if (grpc !== "") return { ...probe, ...tls, grpc: grpcScheme + grpc };
+  if (method !== "GET" && method !== "HEAD") throw invalid(`Method must be GET or HEAD, got "${method}"`);
+  const headers = Object.fromEntries(header.map(([name, values]) => [name, values.join(", ")]));
+  return { ...probe, ...tls, http, method, headers };
+}
+
+const unsupportedCheckFields = [
+  ...["Script", "Args", "ScriptArgs", "Shell", "DockerContainerID", "OSService", "AliasNode", "AliasService"],
+  ...["UDP", "H2PING", "H2PingUseTLS", "TCPUseTLS", "Body"],
+];
+
+/** Consul also accepts the snake-case names of its configuration files. */
+const normalize = (name: string): string => name.toLowerCase().replaceAll("_", "");
+
+const isString = (value: unknown): value is string => typeof value === "string";
+
+const isStrings = (value: unknown): value is string[] => Array.isArray(value) && value.every(isString);
+
+const isObject = (value: unknown): value is object =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+/** Whether a value is unset, or an object or array with only unset members. */
+const isEmpty = (value: unknown): boolean =>
+  !value || (typeof value === "object" && Object.values(value).every((member) => !member));
