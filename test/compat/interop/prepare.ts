@@ -15,7 +15,12 @@ export function cacheFolder(name: string): string {
 }
 
 /** Version arguments for programs that do not support `--version`. */
-const versionArguments: { readonly [program: string]: string } = { dig: "-v", go: "version", unbound: "-V" };
+const versionArguments: { readonly [program: string]: string } = {
+  dig: "-v",
+  go: "version",
+  haproxy: "-v",
+  unbound: "-V",
+};
 
 const isInstalled = (program: string): boolean =>
   spawnSync(program, [versionArguments[program] ?? "--version"]).status === 0;

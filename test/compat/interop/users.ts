@@ -1,8 +1,11 @@
 // The third-party etcd clients and applications under test, and how to build and run each.
 import { join } from "node:path";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { tryConsulGo, trySpringConsul } from "./consul-clients.ts";
 import { tryCoreDns } from "./coredns.ts";
 import { prepareReaders } from "./discovery.ts";
+import { tryGoZero } from "./go-zero.ts";
+import { tryHaproxy } from "./haproxy.ts";
 import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
 import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
@@ -145,6 +148,44 @@ const discovery: User = {
   prepare: prepareReaders,
 };
 
+const springConsul: User = {
+  name: "spring-consul",
+  implementation: "Spring Cloud Consul, on `quorate discovery`",
+  missing: () => firstMissing("java", "mvn"),
+  prepare() {
+    const directory = cacheFolder("spring-consul");
+    run("mvn", ["--quiet", "--batch-mode", `-Dbuild.folder=${directory}`, "package"], join(sources, "spring-consul"));
+    return (members) => trySpringConsul(join(directory, "application.jar"), members);
+  },
+};
+
+const consulGo: User = {
+  name: "consul-go",
+  implementation: "Go's Consul client, on `quorate discovery`",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("consul-go");
+    return (members) => tryConsulGo(program, members);
+  },
+};
+
+const haproxy: User = {
+  name: "haproxy",
+  implementation: "HAProxy, with SRV records over UDP",
+  missing: () => firstMissing("haproxy"),
+  prepare: () => tryHaproxy,
+};
+
+const goZero: User = {
+  name: "go-zero",
+  implementation: "go-zero's registrations, in the catalog and in DNS",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("go-zero");
+    return (members) => tryGoZero(program, members);
+  },
+};
+
 const outage: User = {
   name: "outage",
   implementation: "Node's resolver, npm's consul and Prometheus' list, while instances and the store die",
@@ -162,6 +203,10 @@ export const users: readonly User[] = [
   coreDns,
   resolvers,
   discovery,
+  springConsul,
+  consulGo,
+  haproxy,
+  goZero,
   outage,
   patroni,
 ];
