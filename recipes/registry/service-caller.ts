@@ -25,7 +25,9 @@ export interface RetryBudget {
 
 /** Options shared by {@link Registry.createFetch} and {@link Registry.createGrpcChannel}. */
 export interface ServiceCallOptions
-  extends Pick<ResolveOptions, "whenEmpty" | "nested" | "filter" | "near" | "maxStale" | "backoff"> {
+  extends Pick<ResolveOptions, "whenEmpty" | "nested" | "near" | "maxStale" | "backoff"> {
+  /** Only instances for which this returns `true` are called. Evaluated again on every change. Default: all. */
+  readonly filter?: NonNullable<ResolveOptions["filter"]>;
   /**
    * How long one attempt may take until the headers of an HTTP response, or the status of a unary gRPC call, arrive.
    * Includes connecting. `Infinity` disables it. Default: `"10s"`.
