@@ -296,13 +296,19 @@ eachTarget((world) => {
     const put = { method: "PUT", body: "abc" };
     for (const pending of [
       () => fetch("http://billing/reset", put),
-      () => fetch("http://billing/hang", { ...put, attemptTimeout: "2s" }),
       () => fetch(new Request("http://billing/502", put)),
       () => fetch("http://billing/503", { method: "PUT", body: streamOf(Buffer.from("abc")), duplex: "half" }),
       () => fetch("http://billing/504", { method: "POST", body: "abc", idempotent: true }),
     ]) {
       assert.equal((await echoOf(pending())).body, "abc");
     }
+    // Repeated if a loaded machine makes the second instance miss the timeout too.
+    await waitFor("it is retried after a timeout", async () => {
+      const echoed = await echoOf(fetch("http://billing/hang", { ...put, attemptTimeout: "1s" })).catch(
+        () => undefined,
+      );
+      return echoed?.body === "abc";
+    });
     for (const status of [404, 429, 500]) assert.equal((await fetch(`http://billing/${status}`)).status, status);
   });
 

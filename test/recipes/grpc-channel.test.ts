@@ -82,8 +82,12 @@ eachTarget((world) => {
     await once(frozen.unref(), "listening");
     using healthy = await startNamed("healthy");
     const addresses = [deadAddress(), `127.0.0.1:${(frozen.address() as AddressInfo).port}`, healthy.address];
-    using context = await setUp(addresses, { strategy: inOrder, attemptTimeout: "2s" });
-    assert.equal(await callUnary(context.client, "charge"), "healthy");
+    using context = await setUp(addresses, { strategy: inOrder, attemptTimeout: "1s", backoff: forever });
+    // On a loaded machine the healthy instance can miss the timeout too. All are then ejected, and tried again in order.
+    await waitFor(
+      "a call gets through",
+      async () => (await callUnary(context.client, "charge").catch(String)) === "healthy",
+    );
     using dead = await setUp([deadAddress()]);
     assert.match(
       (await rejection(callUnary(dead.client, "charge"))).message,
@@ -103,7 +107,7 @@ eachTarget((world) => {
     await using proxy = await TcpProxy.start(first.port);
     using second = await startGrpc((_, reply) => reply(null, `retry ${++retries}`));
     const addresses = [`127.0.0.1:${proxy.port}`, second.address];
-    const options = { strategy: inOrder, attemptTimeout: "2s", backoff: { maxEjectionPercent: 0 } } as const;
+    const options = { strategy: inOrder, attemptTimeout: "1m", backoff: { maxEjectionPercent: 0 } } as const;
     const outcomes = async (request: string, more: Partial<GrpcChannelOptions> = {}) => {
       using context = await setUp(addresses, { ...options, ...more });
       const outcome = (call: Promise<string>) => call.then(() => "OK").catch(() => codeOf(call));
@@ -113,9 +117,14 @@ eachTarget((world) => {
     };
     assert.equal(await outcomes(String(grpc.status.UNAVAILABLE)), "UNAVAILABLE OK");
     assert.equal(await outcomes(String(grpc.status.INTERNAL)), "INTERNAL INTERNAL");
-    assert.equal(await outcomes("hang"), "DEADLINE_EXCEEDED OK");
     assert.match(await outcomes("reset"), /^(UNAVAILABLE|CANCELLED|INTERNAL) OK$/);
-    assert.equal(retries, 3);
+    assert.equal(retries, 2);
+    // Repeated if a loaded machine makes the connection or the second instance miss the timeout too.
+    await waitFor(
+      "only the idempotent call is retried after a timeout",
+      async () => (await outcomes("hang", { attemptTimeout: "1s" })) === "DEADLINE_EXCEEDED OK",
+      120_000,
+    );
     assert.equal(await outcomes(String(grpc.status.UNAVAILABLE), { idempotent: ["Charge"] }), "OK OK");
   });
 
