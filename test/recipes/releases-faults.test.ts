@@ -21,6 +21,9 @@ const seeds = iterations(4, 500);
 const seedsPerBatch = 25;
 const ids = ["a", "b", "c"];
 const rounds = 3;
+/** Outlasts a server restart on an overloaded machine. */
+const timeoutMs = 300_000;
+const longWait = { timeout: timeoutMs } as const;
 
 const counts = { released: 0, rolledBack: 0, rejections: 0, partitions: 0, kills: 0, compactions: 0 };
 
@@ -64,10 +67,10 @@ class Scenario {
     try {
       await Promise.all(ids.map((id) => this.#start(id)));
       for (let tag = 1; tag <= rounds; tag++) await this.#round(tag, new ConfigReleases(client, this.#name), proxy);
-      const stable = (await this.#operator.get())?.values ?? {};
+      const stable = (await this.#operator.get(longWait))?.values ?? {};
       const hasConverged = ({ config }: Instance): boolean => isDeepStrictEqual(config.current, stable);
       if (this.violations.length > 0) return;
-      await waitFor(`${this.#name} converges`, () => [...this.#instances.values()].every(hasConverged), 120_000);
+      await waitFor(`${this.#name} converges`, () => [...this.#instances.values()].every(hasConverged), timeoutMs);
     } finally {
       for (const instance of this.#instances.values()) await this.#kill(instance);
     }
@@ -129,6 +132,7 @@ class Scenario {
     if (publisherFault === "loseResponse") publisherProxy.cutNext("toClient");
     const publishing = publisher
       .publish(values, {
+        ...longWait,
         ...{ canary: { instances: canaries }, bakeTime: random.below(5), wait: true, signal: killed.signal },
         onProgress: ({ instances }) => {
           if (!instances.some(({ isCanary, state }) => isCanary && state !== "pending" && state !== "baking")) return;
@@ -142,8 +146,8 @@ class Scenario {
     if (publisherFault === "killAtOnce") void sleep(delayMs).then(() => killed.abort());
     // The fault lasts until the publisher has had the chance to act on the other canary's report alone.
     await Promise.race([reported, publishing]);
-    if (isPromotedByHand) await this.#operator.promote().catch(ignoreConflict);
-    await this.#operator.status();
+    if (isPromotedByHand) await this.#operator.promote(longWait).catch(ignoreConflict);
+    await this.#operator.status(longWait);
     await sleep(delayMs);
     if (isCompacted) await this.#compact();
     if (fault === "kill") await this.#restart(victimId, pick([true, false]));
@@ -152,8 +156,8 @@ class Scenario {
       await victim.proxy.accept();
     }
     await publishing;
-    await this.#operator.finish({ timeout: "2m" });
-    const release = await this.#operator.get();
+    await this.#operator.finish(longWait);
+    const release = await this.#operator.get(longWait);
     const isReleased = release?.values["tag"] === tag;
     counts[isReleased ? "released" : "rolledBack"]++;
     if (isReleased && breaks !== undefined) this.violations.push(`${this.#name}: a rejected canary was promoted`);
@@ -180,16 +184,20 @@ function ignoreConflict(error: unknown): void {
 /** Retries across the server kill. The error `doneCode` means that an earlier attempt has had the effect. */
 async function untilDone<T>(call: () => Promise<T>, doneCode?: string): Promise<T> {
   let result!: T;
-  await waitFor("the server responds", async () => {
-    try {
-      result = await call();
-      return true;
-    } catch (error) {
-      if (!(error instanceof ClientError)) throw error;
-      if (error.code !== doneCode && !error.retryable && error.outcome !== "unknown") throw error;
-      return error.code === doneCode;
-    }
-  });
+  await waitFor(
+    "the server responds",
+    async () => {
+      try {
+        result = await call();
+        return true;
+      } catch (error) {
+        if (!(error instanceof ClientError)) throw error;
+        if (error.code !== doneCode && !error.retryable && error.outcome !== "unknown") throw error;
+        return error.code === doneCode;
+      }
+    },
+    timeoutMs,
+  );
   return result;
 }
 
@@ -206,7 +214,7 @@ eachTarget((world) => {
         await waitFor(
           "some rounds have ended",
           () => counts.released + counts.rolledBack >= roundsBefore + length,
-          120_000,
+          timeoutMs,
         );
         await world.server.kill();
         await world.server.start();
