@@ -68,7 +68,7 @@ export interface ProbeTarget {
 }
 
 /** Keeps the transactions on an instance far below etcd's limit of 128 operations. */
-const maxChecks = 16;
+export const maxChecks = 16;
 
 const types = ["http", "tcp", "grpc", "ttl"] as const;
 export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "critical"];

@@ -13,7 +13,7 @@ import { ProbeAllowList } from "./allow-list.ts";
 import { Catalog } from "./catalog.ts";
 import { InstanceMonitor, type Limiter, type MonitorContext } from "./instance-monitor.ts";
 import type { CheckState } from "./service-instance.ts";
-import { checkerElection, encodeState, type PersistentRecord } from "./state-record.ts";
+import { checkerElection, encodeState } from "./state-record.ts";
 
 /** Options of {@link Registry.checker}. */
 export interface HealthCheckerOptions {
@@ -124,7 +124,8 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
 
   #onChange(service: string): void {
     const campaign = this.#campaigns.get(service);
-    const isNeeded = !this.#isClosed && this.#catalog.persistent(service).some(({ value }) => needsChecker(value));
+    // Instances without probes also need a checker, for `deregisterAfter` and to repair their endpoint keys.
+    const isNeeded = !this.#isClosed && this.#catalog.persistent(service).length > 0;
     if (!isNeeded) {
       campaign?.stop.abort();
       this.#campaigns.delete(service);
@@ -192,10 +193,6 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
     }
   }
 }
-
-/** With several TTL checks, the checker deletes the endpoint key if it was not on the lease that expired first. */
-const needsChecker = ({ checks }: PersistentRecord): boolean =>
-  checks.length > 1 || checks.some(({ check }) => check.ttl === undefined || check.deregisterAfter !== undefined);
 
 /** Returns a FIFO limiter for `capacity` concurrent calls. */
 function createLimiter(capacity: number): Limiter {

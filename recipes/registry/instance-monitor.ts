@@ -44,6 +44,9 @@ const defaultTimeoutMs = 2000;
 /** Limits how long one probe occupies a slot of `maxConcurrency`. */
 const maxTimeoutMs = 30_000;
 
+/** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
+const repairIntervalMs = 1000;
+
 /** A result holds only for the definition that was probed. */
 const definitionOf = ({ instanceId, address }: PersistentRecord, check: Check): string =>
   JSON.stringify([instanceId, address, check]);
@@ -132,7 +135,7 @@ export class InstanceMonitor {
     const { signal } = this.#closing;
     for (let failures = 0; this.#isDirty && !signal.aborted; ) {
       this.#isDirty = false;
-      const isDue = this.#scheduleRemoval();
+      const isDue = this.#scheduleNext();
       if (!isDue && !this.#needsRepair && this.#withResults(this.#record) === this.#record) continue;
       try {
         const change = (stored: StoredState): PersistentState => this.#change(stored);
@@ -183,13 +186,15 @@ export class InstanceMonitor {
     return (sinceMs ?? Number.POSITIVE_INFINITY) + (check.deregisterAfter ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Sets the timer for `deregisterAfter`. Returns `true` if that time has come. */
-  #scheduleRemoval(): boolean {
+  /** Sets the timer for the next repair or for `deregisterAfter`. Returns `true` if the latter has elapsed. */
+  #scheduleNext(): boolean {
     clearTimeout(this.#timer);
     const leftMs = Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) - monotonicMs();
-    if (leftMs > 0 && Number.isFinite(leftMs)) {
-      this.#timer = setTimeout(() => void this.#sync(), Math.min(Math.ceil(leftMs), maxTimerMs)).unref();
-    }
+    const delayMs = Math.min(
+      leftMs > 0 ? Math.ceil(leftMs) : maxTimerMs,
+      this.#needsRepair ? repairIntervalMs : maxTimerMs,
+    );
+    this.#timer = setTimeout(() => void this.#sync(), delayMs).unref();
     return leftMs <= 0;
   }
 }

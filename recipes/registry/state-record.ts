@@ -8,7 +8,14 @@
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers
 // which do not know them treat them as data of another service.
 
-import { type Check, type CheckOptions, type CheckStatus, checkedCheck, checkStatuses } from "./check-options.ts";
+import {
+  type Check,
+  type CheckOptions,
+  type CheckStatus,
+  checkedCheck,
+  checkStatuses,
+  maxChecks,
+} from "./check-options.ts";
 import { type DrainRequest, isDrainRequest, servicePrefix, stateSegment } from "./endpoint-record.ts";
 
 export interface CheckResult {
@@ -112,6 +119,14 @@ const parseResult = ({ status, output }: Fields): CheckResult => ({
   output: text(output),
 });
 
+function parseChecks(value: unknown): PersistentRecord["checks"] {
+  if (!Array.isArray(value) || value.length > maxChecks) throw new TypeError("expected a short list of checks");
+  return value.map(({ check, result }: { check: CheckOptions; result?: Fields }) => ({
+    check: checkedCheck(check),
+    result: result === undefined ? undefined : parseResult(result),
+  }));
+}
+
 export const readStatus = parser(
   (fields): StatusRecord => ({
     ...parseInstance(fields),
@@ -131,10 +146,7 @@ export const readPersistent = parser(
     annotations: Object.fromEntries(
       Object.entries(fields["annotations"] as Fields).map(([name, value]) => [name, text(value)]),
     ),
-    checks: (fields["checks"] as readonly { check: CheckOptions; result?: Fields }[]).map(({ check, result }) => ({
-      check: checkedCheck(check),
-      result: result === undefined ? undefined : parseResult(result),
-    })),
+    checks: parseChecks(fields["checks"]),
   }),
 );
 

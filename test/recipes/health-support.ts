@@ -1,4 +1,5 @@
 // Helpers for the health tests: probe targets, and models of the resolvers that share the registry's keys.
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -68,3 +69,48 @@ export async function otherResolvers(client: Client, service: string): Promise<{
 }
 
 export const unrouted = { go: [], earlier: [] };
+
+/**
+ * Takes instances of `service` through every state, and checks at each step that a real resolver of another client or
+ * version lists only those that are healthy.
+ */
+export async function checkOtherResolver(
+  registry: Registry,
+  service: string,
+  addresses: () => readonly string[] | Promise<readonly string[]>,
+): Promise<void> {
+  const expect = async (...wanted: readonly string[]): Promise<void> => {
+    // The resolver has seen all earlier writes once it lists an instance that was registered after them.
+    const marker = await registry.register({ service, address: "marker:1" });
+    await waitFor("the resolver has caught up", async () => (await addresses()).includes("marker:1"));
+    assert.deepEqual([...(await addresses())].sort(), ["marker:1", ...wanted].sort());
+    await marker.close({ timeout: "1m" });
+    await waitFor("the marker is gone", async () => !(await addresses()).includes("marker:1"));
+  };
+  let isHealthy = true;
+  const check = { run: () => isHealthy, interval: 10, timeout: "1m" } as const;
+  const registration = await registry.register({ service, address: "process:1", check });
+  await expect("process:1");
+  isHealthy = false;
+  const unhealthy = await untilInstance(registry, service, { state: "unhealthy" });
+  await waitFor("the resolver does not keep its last instance", async () => (await addresses()).length === 0);
+  for (const action of ["drain", "resume"] as const) {
+    assert.equal(await registry[action](unhealthy, { timeout: "1m" }), "done");
+    await expect();
+  }
+  await registration.close({ timeout: "1m" });
+
+  await using target = await startHttpTarget();
+  await using _ = await registry.checker({ prefix: `${service}/`, allow: [target.address], minInterval: 10 });
+  const checks = [{ http: target.url, interval: 10, timeout: "30s" }, { ttl: "1h" }] as const;
+  const ref = await registry.persistent.add({ service, address: "persistent:1", checks });
+  await expect();
+  await registry.persistent.heartbeat(ref);
+  await untilInstance(registry, service, { state: "listed" });
+  await expect("persistent:1");
+  target.status = 500;
+  await untilInstance(registry, service, { state: "unhealthy" });
+  await waitFor("the resolver does not keep its last instance", async () => (await addresses()).length === 0);
+  await expect();
+  await registry.persistent.remove(ref);
+}

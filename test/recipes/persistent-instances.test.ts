@@ -186,6 +186,25 @@ eachTarget((world) => {
     await untilInstance(registry, service, { state: "unhealthy", reason: "http: not probed yet" });
   });
 
+  test("the checker lists an instance without checks again after a process has used its ID", async () => {
+    const service = `${world.prefix()}s`;
+    const registry = new Registry(await world.connect());
+    await registry.persistent.add({ service, address: "a:1", id: "main" });
+    // The process has written its tombstone, but not yet deleted it.
+    const Instance = { id: "process", epoch: 1, place: "main", state: "leaving" };
+    await registry.client.kv.put(`${service}/main`, JSON.stringify({ Op: 0, Addr: "b:1", Instance }));
+    await registry.persistent.add({
+      service,
+      address: "c:1",
+      id: "other",
+      checks: [{ ttl: "1h", deregisterAfter: 50 }],
+    });
+    await using _ = await registry.checker({ prefix: service, allow: [] });
+    await waitFor("the checker is at work", async () => (await registry.inspect(service)).length === 1);
+    await registry.client.kv.delete(`${service}/main`);
+    assert.equal((await untilInstance(registry, service, { state: "listed" })).address, "a:1");
+  });
+
   test("a deposed checker cannot write, even before it notices", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -244,6 +263,9 @@ eachTarget((world) => {
       `${service}/.registry/instances/x`,
       value.replace('"interval"', '"method":"DELETE","interval"'),
     );
+    const [marker, record] = JSON.parse(value) as [string, { checks: unknown[] }];
+    const tooMany = { ...record, checks: Array(17).fill(record.checks[0]) };
+    await client.kv.put(`${service}/.registry/instances/z`, JSON.stringify([marker, tooMany]));
     await client.kv.put(`${service}/.registry/instances/y`, '["quorate.registry/1",null]');
     await using _ = await registry.checker({ prefix, allow: [target.address], maxConcurrency: 1, minInterval: "1h" });
     await waitFor("all are listed", async () => (await otherResolvers(client, service)).go.length === 6);

@@ -10,8 +10,10 @@ import {
   Queue,
   type QueueKeyLayout,
   ReadWriteLock,
+  Registry,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
+import { checkOtherResolver } from "../../recipes/health-support.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -123,6 +125,13 @@ const experimental: Pairs = (client, peer) => {
     ["we take what Go adds to a queue", () => weTake(client, peer, "go")],
     ["we take what Go adds to a queue in the prefix layout", () => weTake(client, peer, "prefix")],
     ["both count on one counter", () => count(client, peer)],
+    [
+      "Go resolves only our healthy instances",
+      () =>
+        checkOtherResolver(new Registry(client), "pairs/go/service", async () =>
+          JSON.parse(`[${await peer.ask("resolve", "pairs/go/service")}]`),
+        ),
+    ],
   ];
 };
 

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	recipe "go.etcd.io/etcd/client/v3/experimental/recipes"
+	"go.etcd.io/etcd/client/v3/naming/endpoints"
 	"go.uber.org/zap"
 )
 
@@ -24,6 +25,8 @@ type peer struct {
 	client *clientv3.Client
 	mutex  sync.Mutex
 	held   map[string]func() error
+	// resolved holds the addresses of each watched service, by key.
+	resolved map[string]map[string]string
 }
 
 func main() {
@@ -31,7 +34,7 @@ func main() {
 	if err != nil {
 		panic(err)
 	}
-	own := &peer{client: client, held: map[string]func() error{}}
+	own := &peer{client: client, held: map[string]func() error{}, resolved: map[string]map[string]string{}}
 	output := sync.Mutex{}
 	running := sync.WaitGroup{}
 	lines := bufio.NewScanner(os.Stdin)
@@ -113,6 +116,8 @@ func (p *peer) run(command, name string, arguments []string) (string, error) {
 			return "", err
 		}
 		return p.contend(ctx, name, contenders)
+	case "resolve":
+		return p.resolve(ctx, name)
 	case "release":
 		return "", p.release(arguments[0], name)
 	}
@@ -141,6 +146,40 @@ func (p *peer) release(kind, name string) error {
 		return errors.New("not held: " + kind + " " + name)
 	}
 	return release()
+}
+
+// resolve returns the quoted addresses of a service. The first call starts the watch that etcd's gRPC resolver uses.
+func (p *peer) resolve(ctx context.Context, name string) (string, error) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.resolved[name] == nil {
+		manager, err := endpoints.NewManager(p.client, name)
+		if err != nil {
+			return "", err
+		}
+		batches, err := manager.NewWatchChannel(ctx)
+		if err != nil {
+			return "", err
+		}
+		p.resolved[name] = map[string]string{}
+		go func() {
+			for updates := range batches {
+				p.mutex.Lock()
+				for _, update := range updates {
+					delete(p.resolved[name], update.Key)
+					if update.Op == endpoints.Add {
+						p.resolved[name][update.Key] = update.Endpoint.Addr
+					}
+				}
+				p.mutex.Unlock()
+			}
+		}()
+	}
+	addresses := []string{}
+	for _, address := range p.resolved[name] {
+		addresses = append(addresses, strconv.Quote(address))
+	}
+	return strings.Join(addresses, ","), nil
 }
 
 // contend has many clients acquire a lock in turn, and reports the gap between successive holders in microseconds.
