@@ -3,7 +3,7 @@
 import { assert } from "./assert.ts";
 
 export class MemoryBudget {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #parent: MemoryBudget | undefined;
   readonly #guaranteedBytes: number;
   readonly #tracked: (() => number)[] = [];
@@ -16,7 +16,7 @@ export class MemoryBudget {
    */
   constructor(bytesMax: number, parent?: MemoryBudget, guaranteedBytes = 0) {
     this.#guaranteedBytes = guaranteedBytes;
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#parent = parent;
   }
 
@@ -24,13 +24,9 @@ export class MemoryBudget {
     return this.#usedBytes;
   }
 
-  get bytesMax(): number {
-    return this.#bytesMax;
-  }
-
   /** Bytes available in this budget and all its ancestors. Negative while one of them is over its limit. */
   get availableBytes(): number {
-    let available = this.#bytesMax - this.#usedBytes;
+    let available = this.bytesMax - this.#usedBytes;
     for (const usedBytes of this.#tracked) available -= usedBytes();
     return this.#parent === undefined ? available : Math.min(available, this.#parent.availableBytes);
   }
@@ -39,7 +35,7 @@ export class MemoryBudget {
    * Available bytes minus a margin of 1/16 of the limit. Consumers that grow incrementally leave that margin to others.
    */
   get spareBytes(): number {
-    return this.availableBytes - this.#bytesMax / 16;
+    return this.availableBytes - this.bytesMax / 16;
   }
 
   /** Reduces {@link availableBytes} by memory that its owner counts and limits itself. */
@@ -48,12 +44,12 @@ export class MemoryBudget {
   }
 
   get isFull(): boolean {
-    return this.#usedBytes >= this.#bytesMax;
+    return this.#usedBytes >= this.bytesMax;
   }
 
   /** Whether at least half of the budget is in use. Callers should then delay work that may need much memory. */
   get isUnderPressure(): boolean {
-    return this.#usedBytes * 2 >= this.#bytesMax;
+    return this.#usedBytes * 2 >= this.bytesMax;
   }
 
   /** Calls `callback` once, at the next release that leaves less than half of the budget in use. */
@@ -70,8 +66,8 @@ export class MemoryBudget {
 
   #isGuaranteed(bytes: number): boolean {
     const parent = this.#parent;
-    if (parent === undefined || parent.#usedBytes >= 2 * parent.#bytesMax) return false;
-    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.#bytesMax, parent.#bytesMax / 16);
+    if (parent === undefined || parent.#usedBytes >= 2 * parent.bytesMax) return false;
+    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.bytesMax, parent.bytesMax / 16);
   }
 
   /** Reserves `bytes` even if that exceeds the limit, for example to admit one oversized item into an empty queue. */

@@ -8,10 +8,10 @@ import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
-import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
+import { boundUrl, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
-import { isProbe, serverNameOf } from "../transport/tls/handshake-errors.ts";
+import { isProbe, logRejection } from "../transport/tls/handshake-errors.ts";
 import type { Rejection } from "../transport/tls/rejection.ts";
 import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
@@ -225,14 +225,8 @@ export class PeerListener {
     socket.destroy();
   }
 
-  #note(socket: Socket, { reason, error }: Rejection): void {
-    this.#options.logger.log(isProbe(socket) ? "debug" : "warn", "rejected connection on peer endpoint", {
-      "remote-addr": peerOf(socket),
-      "server-name": serverNameOf(socket),
-      error,
-      reason,
-    });
-    socket.on("error", () => undefined);
+  #note(socket: Socket, rejection: Rejection): void {
+    logRejection(this.#options.logger, isProbe(socket) ? "debug" : "warn", "peer", socket, rejection);
   }
 
   async close(): Promise<void> {

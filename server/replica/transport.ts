@@ -3,7 +3,6 @@
 
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
-import type { ReplicaErrorCode } from "./errors.ts";
 
 /** A member's ID and peer URLs. */
 export interface PeerAddress {
@@ -88,13 +87,3 @@ export interface PeerHandler {
   /** Whether the peer was removed and must be rejected. A removed leader is accepted until it has stepped down. */
   isRemoved(id: bigint): boolean;
 }
-
-/** A transport for a single-member cluster. */
-export const noTransport: Transport = {
-  send: () => undefined,
-  setPeers: () => undefined,
-  call: async (): Promise<PeerResponse> => ({ kind: "failed", code: "no-leader" satisfies ReplicaErrorCode }),
-  sendSnapshot: async () => undefined,
-  connectedMs: () => undefined,
-  close: async () => undefined,
-};

@@ -96,18 +96,6 @@ export class BatchEncoder {
   }
 }
 
-/** Encodes each change as a separate chunk. */
-export function* encodeChanges(changes: Iterable<TableChange>): Iterable<Uint8Array> {
-  for (const change of changes) {
-    const encoder = new BatchEncoder(
-      new ArrayBuffer(changeHeadBytes + change.key.length + (change.value?.length ?? 0)),
-    );
-    encoder.add(change);
-    const { buffer, length } = encoder.finish();
-    yield new Uint8Array(buffer, 0, length);
-  }
-}
-
 /** Calls `visit` for every change. Key and value are views of `bytes`. */
 export function decodeBatch(
   bytes: Buffer,

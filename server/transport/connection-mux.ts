@@ -15,7 +15,7 @@ import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
 import { boundUrl, hostPort, listenOptionsOf, parseListenUrl, peerOf, portOf } from "./listen-url.ts";
 import type { ClientVerification } from "./tls/client-verifier.ts";
-import { isProbe, serverNameOf } from "./tls/handshake-errors.ts";
+import { isProbe, logRejection } from "./tls/handshake-errors.ts";
 import { HandshakeLimiter } from "./tls/handshake-limiter.ts";
 import { rejectConnection } from "./tls/reject-connection.ts";
 import type { Rejection } from "./tls/rejection.ts";
@@ -315,17 +315,10 @@ export class ConnectionMux {
     socket.destroy();
   }
 
-  #logRejection(socket: Socket, kind: RejectionKind, { reason, error }: Rejection): void {
+  #logRejection(socket: Socket, kind: RejectionKind, rejection: Rejection): void {
     this.#options.onRejected?.(kind);
     const level = kind !== "limit" && isProbe(socket) ? "debug" : "warn";
-    this.#logger.log(level, "rejected connection on client endpoint", {
-      "remote-addr": peerOf(socket),
-      "server-name": serverNameOf(socket),
-      error,
-      reason,
-    });
-    // Ignore errors that occur while the socket is closing.
-    socket.on("error", () => undefined);
+    logRejection(this.#logger, level, "client", socket, rejection);
   }
 }
 

@@ -67,7 +67,7 @@ const noopOwner: StreamOwner = {
 
 export class GrpcServer {
   readonly #options: GrpcServerOptions;
-  readonly #limits: TransportLimits;
+  readonly limits: TransportLimits;
   readonly #keepalive: KeepaliveOptions;
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -87,23 +87,19 @@ export class GrpcServer {
 
   constructor(options: GrpcServerOptions = {}) {
     this.#options = options;
-    this.#limits = completeLimits(options.limits ?? {});
+    this.limits = completeLimits(options.limits ?? {});
     this.#keepalive = { ...defaultKeepalive, ...options.keepalive };
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
     this.#deadlines = new DeadlineWheel(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
-    this.#pools = options.pools ?? createPools(this.#limits);
+    this.#pools = options.pools ?? createPools(this.limits);
   }
 
   /** Whether buffered responses fill at least half of either server-wide response pool. */
   get isCongested(): boolean {
     const { small, large } = this.#pools.sendQuota;
     return small.isUnderPressure || large.isUnderPressure;
-  }
-
-  get limits(): TransportLimits {
-    return this.#limits;
   }
 
   get connectionCount(): number {
@@ -158,10 +154,10 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const sendQuota = new SendQuota(this.#limits, this.#pools.sendQuota);
+    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota);
     const h2: H2Connection = new H2Connection({
       socket,
-      limits: this.#limits,
+      limits: this.limits,
       keepalive: this.#keepalive,
       clock: this.#clock,
       slabs: this.#slabs,
@@ -169,7 +165,7 @@ export class GrpcServer {
       sendQuota,
       streamBudgets: {
         streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
-        headers: new MemoryBudget(this.#limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
+        headers: new MemoryBudget(this.limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
       },
       onRequest: (stream, head) => this.#onRequest(environment, stream, head),
       onClosed: (reason) => this.#onClosed(h2, connection, reason),
@@ -178,12 +174,12 @@ export class GrpcServer {
     const environment: CallEnvironment = {
       connection,
       sendQuota,
-      limits: this.#limits,
+      limits: this.limits,
       clock: this.#clock,
       deadlines: this.#deadlines,
       output: h2.session.sender.output,
       receiveBudget: new MemoryBudget(
-        this.#limits.maxReceiveBufferBytes,
+        this.limits.maxReceiveBufferBytes,
         this.#pools.receive,
         guaranteedConnectionBytes,
       ),

@@ -1,6 +1,6 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
-import { ClientError, methods } from "../../../sdk/index.ts";
+import { type Client, ClientError, methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -19,6 +19,20 @@ async function endpointsOf(context: CommandContext): Promise<readonly string[]> 
   }
 }
 
+/** Calls `visit` for each endpoint in turn and warns about failures. Returns the message of the last failure. */
+async function tryEach(context: CommandContext, what: string, visit: (endpoint: string, client: Client) => unknown) {
+  let failure: string | undefined;
+  for (const endpoint of await endpointsOf(context)) {
+    try {
+      await visit(endpoint, await context.connect([endpoint]));
+    } catch (error) {
+      failure = messageOf(error);
+      context.warn(`Failed to get the ${what} of endpoint ${endpoint} (${failure})`);
+    }
+  }
+  return failure;
+}
+
 const clusterFlag = flag.boolean("cluster", "Use the endpoints of all cluster members");
 
 const status: Command = {
@@ -28,18 +42,11 @@ const status: Command = {
   async run(context) {
     context.expectAtMost(0, "endpoint status takes no arguments");
     const list: EndpointStatus[] = [];
-    let hasFailed = false;
-    for (const endpoint of await endpointsOf(context)) {
-      try {
-        const client = await context.connect([endpoint]);
-        list.push({ endpoint, status: await client.raw.call(methods.maintenance.status, {}, context.callOptions) });
-      } catch (error) {
-        hasFailed = true;
-        context.warn(`Failed to get the status of endpoint ${endpoint} (${messageOf(error)})`);
-      }
-    }
+    const failure = await tryEach(context, "status", async (endpoint, { raw }) => {
+      list.push({ endpoint, status: await raw.call(methods.maintenance.status, {}, context.callOptions) });
+    });
     await context.print({ kind: "endpoint-status", list });
-    if (hasFailed) throw new SilentExit(exitStatus.error);
+    if (failure !== undefined) throw new SilentExit(exitStatus.error);
   },
 };
 
@@ -51,17 +58,9 @@ const hashKv: Command = {
     context.expectAtMost(0, "endpoint hashkv takes no arguments");
     const revision = context.flags.integer("rev");
     const list: EndpointHash[] = [];
-    let failure: string | undefined;
-    for (const endpoint of await endpointsOf(context)) {
-      try {
-        const client = await context.connect([endpoint]);
-        const hash = await client.raw.call(methods.maintenance.hashKv, { revision }, context.callOptions);
-        list.push({ endpoint, hash });
-      } catch (error) {
-        failure = messageOf(error);
-        context.warn(`Failed to get the hash of endpoint ${endpoint} (${failure})`);
-      }
-    }
+    const failure = await tryEach(context, "hash", async (endpoint, { raw }) => {
+      list.push({ endpoint, hash: await raw.call(methods.maintenance.hashKv, { revision }, context.callOptions) });
+    });
     await context.print({ kind: "endpoint-hash", list });
     if (failure !== undefined) throw new CommandError(failure);
   },

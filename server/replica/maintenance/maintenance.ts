@@ -1,10 +1,12 @@
 // Background maintenance of the store: physical compaction, hashing, corruption checks, scrubbing and defragmentation.
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm } from "../../state/command.ts";
 import type { CorruptRecordError } from "../../state/errors.ts";
+import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { type Backend, StorageError } from "../../storage/backend.ts";
 import type { DiskSpace } from "../disk-space.ts";
@@ -13,7 +15,6 @@ import type { Transport } from "../transport.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
 import { KeyHashes } from "./key-hashes.ts";
 import type { MaintenanceIntervals } from "./maintenance-intervals.ts";
-import { PhysicalCompactor } from "./physical-compactor.ts";
 import { Scrubber } from "./scrubber.ts";
 
 export interface MaintenanceOptions {
@@ -241,3 +242,100 @@ function ignoreFullDisk(error: unknown): void {
 }
 
 const hex = (id: bigint): string => id.toString(16);
+
+// Removes compacted rows from the store in small batches, to keep request latency low.
+
+/** Rows scanned per step. */
+const stepRows = 250;
+/** Time and step limits of one batch, and the delay between batches, which is shorter while a client is waiting. */
+const workMs = 3;
+const stepsMax = 8;
+const pauseMs = 10;
+const waitedPauseMs = 1;
+/** Delay while all remaining rows are pinned by reads. */
+const heldPauseMs = 100;
+
+interface PhysicalCompactorOptions {
+  readonly mvcc: MvccStore;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called after rows were removed. */
+  readonly onWrites: () => void;
+  /** Called on a storage failure. The process must exit. */
+  readonly onFailed: (error: unknown) => void;
+  /** Whether the store must not be accessed now. Polled. */
+  readonly isPaused: () => boolean;
+}
+
+class PhysicalCompactor {
+  readonly #options: PhysicalCompactorOptions;
+  #waiting: { readonly revision: number; resolve(): void; reject(error: unknown): void }[] = [];
+  #reportedRevision: number;
+  #beganMs: number | undefined;
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(options: PhysicalCompactorOptions) {
+    this.#options = options;
+    this.#reportedRevision = options.mvcc.position.sweptRevision;
+  }
+
+  /** Schedules a batch, unless one is already scheduled. */
+  start(): void {
+    this.#startIn(this.#waiting.length > 0 ? waitedPauseMs : pauseMs);
+  }
+
+  #startIn(delayMs: number): void {
+    if (this.#timer !== undefined || this.#isClosed) return;
+    this.#timer = this.#options.clock.setTimer(delayMs, () => this.#step());
+  }
+
+  #step(): void {
+    const { mvcc, clock, logger, isPaused, onWrites, onFailed } = this.#options;
+    this.#timer = undefined;
+    if (this.#isClosed) return;
+    if (isPaused()) {
+      this.start();
+      return;
+    }
+    let isDone = false;
+    this.#beganMs ??= clock.nowMs();
+    const endMs = clock.nowMs() + workMs;
+    try {
+      for (let steps = 0; !isDone && steps < stepsMax && clock.nowMs() < endMs; steps++) isDone = mvcc.sweep(stepRows);
+    } catch (error) {
+      onFailed(error);
+      return;
+    }
+    onWrites();
+    const swept = mvcc.position.sweptRevision;
+    const ready = this.#waiting.filter(({ revision }) => revision <= swept);
+    this.#waiting = this.#waiting.filter(({ revision }) => revision > swept);
+    for (const waiter of ready) waiter.resolve();
+    if (isDone && swept > this.#reportedRevision && swept >= mvcc.compactRevision) {
+      const took = `${Math.round(clock.nowMs() - this.#beganMs)}ms`;
+      logger.log("info", "finished scheduled compaction", { "compact-revision": swept, took });
+      this.#reportedRevision = swept;
+    }
+    if (isDone) this.#beganMs = undefined;
+    if (!isDone) this.start();
+    else if (swept < mvcc.compactRevision) this.#startIn(heldPauseMs);
+  }
+
+  /** Resolves once all rows compacted up to `revision` have been removed. */
+  async waitFor(revision: number): Promise<void> {
+    if (this.#isClosed) throw new ReplicaError("stopped");
+    if (this.#options.mvcc.position.sweptRevision >= revision) return;
+    const deferred = createDeferred<void>();
+    this.#waiting.push({ revision, resolve: () => deferred.resolve(), reject: deferred.reject });
+    this.start();
+    await deferred.promise;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    for (const waiter of this.#waiting) waiter.reject(new ReplicaError("stopped"));
+    this.#waiting = [];
+  }
+}

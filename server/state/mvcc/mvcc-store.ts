@@ -41,9 +41,9 @@ import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 const revisionEnd = 2 ** 48 - 1;
 
 export class MvccStore {
-  readonly #backend: Backend;
+  readonly backend: Backend;
   readonly #eventsKeptMax: number;
-  readonly #keySpace: KeySpace;
+  readonly keySpace: KeySpace;
   /** Cached range results, valid at {@link tableRevision}. */
   readonly rangeCache: RangeCache;
   #currentRevision: number;
@@ -69,15 +69,15 @@ export class MvccStore {
   ) {
     this.rangeCache = new RangeCache(rangeCacheBytes);
     this.#eventsKeptMax = eventsKeptMax;
-    this.#backend = backend;
-    this.#keySpace = new KeySpace(backend);
+    this.backend = backend;
+    this.keySpace = new KeySpace(backend);
     this.#currentRevision = position.currentRevision;
     this.#compactRevision = position.compactRevision;
     this.#sweptRevision = position.sweptRevision;
     this.#sweptSub = position.sweptSub;
     this.#writeTxnHost = {
       backend,
-      keySpace: this.#keySpace,
+      keySpace: this.keySpace,
       rangeCache: this.rangeCache,
       eventsKeptMax,
       onEnd: (batch) => {
@@ -87,7 +87,7 @@ export class MvccStore {
     };
     this.#deletionHost = {
       backend,
-      keySpace: this.#keySpace,
+      keySpace: this.keySpace,
       // `beginDeletion` has already evicted the affected ranges, so this transaction gets a dummy cache.
       rangeCache: new RangeCache(),
       eventsKeptMax,
@@ -106,7 +106,7 @@ export class MvccStore {
     this.#sweptRevision = position.sweptRevision;
     this.#sweptSub = position.sweptSub;
     this.#sweepAt = undefined;
-    this.#keySpace.reload();
+    this.keySpace.reload();
     this.rangeCache.clear();
   }
 
@@ -151,14 +151,6 @@ export class MvccStore {
     return this.#compactRevision;
   }
 
-  get keySpace(): KeySpace {
-    return this.#keySpace;
-  }
-
-  get backend(): Backend {
-    return this.#backend;
-  }
-
   /**
    * Validates the revision of a read. A value <= 0 resolves to `newest`.
    * @throws StateError `future-revision`, `compacted`
@@ -186,9 +178,9 @@ export class MvccStore {
 
   /** Like {@link current}, but includes keys that an incremental delete has not removed yet. */
   stored(key: ByteString): KeyVersion | undefined {
-    const location = this.#keySpace.find(key);
+    const location = this.keySpace.find(key);
     if (location === undefined) return undefined;
-    const row = this.#backend.locate(location.currentTable, location.currentKey);
+    const row = this.backend.locate(location.currentTable, location.currentKey);
     return row === undefined ? undefined : decodeVersionAt(key, row);
   }
 
@@ -199,10 +191,10 @@ export class MvccStore {
       const isGone = current !== undefined && this.#deletion !== undefined && this.#deletion.revision <= revision;
       return isGone && this.#deletion?.takes(current) === true ? undefined : current;
     }
-    const location = this.#keySpace.find(key);
+    const location = this.keySpace.find(key);
     if (location === undefined) return undefined;
     // A key's history is ordered by superseding revision, so the first row after `revision` is the only candidate.
-    const row = this.#backend.first(
+    const row = this.backend.first(
       location.historyTable,
       historyKeyOf(location, revision + 1),
       historyKeyOf(location, revisionEnd),
@@ -219,8 +211,8 @@ export class MvccStore {
   scan(range: KeyInterval, revision: number, options: RangeScanOptions): RangeScan {
     const store = this;
     const source = {
-      reader: this.#backend,
-      keySpace: this.#keySpace,
+      reader: this.backend,
+      keySpace: this.keySpace,
       get tableRevision() {
         return store.tableRevision;
       },
@@ -248,7 +240,7 @@ export class MvccStore {
       const version = this.stored(range.key);
       return version === undefined ? [] : [version];
     }
-    const source = { reader: this.#backend, keySpace: this.#keySpace, tableRevision: 0, deletion: undefined };
+    const source = { reader: this.backend, keySpace: this.keySpace, tableRevision: 0, deletion: undefined };
     const scan = new RangeScan(source, range, 0, { limit: versionsMax, isCounted: false });
     while (!scan.step(versionsMax));
     return scan.take();
@@ -271,7 +263,7 @@ export class MvccStore {
    */
   keyValueOf(version: KeyVersion): Uint8Array {
     const eventKey = eventKeyOf(version.modRevision, version.sub);
-    const row = this.#backend.get("events", eventKey);
+    const row = this.backend.get("events", eventKey);
     if (row === undefined) throw this.#missing(version, eventKey);
     const keyValue = keyValueInEventRow(eventKey, row);
     if (keyOfKeyValue(keyValue) !== version.key) throw new CorruptRecordError("events", eventKey);
@@ -281,7 +273,7 @@ export class MvccStore {
   /** Zero-copy variant of {@link keyValueOf}. The result is valid only until the next call to the store. */
   locateKeyValue(version: Pick<KeyVersion, "key" | "modRevision" | "sub">): RowSpan {
     const eventKey = eventKeyOf(version.modRevision, version.sub);
-    const row = this.#backend.locate("events", eventKey);
+    const row = this.backend.locate("events", eventKey);
     if (row === undefined) throw this.#missing(version, eventKey);
     const keyValue = locateKeyValue(eventKey, row);
     if (keyOfKeyValue(keyValue.bytes, keyValue.at) !== version.key) throw new CorruptRecordError("events", eventKey);
@@ -310,7 +302,7 @@ export class MvccStore {
     let { previous } = event;
     while (previous !== undefined) {
       const eventKey = eventKeyOf(previous.main, previous.sub);
-      const row = this.#backend.get("events", eventKey);
+      const row = this.backend.get("events", eventKey);
       if (row === undefined) throw new CorruptRecordError("events", eventKey);
       const stored = decodeEventRow(eventKey, row);
       if (previous.main < eventRevision) return stored.keyValue;
@@ -366,7 +358,7 @@ export class MvccStore {
     let bytes = 0;
     const complete = this.completeRevision;
     if (fromRevision > complete) return [];
-    for (const row of this.#backend.scan("events", eventKeyOf(fromRevision, 0), eventKeyOf(complete + 1, 0))) {
+    for (const row of this.backend.scan("events", eventKeyOf(fromRevision, 0), eventKeyOf(complete + 1, 0))) {
       const revision = revisionOfEventKey(row.key);
       if (revision.main !== main) {
         this.#checkNextRevision(main, revision.main);
@@ -398,7 +390,7 @@ export class MvccStore {
     eventsMax: number,
   ): { readonly events: readonly Event[]; readonly nextSub: number | undefined } {
     const events: Event[] = [];
-    for (const row of this.#backend.scan("events", eventKeyOf(revision, fromSub), eventKeyOf(revision + 1, 0))) {
+    for (const row of this.backend.scan("events", eventKeyOf(revision, fromSub), eventKeyOf(revision + 1, 0))) {
       const position = revisionOfEventKey(row.key);
       if (events.length === eventsMax) return { events, nextSub: position.sub };
       this.#checkSub(position, fromSub + events.length);
@@ -443,7 +435,7 @@ export class MvccStore {
     const from = this.#sweepAt ?? eventKeyOf(this.#sweptRevision, 0);
     const rows: Row[] = [];
     let next: ByteString | undefined;
-    for (const row of this.#backend.scan("events", from, eventKeyOf(target + 1, 0))) {
+    for (const row of this.backend.scan("events", from, eventKeyOf(target + 1, 0))) {
       if (rows.length === rowsMax) {
         next = row.key;
         break;
@@ -473,23 +465,23 @@ export class MvccStore {
       // A version that was overwritten within its own transaction has no history row.
       if (previous.main !== main) this.#sweepHistory(keyOfKeyValue(keyValue), main);
       else if (kind === "delete") this.#releasePrefixOf(keyOfKeyValue(keyValue));
-      this.#backend.remove("events", eventKeyOf(previous.main, previous.sub));
+      this.backend.remove("events", eventKeyOf(previous.main, previous.sub));
     }
     // Keep deletes at the compact revision itself, because a watch may start there.
-    if (kind === "delete" && main < target) this.#backend.remove("events", eventKey);
+    if (kind === "delete" && main < target) this.backend.remove("events", eventKey);
   }
 
   #sweepHistory(key: ByteString, supersededAt: number): void {
-    const location = this.#keySpace.find(key);
+    const location = this.keySpace.find(key);
     assert(location !== undefined, () => `a long key modified at revision ${supersededAt} has no prefix row`);
-    this.#backend.remove(location.historyTable, historyKeyOf(location, supersededAt));
-    this.#keySpace.releaseIfUnused(location.prefix);
+    this.backend.remove(location.historyTable, historyKeyOf(location, supersededAt));
+    this.keySpace.releaseIfUnused(location.prefix);
   }
 
   /** Releases the prefix of a key that was created and deleted in one transaction, and therefore has no history row. */
   #releasePrefixOf(key: ByteString): void {
-    const location = this.#keySpace.find(key);
-    if (location !== undefined) this.#keySpace.releaseIfUnused(location.prefix);
+    const location = this.keySpace.find(key);
+    if (location !== undefined) this.keySpace.releaseIfUnused(location.prefix);
   }
 }
 

@@ -1,5 +1,8 @@
 // Converts TLS handshake errors into log messages. OpenSSL's own messages contain memory addresses and file names.
+
 import type { Socket } from "node:net";
+import type { Logger, LogLevel } from "../../lib/logger.ts";
+import { peerOf } from "../listen-url.ts";
 import type { Rejection } from "./rejection.ts";
 
 const noTls = "tls: first record does not look like a TLS handshake";
@@ -53,4 +56,11 @@ export function isProbe(socket: Socket): boolean {
 export function serverNameOf(socket: Socket): string {
   const { servername } = socket as Socket & { readonly servername?: string | false | null };
   return typeof servername === "string" ? servername : "";
+}
+
+/** Logs a rejected connection as etcd does, and ignores errors that occur while its socket is closing. */
+export function logRejection(logger: Logger, level: LogLevel, endpoint: string, socket: Socket, why: Rejection): void {
+  const origin = { "remote-addr": peerOf(socket), "server-name": serverNameOf(socket) };
+  logger.log(level, `rejected connection on ${endpoint} endpoint`, { ...origin, error: why.error, reason: why.reason });
+  socket.on("error", () => undefined);
 }

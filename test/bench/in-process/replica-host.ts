@@ -1,4 +1,5 @@
 // A replica with a real WAL and store but no listeners, assembled from the same components as in server.ts.
+
 import { join } from "node:path";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -7,9 +8,10 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { bootstrapSnapshot } from "../../../server/raft/config.ts";
+import type { ReplicaErrorCode } from "../../../server/replica/errors.ts";
 import { encodeConfState } from "../../../server/replica/membership/conf-state-codec.ts";
 import { Replica } from "../../../server/replica/replica.ts";
-import { noTransport } from "../../../server/replica/transport.ts";
+import type { PeerResponse, Transport } from "../../../server/replica/transport.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
@@ -98,3 +100,13 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     },
   };
 }
+
+/** A transport for a single-member cluster. */
+export const noTransport: Transport = {
+  send: () => undefined,
+  setPeers: () => undefined,
+  call: async (): Promise<PeerResponse> => ({ kind: "failed", code: "no-leader" satisfies ReplicaErrorCode }),
+  sendSnapshot: async () => undefined,
+  connectedMs: () => undefined,
+  close: async () => undefined,
+};

@@ -1,5 +1,6 @@
 // On a full disk, a member rejects writes that add data, serves everything else, loses nothing, and recovers when space
 // is freed.
+
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { closeSync, openSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
@@ -9,8 +10,8 @@ import { ClientError, Status } from "nice-grpc";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import type { TableChange } from "../../../server/storage/backend.ts";
-import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+import { encodeChanges } from "../../server/storage/stores.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, openWire, type Wire } from "../../support/wire.ts";

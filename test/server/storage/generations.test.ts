@@ -10,13 +10,13 @@ import { writeOriginalIdentity } from "../../../server/datadir/identity.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
-import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { tableKeyBytesMax, tableNames } from "../../../server/storage/tables.ts";
 import { withWire } from "../../robustness/crash/fs-faults/writes.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { encodeChanges } from "./stores.ts";
 
 function openStore(t: TestContext, dir: string): LmdbStore {
   const store = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });

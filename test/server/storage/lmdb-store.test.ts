@@ -1,4 +1,5 @@
 // Tests LmdbStore directly, with multi-chunk batches and concurrent reads.
+
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,8 +10,9 @@ import type { Clock } from "../../../server/lib/clock.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import type { TableChange } from "../../../server/storage/backend.ts";
-import { BatchEncoder, changeHeadBytes, encodeChanges } from "../../../server/storage/batch-codec.ts";
+import { BatchEncoder, changeHeadBytes } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+import { encodeChanges } from "./stores.ts";
 
 function openStore(t: TestContext, clock: Clock = systemClock): LmdbStore {
   const dir = mkdtempSync(join(tmpdir(), "quorate-store-"));

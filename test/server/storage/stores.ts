@@ -1,10 +1,12 @@
 // The storage engines, for tests that run against each of them.
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import type { StorageErrorCode, TableStore } from "../../../server/storage/backend.ts";
+import type { StorageErrorCode, TableChange, TableStore } from "../../../server/storage/backend.ts";
+import { BatchEncoder, changeHeadBytes } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { createMemoryImage, MemoryStore } from "../../../server/storage/memory-store.ts";
 
@@ -56,3 +58,15 @@ export const storeKinds: readonly StoreKind[] = [
   { name: "memory", hasFaults: true, create: createMemoryPlace },
   { name: "lmdb", hasFaults: false, create: createLmdbPlace },
 ];
+
+/** Encodes each change as a separate chunk. */
+export function* encodeChanges(changes: Iterable<TableChange>): Iterable<Uint8Array> {
+  for (const change of changes) {
+    const encoder = new BatchEncoder(
+      new ArrayBuffer(changeHeadBytes + change.key.length + (change.value?.length ?? 0)),
+    );
+    encoder.add(change);
+    const { buffer, length } = encoder.finish();
+    yield new Uint8Array(buffer, 0, length);
+  }
+}
