@@ -21,7 +21,7 @@ import { createRandom } from "./lib/random.ts";
 import { createSampledLogger } from "./lib/sampled-logger.ts";
 import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
-import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
+import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { certificatesOf } from "./member/certificates.ts";
 import { createClientHttpHandler } from "./member/client-http-handler.ts";
@@ -100,7 +100,7 @@ export interface OpenMember extends Member {
  */
 const drainMs = { queues: 2_000, calls: 5_000, idle: 700 } as const;
 /** Time limit for cleanup after a failed start. */
-const undoMsMax = 10_000;
+const maxUndoMs = 10_000;
 /** Deadlines and pings are timed on both ends of a connection, and clients always use the system clock. */
 const callClock = systemClock;
 
@@ -153,7 +153,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
   try {
     return await Promise.race([building, failed.promise]);
   } catch (error) {
-    const late = systemClock.setTimer(undoMsMax, () => options.onFailed(error));
+    const late = systemClock.setTimer(maxUndoMs, () => options.onFailed(error));
     // Report the startup error, not a cleanup error.
     await parts.close().catch(() => undefined);
     late.cancel();
@@ -261,7 +261,7 @@ async function buildMember(
     defragment: () => replica.maintenance.defragment(),
     logger: logger.child("bootstrap/defragmentation"),
   });
-  const connections = connectionLimits({ max: descriptorsMax(), inUse: descriptorsInUse() });
+  const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
   const listenerTls = await openTls(peerTls);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {

@@ -33,7 +33,7 @@ export interface ImportResult {
 }
 
 /** Flush when the write buffer exceeds this size. */
-const bufferedBytesMax = 32 * 1024 * 1024;
+const maxBufferedBytes = 32 * 1024 * 1024;
 /** Yield to the event loop and check the abort signal after this many rows. */
 const turnRows = 2000;
 
@@ -111,7 +111,7 @@ async function importChanges(
     }
     last = change;
     importChange(history, change, row);
-    if (backend.bufferedBytes > bufferedBytesMax) await backend.flush(() => undefined);
+    if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);
     if (++rows % turnRows !== 0) continue;
     await new Promise<void>((resolve) => clock.nextTurn(resolve));
     signal.throwIfAborted();

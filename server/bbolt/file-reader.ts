@@ -8,7 +8,7 @@ import {
   elementBytes,
   getUint64,
   type Meta,
-  pageBytesMax,
+  maxPageBytes,
   pageBytesMin,
   pageFlags,
   pageHeaderBytes,
@@ -133,7 +133,7 @@ function readMeta(file: ReadableFile): Meta {
   const first = decodeMetaPage(file.read(0, pageBytesMin));
   if (first !== undefined) metas.push(first);
   // If the first meta page is corrupt, the page size is unknown, so try each possible size.
-  for (let pageBytes = pageBytesMin; pageBytes <= pageBytesMax; pageBytes *= 2) {
+  for (let pageBytes = pageBytesMin; pageBytes <= maxPageBytes; pageBytes *= 2) {
     if (first !== undefined && first.pageBytes !== pageBytes) continue;
     const second = decodeMetaPage(file.read(pageBytes, pageBytesMin));
     if (second?.pageBytes === pageBytes) metas.push(second);
@@ -141,7 +141,7 @@ function readMeta(file: ReadableFile): Meta {
   const meta = metas.sort((a, b) => b.transactionId - a.transactionId)[0];
   if (meta === undefined) throw new CorruptFileError("not an etcd database: no valid meta page found");
   const { pageBytes } = meta;
-  if (pageBytes < pageBytesMin || pageBytes > pageBytesMax || !Number.isInteger(Math.log2(pageBytes))) {
+  if (pageBytes < pageBytesMin || pageBytes > maxPageBytes || !Number.isInteger(Math.log2(pageBytes))) {
     throw new CorruptFileError(`invalid page size ${pageBytes}`);
   }
   return meta;

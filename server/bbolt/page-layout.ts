@@ -20,7 +20,7 @@ export const bucketFlag = 1;
 
 export const pageBytesDefault = 4096;
 export const pageBytesMin = 1024;
-export const pageBytesMax = 65_536;
+export const maxPageBytes = 65_536;
 
 const magic = 0xed0cdaed;
 const version = 2;

@@ -1,6 +1,6 @@
 // The parts of etcd's database schema that snapshots use: bucket names and the formats of keys and values. Integers in
 // keys are big-endian.
-import { putVarint, putVarint64, varint64BytesMax, varintBytesMax } from "../lib/wire-put.ts";
+import { maxVarint64Bytes, maxVarintBytes, putVarint, putVarint64 } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
 import { type BboltReader, CorruptFileError } from "./file-reader.ts";
 
@@ -31,7 +31,7 @@ const deleteKeyBytes = 18;
 const underscore = 0x5f;
 const deleteMark = 0x74;
 /** The largest supported revision. At a million writes per second, reaching it takes nine years. */
-const revisionMax = 2 ** 48 - 1;
+const maxRevision = 2 ** 48 - 1;
 
 /** Encodes the main revision (8 bytes), `_` and the sub-revision (8 bytes), followed by `t` for a tombstone. */
 export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {
@@ -50,7 +50,7 @@ export function decodeChangeKey(key: Buffer): ChangeKey {
     throw new CorruptFileError(`bucket key: invalid revision key ${key.toString("hex", 0, 32)}`);
   }
   const [main, sub] = [getUint64(key, 0), getUint64(key, 9)];
-  if (main > revisionMax || sub > 0xffff_ffff)
+  if (main > maxRevision || sub > 0xffff_ffff)
     throw new CorruptFileError(`bucket key: revision ${main}.${sub} is out of range`);
   return { main, sub, isDelete };
 }
@@ -131,7 +131,7 @@ export function encodeLease({ id, ttlSeconds, remainingTtlSeconds }: LeaseRow): 
 } {
   const key = Buffer.allocUnsafe(8);
   key.writeBigInt64BE(id);
-  const value = Buffer.allocUnsafe(3 + varint64BytesMax + 2 * varintBytesMax);
+  const value = Buffer.allocUnsafe(3 + maxVarint64Bytes + 2 * maxVarintBytes);
   let end = 0;
   value[end++] = 0x08;
   end = putVarint64(value, end, id);

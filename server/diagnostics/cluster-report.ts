@@ -136,7 +136,7 @@ interface Prober {
   readonly isOwner: boolean;
 }
 
-const listTimeoutMsMax = 1000;
+const maxListTimeoutMs = 1000;
 
 /**
  * Collects the status of every member. Unreachable members are part of the report, and can delay it by a few seconds.
@@ -210,7 +210,7 @@ async function probeAll(
     const probes = urls.map((url) => earlier.find((one) => one.url === url) ?? probe(url, prober));
     return { listed, probes: await Promise.all(probes) };
   };
-  const first = await context(await listMembers(client, prober, listTimeoutMsMax), []);
+  const first = await context(await listMembers(client, prober, maxListTimeoutMs), []);
   // The first attempt has a short timeout, so that an outage is reported quickly. If the cluster is only slow, retry
   // with the full timeout.
   const isSlow = first.listed.failure !== undefined && first.probes.some(({ status }) => status?.isLearner === false);
@@ -218,10 +218,10 @@ async function probeAll(
 }
 
 /** Tries a linearizable member list first, then a serializable one, which needs no quorum. */
-async function listMembers(client: Client, { signal, timeoutMs }: Prober, rememberedMsMax: number): Promise<Listed> {
+async function listMembers(client: Client, { signal, timeoutMs }: Prober, maxRememberedMs: number): Promise<Listed> {
   let failure: Failure | undefined;
   for (const serializable of [false, true]) {
-    const timeout = Math.min(timeoutMs, serializable ? rememberedMsMax : listTimeoutMsMax);
+    const timeout = Math.min(timeoutMs, serializable ? maxRememberedMs : maxListTimeoutMs);
     try {
       const { header, members } = await client.cluster.list({ serializable, signal, timeout });
       return { clusterId: header.clusterId, members, failure: undefined };

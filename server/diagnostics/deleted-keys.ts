@@ -27,9 +27,9 @@ export interface DeparturesOptions {
   /** Last revision to search, inclusive. Default: the current revision. */
   readonly until?: bigint;
   /** Number of revisions to search. The member scans all of them, regardless of key. Default: 10,000. */
-  readonly revisionsMax?: bigint;
+  readonly maxRevisions?: bigint;
   /** Maximum number of deletions to return, newest first. Default: 100. */
-  readonly departuresMax?: number;
+  readonly maxDepartures?: number;
   /** Default: 5 s. */
   readonly timeoutMs?: number;
 }
@@ -73,18 +73,18 @@ export async function readDepartures(
 async function lookBack(
   client: Client,
   keys: KeyOrRange,
-  { until, revisionsMax = 10_000n, departuresMax = 100 }: DeparturesOptions,
+  { until, maxRevisions = 10_000n, maxDepartures = 100 }: DeparturesOptions,
   signal: AbortSignal,
 ): Promise<Departures> {
   const last = until ?? (await client.kv.list(keys, { limit: 1, codec: bytes, signal })).revision;
-  const since = last >= revisionsMax ? last - revisionsMax + 1n : 1n;
+  const since = last >= maxRevisions ? last - maxRevisions + 1n : 1n;
   try {
-    return { ...(await collect(client, keys, since, last, departuresMax, signal)), isCompactedBefore: false };
+    return { ...(await collect(client, keys, since, last, maxDepartures, signal)), isCompactedBefore: false };
   } catch (error) {
     if (!(error instanceof CompactedError) || error.compactRevision === undefined) throw error;
     const compacted = error.compactRevision;
     if (compacted > last) return { departures: [], sinceRevision: last + 1n, isCompactedBefore: true };
-    const found = await collect(client, keys, compacted, last, departuresMax, signal);
+    const found = await collect(client, keys, compacted, last, maxDepartures, signal);
     return { ...found, isCompactedBefore: found.sinceRevision === compacted };
   }
 }

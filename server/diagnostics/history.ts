@@ -39,7 +39,7 @@ export interface KeyHistory {
 export interface HistoryOptions {
   readonly signal?: AbortSignal | undefined;
   /** Default 50. */
-  readonly versionsMax?: number;
+  readonly maxVersions?: number;
   /** Limit on the total size of the values. The newest version is always included. Default: 1 MiB. */
   readonly bytesMax?: number;
   /**
@@ -51,14 +51,14 @@ export interface HistoryOptions {
 
 /** Reads the versions of a key, including deletions and the versions before them. */
 export async function readHistory(client: Client, key: Key, options: HistoryOptions = {}): Promise<KeyHistory> {
-  const { signal, versionsMax = 50, bytesMax = 1024 * 1024, onlySinceCreation = false } = options;
+  const { signal, maxVersions = 50, bytesMax = 1024 * 1024, onlySinceCreation = false } = options;
   const versions: KeyVersion[] = [];
   let size = 0;
   const result = (before: KeyHistory["before"]): KeyHistory => ({ key: textOf(key), versions, before });
   /** Appends a version if it is within the limits. */
   const add = (version: KeyVersion): boolean => {
     size += version.kind === "put" ? version.value.bytes : 0;
-    const fits = versions.length < versionsMax && (size <= bytesMax || versions.length === 0);
+    const fits = versions.length < maxVersions && (size <= bytesMax || versions.length === 0);
     if (fits) versions.push(version);
     return fits;
   };

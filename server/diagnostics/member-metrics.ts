@@ -29,7 +29,7 @@ export interface MemberMetrics {
   readonly isLeaderless: boolean;
   readonly leaderChanges: number | undefined;
   readonly descriptorsOpen: number | undefined;
-  readonly descriptorsMax: number | undefined;
+  readonly maxDescriptors: number | undefined;
   readonly keys: number | undefined;
   readonly quotaBytes: number | undefined;
 }
@@ -78,7 +78,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     isLeaderless: first("etcd_server_has_leader") === 0,
     leaderChanges: first("etcd_server_leader_changes_seen_total"),
     descriptorsOpen: first("os_fd_used", "process_open_fds"),
-    descriptorsMax: first("os_fd_limit", "process_max_fds"),
+    maxDescriptors: first("os_fd_limit", "process_max_fds"),
     keys: first("etcd_debugging_mvcc_keys_total"),
     quotaBytes: first("etcd_server_quota_backend_bytes"),
   };

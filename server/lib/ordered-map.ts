@@ -5,7 +5,7 @@ import { lowerBound } from "./lower-bound.ts";
 
 // Larger chunks make insertion slower, and more chunks make the chunk lookup slower. At this size both are cheap for up
 // to several hundred thousand keys.
-const chunkKeysMax = 512;
+const maxChunkKeys = 512;
 
 export class OrderedMap<V> {
   readonly #values = new Map<ByteString, V>();
@@ -80,13 +80,13 @@ export class OrderedMap<V> {
     const lastChunk = this.#chunks.at(-1);
     // Fast path for appending: keys of the largest table are revisions, which only increase.
     if (lastChunk === undefined || (lastChunk.at(-1) as ByteString) < key) {
-      if (lastChunk === undefined || lastChunk.length >= chunkKeysMax) this.#chunks.push([key]);
+      if (lastChunk === undefined || lastChunk.length >= maxChunkKeys) this.#chunks.push([key]);
       else lastChunk.push(key);
       return;
     }
     const chunkIndex = this.#chunkFor(key);
     const chunk = this.#chunks[chunkIndex] as ByteString[];
     chunk.splice(lowerBound(chunk, key), 0, key);
-    if (chunk.length > chunkKeysMax) this.#chunks.splice(chunkIndex + 1, 0, chunk.splice(chunkKeysMax >>> 1));
+    if (chunk.length > maxChunkKeys) this.#chunks.splice(chunkIndex + 1, 0, chunk.splice(maxChunkKeys >>> 1));
   }
 }

@@ -5,11 +5,11 @@ import type { LogFields, Logger, LogLevel } from "./logger.ts";
 
 const periodMs = 60_000;
 /** Maximum entries per bucket and period. */
-const linesMax = 20;
+const maxLines = 20;
 /** The lower limit that applies if the bucket dropped entries in the previous period. */
-const repeatedLinesMax = 1;
+const maxRepeatedLines = 1;
 /** Above this many buckets, the `reason` field is ignored, which bounds memory use. */
-const bucketsMax = 1000;
+const maxBuckets = 1000;
 
 /**
  * Sampling state for entries with the same caller, level, message and `reason` field. Including the reason keeps a
@@ -33,7 +33,7 @@ function childOf(logger: Logger, caller: string, buckets: Map<string, Bucket>, c
     clock.setTimer(periodMs, () => {
       buckets.delete(name);
       if (bucket.dropped === 0) return;
-      startPeriod(name, level, message, repeatedLinesMax - 1);
+      startPeriod(name, level, message, maxRepeatedLines - 1);
       logger.log(level, message, { ...bucket.lastFields, "times-since-last-line": bucket.dropped });
     });
     return bucket;
@@ -44,9 +44,9 @@ function childOf(logger: Logger, caller: string, buckets: Map<string, Bucket>, c
         logger.log(level, message, fields);
         return;
       }
-      const reason = buckets.size < bucketsMax ? (fields?.["reason"] ?? "") : "";
+      const reason = buckets.size < maxBuckets ? (fields?.["reason"] ?? "") : "";
       const name = `${caller} ${level} ${message} ${String(reason)}`;
-      const bucket = buckets.get(name) ?? startPeriod(name, level, message, linesMax);
+      const bucket = buckets.get(name) ?? startPeriod(name, level, message, maxLines);
       if (bucket.linesLeft > 0) {
         bucket.linesLeft--;
         logger.log(level, message, fields);

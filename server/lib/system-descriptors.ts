@@ -5,13 +5,13 @@ import { readdirSync, readFileSync } from "node:fs";
 const inUseGuess = 40;
 
 /** Returns the soft limit on open files, or Infinity if it is unlimited or unknown. */
-export function descriptorsMax(): number {
+export function maxDescriptors(): number {
   const found = /^Max open files\s+(\d+)/m.exec(readIfExists("/proc/self/limits") ?? "")?.[1];
-  return Number(found ?? reportedMax());
+  return Number(found ?? maxReported());
 }
 
 /** Reads the limit from Node's diagnostic report, for systems without /proc. */
-function reportedMax(): number {
+function maxReported(): number {
   const { report } = process as { report?: { getReport(): object } };
   const { userLimits } = (report?.getReport() ?? {}) as { userLimits?: { open_files?: { soft?: unknown } } };
   const soft = userLimits?.open_files?.soft;

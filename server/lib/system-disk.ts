@@ -33,7 +33,7 @@ const durableFlags = constants.O_RDWR | (constants.O_DSYNC ?? constants.O_SYNC ?
 /**
  * Number of retired files kept open for reading. A lagging follower reads WAL segments in sequence, each many times.
  */
-const readingMax = 4;
+const maxReading = 4;
 /** Retired files with an open descriptor, least recently opened first. */
 const reading = new Set<SystemFile>();
 
@@ -78,7 +78,7 @@ class SystemFile implements DiskFile {
     if (this.#state.kind !== "retired") throw new Error("the file is closed");
     if (this.#reader !== undefined) return this.#reader;
     for (const oldest of reading) {
-      if (reading.size < readingMax) break;
+      if (reading.size < maxReading) break;
       oldest.#closeReader();
     }
     this.#reader = openSync(this.#state.path, "r");

@@ -5,7 +5,7 @@ import type { Timer } from "./clock.ts";
 // Captured at load time, so that fake timers do not affect the server; see microtask.ts.
 const { clearTimeout, setTimeout } = globalThis;
 
-const stageMsMax = 2 ** 31 - 1;
+const maxStageMs = 2 ** 31 - 1;
 
 /** Calls `callback` once, after at least `delayMs`. */
 export class SystemTimer implements Timer {
@@ -22,7 +22,7 @@ export class SystemTimer implements Timer {
   }
 
   #startStage(): NodeJS.Timeout {
-    const stageMs = Math.min(this.#leftMs, stageMsMax);
+    const stageMs = Math.min(this.#leftMs, maxStageMs);
     this.#leftMs -= stageMs;
     const handle = setTimeout(this.#leftMs > 0 ? () => this.#onStage() : this.#callback, stageMs);
     return this.#keepsProcessAlive ? handle : handle.unref();

@@ -13,7 +13,7 @@ export function varintLength(value: number): number {
 }
 
 /** Maximum varint size of an integer in [0, 2^53]. */
-export const varintBytesMax = 8;
+export const maxVarintBytes = 8;
 
 /** Returns the varint size in bytes of a signed 64-bit integer. */
 export function varint64Length(value: bigint): number {
@@ -45,7 +45,7 @@ export function putVarint(target: Uint8Array, at: number, value: number): number
 }
 
 /** Maximum varint size of a signed 64-bit integer. */
-export const varint64BytesMax = 10;
+export const maxVarint64Bytes = 10;
 
 /** Writes a signed 64-bit integer as a varint and returns the end offset. */
 export function putVarint64(target: Uint8Array, at: number, value: bigint): number {
@@ -85,11 +85,11 @@ export function putShort(target: Uint8Array, at: number, bytes: Uint8Array): num
 }
 
 /** Up to this size, a loop is faster than `TypedArray.set`. */
-const shortBytesMax = 48;
+const maxShortBytes = 48;
 
 /** Copies bytes and returns the end offset. */
 export function putBytes(target: Uint8Array, at: number, bytes: Uint8Array): number {
-  if (bytes.length <= shortBytesMax) return putShort(target, at, bytes);
+  if (bytes.length <= maxShortBytes) return putShort(target, at, bytes);
   target.set(bytes, at);
   return at + bytes.length;
 }

@@ -75,17 +75,17 @@ export class MemberMemory {
     this.watchPool = pool("watch_events", share(1 / 3, 1024 * mebibyte));
     this.watchLimits = {
       ...watchLimitsDefault,
-      allQueuesBytesMax: share(1 / 16, watchLimitsDefault.allQueuesBytesMax),
-      watchersBytesMax: share(1 / 32, watchLimitsDefault.watchersBytesMax),
-      revisionBytesMax: share(1 / 4, watchLimitsDefault.revisionBytesMax, 3 * messageBytesMax),
+      maxAllQueuesBytes: share(1 / 16, watchLimitsDefault.maxAllQueuesBytes),
+      maxWatchersBytes: share(1 / 32, watchLimitsDefault.maxWatchersBytes),
+      maxRevisionBytes: share(1 / 4, watchLimitsDefault.maxRevisionBytes, 3 * messageBytesMax),
     };
     this.replica = {
       raft: {
-        uncommittedBytesMax: share(1 / 8, 64 * mebibyte),
-        applyingBytesMax: share(1 / 16, 64 * mebibyte),
-        inflightBytesMax: share(1 / 16, 16 * mebibyte),
+        maxUncommittedBytes: share(1 / 8, 64 * mebibyte),
+        maxApplyingBytes: share(1 / 16, 64 * mebibyte),
+        maxInflightBytes: share(1 / 16, 16 * mebibyte),
       },
-      writeBufferBytesMax: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
+      maxWriteBufferBytes: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
       // A write's response is dropped if it does not fit, so always allow room for one value.
       responseBytesMax: () => Math.max(messageBytesMax, largeResponses.spareBytes),
     };

@@ -2,7 +2,7 @@
 import type { MemberConfig } from "../config.ts";
 import { currentFormat, type Identity } from "../datadir/identity.ts";
 import type { Gauge } from "../lib/metrics.ts";
-import { descriptorsInUse, descriptorsMax } from "../lib/system-descriptors.ts";
+import { descriptorsInUse, maxDescriptors } from "../lib/system-descriptors.ts";
 import type { Replica } from "../replica/replica.ts";
 import { clusterVersionOf } from "../services/grpc/downgrade.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
@@ -39,7 +39,7 @@ export function describeMember(
   metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
   const { machine } = replica;
   const { mvcc } = machine;
-  metrics.gauge("os_fd_limit").set(descriptorsMax());
+  metrics.gauge("os_fd_limit").set(maxDescriptors());
   const ranges = metrics.counter("etcd_mvcc_range_total");
   let rangesCounted = 0;
   let shownVersion = "";

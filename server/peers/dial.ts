@@ -4,7 +4,7 @@ import { connect as connectTls } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
-import { decodeHelloResponse, encodeHello, type Hello, type HelloResponse, helloBytesMax } from "./hello.ts";
+import { decodeHelloResponse, encodeHello, type Hello, type HelloResponse, maxHelloBytes } from "./hello.ts";
 import { readLine } from "./line-reader.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
 
@@ -30,7 +30,7 @@ export async function dial(url: string, hello: Hello, options: DialOptions): Pro
   socket.on("error", () => undefined);
   try {
     socket.write(encodeHello(hello));
-    const { text, rest } = await readLine(socket, options.clock, helloBytesMax, options.timeoutMs);
+    const { text, rest } = await readLine(socket, options.clock, maxHelloBytes, options.timeoutMs);
     return { socket, response: decodeHelloResponse(text), rest };
   } catch (error) {
     socket.destroy();

@@ -8,7 +8,7 @@ import { dial } from "./dial.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
 import { unversioned } from "./peer-versions.ts";
 
-const roundsMax = 10;
+const maxRounds = 10;
 const pauseMs = 500;
 const timeoutMs = 2000;
 
@@ -20,7 +20,7 @@ export async function fetchCluster(
   { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
 > {
   const { clock, logger } = options;
-  for (let round = 0; round < roundsMax && peerUrls.length > 0; round++) {
+  for (let round = 0; round < maxRounds && peerUrls.length > 0; round++) {
     for (const url of peerUrls) {
       try {
         const hello = {

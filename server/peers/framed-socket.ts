@@ -15,9 +15,9 @@ const kindNames = new Map<number, FrameKind>(
 );
 const headerBytes = 8;
 /** A larger frame closes the connection. Appends are at most 1 MiB, or one entry of up to the maximum request size. */
-const frameBytesMax = 64 * 1024 * 1024;
+const maxFrameBytes = 64 * 1024 * 1024;
 /** Maximum unsent bytes. Further frames are dropped, which Raft tolerates. */
-const backlogBytesMax = 64 * 1024 * 1024;
+const maxBacklogBytes = 64 * 1024 * 1024;
 
 export interface FramedSocketHandler {
   /**
@@ -54,7 +54,7 @@ export class FramedSocket {
 
   /** Sends a frame. Returns false if it was dropped because the connection is closed or the send buffer is full. */
   send(kind: FrameKind, writePayload: (writer: ByteWriter) => void): boolean {
-    if (this.#isClosed || this.#socket.writableLength > backlogBytesMax) return false;
+    if (this.#isClosed || this.#socket.writableLength > maxBacklogBytes) return false;
     const writer = this.#writer;
     writer.clear();
     writer.uint32(0);
@@ -88,7 +88,7 @@ export class FramedSocket {
     let at = 0;
     while (!this.#isClosed && bytes.length - at >= headerBytes) {
       const length = bytes.readUInt32LE(at);
-      if (length < 1 || length > frameBytesMax) throw new PeerProtocolError(`invalid frame length ${length}`);
+      if (length < 1 || length > maxFrameBytes) throw new PeerProtocolError(`invalid frame length ${length}`);
       const end = at + headerBytes + length;
       if (end > bytes.length) {
         this.#wantedBytes = end - at;

@@ -5,7 +5,7 @@ import { PeerProtocolError } from "./byte-buffer.ts";
 import type { PeerRejection } from "./peer-verifier.ts";
 import { unversioned, type VersionReport } from "./peer-versions.ts";
 
-export const helloBytesMax = 16 * 1024;
+export const maxHelloBytes = 16 * 1024;
 export const protocolVersion = 1;
 
 /**

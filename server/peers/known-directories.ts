@@ -6,7 +6,7 @@ import type { Disk } from "../lib/disk.ts";
 
 const fileName = "directories.json";
 /** Maximum number of recorded members, current and removed. */
-const knownMax = 1000;
+const maxKnown = 1000;
 
 interface Content {
   readonly directoryId: bigint;
@@ -86,7 +86,7 @@ export class KnownDirectories {
   remember(memberId: bigint, directoryId: bigint): Promise<void> {
     return this.#change((content) => {
       if (content.known.has(memberId)) return content;
-      if (content.known.size >= knownMax) throw new Error(`too many known members: the limit is ${knownMax}`);
+      if (content.known.size >= maxKnown) throw new Error(`too many known members: the limit is ${maxKnown}`);
       return { ...content, known: new Map(content.known).set(memberId, directoryId) };
     });
   }

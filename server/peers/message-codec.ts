@@ -6,7 +6,7 @@ import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
 import { type ByteReader, type ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
 /** Maximum number of entries or proposals in one message. */
-const listLengthMax = 1_000_000;
+const maxListLength = 1_000_000;
 
 interface FieldKind<T> {
   write(writer: ByteWriter, value: T): void;
@@ -45,7 +45,7 @@ function listOf<T>(item: FieldKind<T>): FieldKind<readonly T[]> {
     },
     read: (reader) => {
       const length = reader.uint32();
-      if (length > listLengthMax) throw new PeerProtocolError(`list length ${length} exceeds the limit`);
+      if (length > maxListLength) throw new PeerProtocolError(`list length ${length} exceeds the limit`);
       const values: T[] = [];
       for (let i = 0; i < length; i++) values.push(item.read(reader));
       return values;

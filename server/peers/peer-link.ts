@@ -49,7 +49,7 @@ const requestTimeoutMs = 5000;
 /** Target frame size for batching messages. The receiver limits the frame size and buffers each frame whole. */
 const frameBytesWanted = 1024 * 1024;
 /** Maximum number of distinct failures that are logged between two successful connections. */
-const reportsMax = 16;
+const maxReports = 16;
 
 type LinkState =
   | { readonly kind: "connecting" }
@@ -275,7 +275,7 @@ export class PeerLink {
     if (this.#state.kind === "closed") return;
     const { clock, logger, random, peerId } = this.#options;
     const report = `${url} ${reason}`;
-    if (!this.#reported.has(report) && this.#reported.size < reportsMax) {
+    if (!this.#reported.has(report) && this.#reported.size < maxReports) {
       this.#reported.add(report);
       logger.log("warn", "peer is unreachable", { peer: peerId.toString(16), url, reason });
     }

@@ -23,7 +23,7 @@ import {
   encodeRefusal,
   type Hello,
   type HelloResponse,
-  helloBytesMax,
+  maxHelloBytes,
 } from "./hello.ts";
 import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
@@ -121,7 +121,7 @@ export class PeerListener {
   async #handleHandshake(socket: Socket): Promise<void> {
     const { clock, clusterId, members, versions } = this.#options;
     socket.on("error", () => undefined);
-    const { text, rest } = await readLine(socket, clock, helloBytesMax, handshakeTimeoutMs);
+    const { text, rest } = await readLine(socket, clock, maxHelloBytes, handshakeTimeoutMs);
     const hello = decodeHello(text);
     if (hello?.purpose === "members") {
       endWith(

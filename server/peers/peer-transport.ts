@@ -15,7 +15,7 @@ export interface PeerTransportOptions extends PeerLinkContext {
 
 const dialTimeoutMs = 3000;
 /** Maximum number of links to peers that are not in the member list. Clusters have fewer members than this. */
-const unlistedMax = 16;
+const maxUnlisted = 16;
 
 export class PeerTransport implements Transport {
   readonly #options: PeerTransportOptions;
@@ -52,7 +52,7 @@ export class PeerTransport implements Transport {
   meet({ id, peerUrls }: PeerAddress): void {
     if (this.#isClosed || id === this.#options.ownId || this.#links.has(id) || peerUrls.length === 0) return;
     for (const oldest of this.#unlisted) {
-      if (this.#unlisted.size < unlistedMax) break;
+      if (this.#unlisted.size < maxUnlisted) break;
       this.#links.get(oldest)?.close();
       this.#links.delete(oldest);
       this.#unlisted.delete(oldest);

@@ -193,7 +193,7 @@ interface PagesOptions {
   readonly tls: HttpTlsOptions | undefined;
 }
 
-const bodyBytesMax = 64 * 1024;
+const maxBodyBytes = 64 * 1024;
 const healthMs = 5_000;
 
 function createPages({ client, metrics, endpoints, tls }: PagesOptions): HttpHandler {
@@ -223,7 +223,7 @@ function createPages({ client, metrics, endpoints, tls }: PagesOptions): HttpHan
     return textResponse(503, "failed to fetch metrics: no member is reachable");
   };
   return async (request) => {
-    await readBody(request, bodyBytesMax);
+    await readBody(request, maxBodyBytes);
     if (request.method !== "GET" && request.method !== "HEAD") return textResponse(405, "Method Not Allowed");
     switch (request.target.split("?")[0]) {
       case "/health":

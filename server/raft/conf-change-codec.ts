@@ -7,14 +7,14 @@ import type { ConfChange, ConfChangeStep } from "./conf-change.ts";
 const version = 1;
 const headerBytes = 4;
 const stepBytes = 9;
-const stepsMax = 0xffff;
+const maxSteps = 0xffff;
 // Positions in these lists are stored on disk: append only, never reorder.
 const transitions: readonly ConfChange["transition"][] = ["auto", "joint-implicit", "joint-explicit"];
 const stepKinds: readonly ConfChangeStep["kind"][] = ["add-voter", "add-learner", "remove", "update"];
 
 export function encodeConfChange(change: ConfChange): Uint8Array {
   const { transition, steps, context } = change;
-  assert(steps.length <= stepsMax, () => `configuration change has ${steps.length} steps, the limit is ${stepsMax}`);
+  assert(steps.length <= maxSteps, () => `configuration change has ${steps.length} steps, the limit is ${maxSteps}`);
   const bytes = new Uint8Array(headerBytes + steps.length * stepBytes + context.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(0, version);

@@ -24,23 +24,23 @@ export type RaftOptions = {
    */
   readonly holdCommits: boolean;
   /** Maximum size of the entries in one message. A larger entry is sent on its own. Default: 1 MiB. */
-  readonly appendBytesMax: number;
+  readonly maxAppendBytes: number;
   /** Maximum number of unacknowledged non-empty appends per follower. Default: 256. */
-  readonly inflightMessagesMax: number;
+  readonly maxInflightMessages: number;
   /** Maximum unacknowledged bytes per follower. The last append may exceed it. Default: 16 MiB. */
-  readonly inflightBytesMax: number;
+  readonly maxInflightBytes: number;
   /**
    * Maximum size of the leader's entries that have not been returned for applying, whether they lack a quorum or apply
    * is slow. Further proposals are rejected, but the first is always accepted. Also limits a follower's queue of
    * proposals to forward. Default: 64 MiB.
    */
-  readonly uncommittedBytesMax: number;
+  readonly maxUncommittedBytes: number;
   /** Maximum size of the committed entries in one `Ready`. A larger entry is returned on its own. Default: 4 MiB. */
-  readonly applyBytesMax: number;
+  readonly maxApplyBytes: number;
   /** Maximum size of the entries that were returned for applying and not yet reported as applied. Default: 64 MiB. */
-  readonly applyingBytesMax: number;
+  readonly maxApplyingBytes: number;
   /** Maximum number of pending ReadIndex requests. Default: 10,000. */
-  readonly readsMax: number;
+  readonly maxReads: number;
 };
 
 /** The initial state of a node: what the application loaded from disk, or empty values for a new member. */
@@ -72,13 +72,13 @@ export const defaultRaftOptions: RaftOptions = {
   preVote: true,
   forwardProposals: true,
   holdCommits: false,
-  appendBytesMax: 1024 * 1024,
-  inflightMessagesMax: 256,
-  inflightBytesMax: 16 * 1024 * 1024,
-  uncommittedBytesMax: 64 * 1024 * 1024,
-  applyBytesMax: 4 * 1024 * 1024,
-  applyingBytesMax: 64 * 1024 * 1024,
-  readsMax: 10_000,
+  maxAppendBytes: 1024 * 1024,
+  maxInflightMessages: 256,
+  maxInflightBytes: 16 * 1024 * 1024,
+  maxUncommittedBytes: 64 * 1024 * 1024,
+  maxApplyBytes: 4 * 1024 * 1024,
+  maxApplyingBytes: 64 * 1024 * 1024,
+  maxReads: 10_000,
 };
 
 /**
@@ -102,13 +102,13 @@ export function resolveOptions(config: RaftConfig): RaftOptions {
   const limits = [
     "electionTicks",
     "heartbeatTicks",
-    "appendBytesMax",
-    "inflightMessagesMax",
-    "inflightBytesMax",
-    "uncommittedBytesMax",
-    "applyBytesMax",
-    "applyingBytesMax",
-    "readsMax",
+    "maxAppendBytes",
+    "maxInflightMessages",
+    "maxInflightBytes",
+    "maxUncommittedBytes",
+    "maxApplyBytes",
+    "maxApplyingBytes",
+    "maxReads",
   ] as const;
   for (const name of limits)
     if (!Number.isSafeInteger(options[name]) || options[name] < 1)

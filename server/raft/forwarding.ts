@@ -87,7 +87,7 @@ export class ForwardQueue {
   }
 }
 
-const sessionsMax = 64;
+const maxSessions = 64;
 
 /** The leader's record of the highest sequence number received from each follower session in one term. */
 export class ForwardDeduplicator {
@@ -115,7 +115,7 @@ export class ForwardDeduplicator {
     const taken = sessions.get(session);
     if (taken !== undefined && first <= taken) return false;
     // Bound the memory for a follower that restarts repeatedly. Its oldest session is the least likely to be active.
-    if (taken === undefined && sessions.size >= sessionsMax) sessions.delete(sessions.keys().next().value as number);
+    if (taken === undefined && sessions.size >= maxSessions) sessions.delete(sessions.keys().next().value as number);
     sessions.set(session, last);
     return true;
   }

@@ -2,7 +2,7 @@
 
 /** The unacknowledged appends to one follower, ordered by last index. Callers must check `full` before sending. */
 export class Inflights {
-  readonly #messagesMax: number;
+  readonly #maxMessages: number;
   readonly #bytesMax: number;
   // Parallel ring buffers that grow on demand, because most followers never need the full window.
   #lastIndexes: number[] = [];
@@ -11,8 +11,8 @@ export class Inflights {
   #count = 0;
   #bytes = 0;
 
-  constructor(messagesMax: number, bytesMax: number) {
-    this.#messagesMax = messagesMax;
+  constructor(maxMessages: number, bytesMax: number) {
+    this.#maxMessages = maxMessages;
     this.#bytesMax = bytesMax;
   }
 
@@ -26,7 +26,7 @@ export class Inflights {
 
   /** Whether the window is full. Only the last message that was added can exceed the byte limit. */
   get full(): boolean {
-    return this.#count >= this.#messagesMax || this.#bytes >= this.#bytesMax;
+    return this.#count >= this.#maxMessages || this.#bytes >= this.#bytesMax;
   }
 
   /** Records an append that ends at `lastIndex`. The window must not be full. */

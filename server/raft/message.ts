@@ -163,7 +163,7 @@ export type MessageType = Message["type"];
  * - `no-leader`: this member knows no leader, or is a leader that has been removed.
  * - `not-leader`: forwarding is disabled, or the recipient of the forwarded proposal is no longer leader.
  * - `leader-transfer`: a leadership transfer is in progress; retry shortly.
- * - `uncommitted-full`: the uncommitted entries have reached `uncommittedBytesMax`.
+ * - `uncommitted-full`: the uncommitted entries have reached `maxUncommittedBytes`.
  * - `conf-change-in-flight`: an earlier configuration change is not applied yet, or the configuration is joint.
  * - `leader-not-ready`: the leader has not yet applied an entry of its own term.
  * - `conf-change-invalid`: the change is invalid for the current configuration.

@@ -12,7 +12,7 @@ import type { MemberId } from "./types.ts";
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
 /** A follower with at most this many unacknowledged bytes counts as caught up. */
-const keepingUpBytesMax = 1024 * 1024;
+const maxKeepingUpBytes = 1024 * 1024;
 
 export type ProgressOptions = {
   readonly id: MemberId;
@@ -20,8 +20,8 @@ export type ProgressOptions = {
   readonly next: number;
   /** The tick that counts as the follower's last contact. */
   readonly nowTicks: number;
-  readonly inflightMessagesMax: number;
-  readonly inflightBytesMax: number;
+  readonly maxInflightMessages: number;
+  readonly maxInflightBytes: number;
 };
 
 /** Replication progress of one member. Recreated for each leadership term. */
@@ -58,7 +58,7 @@ export class Progress {
     this.id = options.id;
     this.next = options.next;
     this.contactTicks = options.nowTicks;
-    this.inflights = new Inflights(options.inflightMessagesMax, options.inflightBytesMax);
+    this.inflights = new Inflights(options.maxInflightMessages, options.maxInflightBytes);
   }
 
   becomeProbe(): void {
@@ -107,10 +107,10 @@ export class Progress {
   }
 
   /**
-   * Records that the follower rejected the append after index `rejected`. `sharedMax` is the highest index at which the
+   * Records that the follower rejected the append after index `rejected`. `maxShared` is the highest index at which the
    * logs may match. Returns false if the rejection is stale: duplicated, or superseded by later responses.
    */
-  rejected(rejected: number, sharedMax: number): boolean {
+  rejected(rejected: number, maxShared: number): boolean {
     if (this.state === "snapshot") return false;
     if (this.state === "replicate") {
       if (rejected <= this.match) return false;
@@ -121,7 +121,7 @@ export class Progress {
     if (this.next - 1 !== rejected) return false;
     // The follower does not have the snapshot either: it crashed before installing it.
     this.installing = 0;
-    this.next = Math.max(Math.min(rejected, sharedMax + 1), this.match + 1);
+    this.next = Math.max(Math.min(rejected, maxShared + 1), this.match + 1);
     this.probeSent = false;
     this.appendOwed = true;
     return true;
@@ -129,7 +129,7 @@ export class Progress {
 
   /** Ends recovery once all entries up to `lastIndex` have been sent and few bytes are unacknowledged. */
   noteKeepingUp(lastIndex: number): void {
-    if (this.state === "replicate" && this.next > lastIndex && this.inflights.bytes <= keepingUpBytesMax)
+    if (this.state === "replicate" && this.next > lastIndex && this.inflights.bytes <= maxKeepingUpBytes)
       this.isRecovering = false;
   }
 

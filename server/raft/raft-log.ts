@@ -8,7 +8,7 @@ import { type Entry, type EntryId, entrySizeBytes, type HardState, type MemberId
 import { Unstable } from "./unstable.ts";
 
 /** Batch size for scanning the log at startup. */
-const scanBytesMax = 1024 * 1024;
+const maxScanBytes = 1024 * 1024;
 
 /** The effects of an acknowledged save. */
 export type SaveOutcome = {
@@ -57,7 +57,7 @@ export class RaftLog {
     this.#unstable = new Unstable(lastIndex);
     this.#lastTerm = this.#knownTerm(lastIndex);
     for (let low = this.#applying + 1; low <= lastIndex; ) {
-      const entries = reader.entries(low, lastIndex + 1, scanBytesMax);
+      const entries = reader.entries(low, lastIndex + 1, maxScanBytes);
       assert(typeof entries !== "string", () => `failed to read unapplied entry ${low}: ${entries}`);
       this.#noteConfChanges(entries);
       low += entries.length;
@@ -316,17 +316,17 @@ export class RaftLog {
 
   /** Whether there are committed, durable entries that have not been returned for applying. */
   get hasUnapplied(): boolean {
-    return this.#applyMax > this.#applying && this.installing === undefined;
+    return this.#maxApply > this.#applying && this.installing === undefined;
   }
 
-  get #applyMax(): number {
+  get #maxApply(): number {
     return Math.min(this.announcedCommit, this.durable);
   }
 
   /** Returns the next entries to apply, limited to `bytesMax`. Empty if the durable log is temporarily unavailable. */
   nextCommittedEntries(bytesMax: number): readonly Entry[] {
     if (!this.hasUnapplied) return [];
-    const found = this.entries(this.#applying + 1, this.#applyMax + 1, bytesMax);
+    const found = this.entries(this.#applying + 1, this.#maxApply + 1, bytesMax);
     assert(found !== "compacted", () => `entry ${this.#applying + 1} was compacted before it was applied`);
     if (typeof found === "string") return [];
     this.#applying += found.length;

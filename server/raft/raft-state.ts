@@ -82,7 +82,7 @@ export class RaftState {
     this.removed = new Set(config.removed ?? []);
     const session = config.random.below(0x1_0000_0000);
     this.localReads = new LocalReads(session);
-    this.forwards = new ForwardQueue(session, this.options.uncommittedBytesMax, this.options.appendBytesMax);
+    this.forwards = new ForwardQueue(session, this.options.maxUncommittedBytes, this.options.maxAppendBytes);
     this.restartElectionTimer();
   }
 

@@ -57,7 +57,7 @@ export class RawNode {
   constructor(config: RaftConfig) {
     const raft = new RaftState(config);
     this.#raft = raft;
-    this.#applyWindow = new Inflights(Number.MAX_SAFE_INTEGER, raft.options.applyingBytesMax);
+    this.#applyWindow = new Inflights(Number.MAX_SAFE_INTEGER, raft.options.maxApplyingBytes);
     this.#prevHardState = config.hardState;
     this.#prevRoleState = { role: raft.role, term: raft.term, leader: raft.leader };
   }
@@ -101,7 +101,7 @@ export class RawNode {
     const raft = this.#raft;
     if (raft.leader === undefined) return { kind: "rejected", reason: "no-leader" };
     const waiting = raft.leadership !== undefined ? raft.reads.length : raft.localReads.openCount;
-    if (waiting >= raft.options.readsMax) return { kind: "rejected", reason: "too-many-reads" };
+    if (waiting >= raft.options.maxReads) return { kind: "rejected", reason: "too-many-reads" };
     const id = raft.localReads.open();
     if (raft.leadership !== undefined)
       raft.reads.add(
@@ -318,7 +318,7 @@ export class RawNode {
   #takeCommitted(): readonly Entry[] {
     if (!this.#hasWorkToApply) return [];
     const raft = this.#raft;
-    const committed = raft.log.nextCommittedEntries(raft.options.applyBytesMax);
+    const committed = raft.log.nextCommittedEntries(raft.options.maxApplyBytes);
     this.#applyBlocked = committed.length === 0;
     const openedAt = raft.leadership?.openedAt ?? Number.POSITIVE_INFINITY;
     let bytes = 0;

@@ -81,7 +81,7 @@ function sendAppend(raft: RaftState, progress: Progress): boolean {
     const found = log.entries(
       progress.next,
       log.lastIndex + 1,
-      progress.state === "probe" ? 1 : options.appendBytesMax,
+      progress.state === "probe" ? 1 : options.maxAppendBytes,
     );
     if (typeof found === "string") gap = found;
     else entries = found;

@@ -29,7 +29,7 @@ export type Status = {
   readonly installing: number | undefined;
   /** The target of the leadership transfer in progress. Set only on the leader. */
   readonly transferee: MemberId | undefined;
-  /** Bytes that count against `uncommittedBytesMax`. 0 except on the leader. */
+  /** Bytes that count against `maxUncommittedBytes`. 0 except on the leader. */
   readonly uncommittedBytes: number;
   readonly ignoredMessages: number;
   /** One element per member, sorted by ID. Empty except on the leader. */

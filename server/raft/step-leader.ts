@@ -28,7 +28,7 @@ export function proposeAsLeader(
   if (leadership.transferee !== undefined) return "leader-transfer";
   const sizeBytes = data.length + entryOverheadBytes;
   const waiting = leadership.uncommittedBytes;
-  if (waiting > 0 && waiting + sizeBytes > raft.options.uncommittedBytesMax) return "uncommitted-full";
+  if (waiting > 0 && waiting + sizeBytes > raft.options.maxUncommittedBytes) return "uncommitted-full";
   if (kind === "conf-change") {
     const rejection = checkConfChange(raft, leadership, data);
     if (rejection !== undefined) return rejection;
@@ -57,7 +57,7 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
       handleHeartbeatResponse(raft, progress, message);
       return;
     case "read-request":
-      if (raft.reads.length >= raft.options.readsMax) return;
+      if (raft.reads.length >= raft.options.maxReads) return;
       raft.reads.add(message, raft.log.committed, hasCommittedInTerm(raft));
       return;
     default:
@@ -103,8 +103,8 @@ function handleAccepted(
 function handleRejected(raft: RaftState, progress: Progress, { index, hint }: AppendRejectedMessage): void {
   // The follower's entries after the hint cannot match. Earlier ones can match only where this log's term is at most
   // the hint's, so each round trip skips a whole term in one of the logs.
-  const sharedMax = raft.log.lastWithTermAtMost(hint.index, hint.term).index;
-  if (progress.rejected(index, sharedMax)) raft.appendsDue = true;
+  const maxShared = raft.log.lastWithTermAtMost(hint.index, hint.term).index;
+  if (progress.rejected(index, maxShared)) raft.appendsDue = true;
 }
 
 function handleHeartbeatResponse(

@@ -5,7 +5,7 @@ import { Progress } from "./progress.ts";
 import { type JointConfig, jointReached, jointVote, type VoteResult } from "./quorum.ts";
 import { type ConfState, emptyConfState, type MemberId } from "./types.ts";
 
-export type TrackerOptions = { readonly inflightMessagesMax: number; readonly inflightBytesMax: number };
+export type TrackerOptions = { readonly maxInflightMessages: number; readonly maxInflightBytes: number };
 
 export class Tracker {
   readonly #options: TrackerOptions;

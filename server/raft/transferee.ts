@@ -4,7 +4,7 @@ import type { RaftState } from "./raft-state.ts";
 import type { MemberId } from "./types.ts";
 
 /** Followers that have missed more heartbeats than this rank below those that have not. */
-const heartbeatsMissedMax = 3;
+const maxHeartbeatsMissed = 3;
 
 /**
  * Returns the voter that can take over soonest: a responsive one with the highest match index. Returns undefined if all
@@ -13,7 +13,7 @@ const heartbeatsMissedMax = 3;
 export function pickTransferee(raft: RaftState): MemberId | undefined {
   const { heartbeatTicks } = raft.options;
   const isResponsive = ({ contactTicks }: Progress): boolean =>
-    raft.nowTicks - contactTicks <= heartbeatsMissedMax * heartbeatTicks;
+    raft.nowTicks - contactTicks <= maxHeartbeatsMissed * heartbeatTicks;
   let best: Progress | undefined;
   for (const progress of raft.tracker.members) {
     if (progress.id === raft.id || !raft.tracker.isVoter(progress.id) || !canTakeOver(raft, progress)) continue;

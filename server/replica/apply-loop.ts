@@ -55,7 +55,7 @@ const stepMs = 1;
 /** The clock is read once per this many bytes of entries. */
 const clockCheckBytes = 32 * 1024;
 /** Maximum number of revisions with undelivered events. Beyond this, applying waits for their delivery. */
-const pendingEventsMax = 100_000;
+const maxPendingEvents = 100_000;
 
 /** A command that is being applied incrementally. */
 interface Unfinished {
@@ -71,7 +71,7 @@ interface PendingEvents {
 }
 
 /** Delivered elements are removed from the pending event list in batches of this size. */
-const deliveredRowsMax = 4096;
+const maxDeliveredRows = 4096;
 
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions;
@@ -199,7 +199,7 @@ export class ApplyLoop {
         // Stop at the boundary if a caller is waiting for one. Back-to-back large commands would otherwise starve it.
         if (this.#quiet !== undefined && this.#isAtBoundary) return true;
         if (this.#head >= this.#queue.length || this.#options.isPaused()) return false;
-        if (this.#pendingEvents.length - this.#deliveredCount >= pendingEventsMax) return true;
+        if (this.#pendingEvents.length - this.#deliveredCount >= maxPendingEvents) return true;
         const entry = this.#queue[this.#head] as Entry;
         if (!this.#begin(entry)) return true;
         this.#head++;
@@ -314,7 +314,7 @@ export class ApplyLoop {
     }
     if (
       this.#deliveredCount === 0 ||
-      (this.#deliveredCount < this.#pendingEvents.length && this.#deliveredCount < deliveredRowsMax)
+      (this.#deliveredCount < this.#pendingEvents.length && this.#deliveredCount < maxDeliveredRows)
     )
       return;
     this.#pendingEvents = this.#pendingEvents.slice(this.#deliveredCount);

@@ -34,17 +34,17 @@ const checkMs = 500;
 /** A check that fires this late indicates that the process was paused. */
 const stallMs = 200;
 /** Rate limits for revokes, per check and in flight, so that a mass expiry does not starve client writes. */
-const revokesPerCheckMax = 500;
-const revokesPendingMax = 64;
+const maxRevokesPerCheck = 500;
+const maxRevokesPending = 64;
 /** Delay before retrying a failed revoke. */
 const revokeRetryMs = 1000;
 /** Delay before the next check while the limit of in-flight revokes is reached. */
 const revokesFullMs = 20;
 const checkpointIntervalMs = 5 * 60 * 1000;
-const checkpointsPerCommandMax = 1000;
+const maxCheckpointsPerCommand = 1000;
 
 /** Maximum heap operations per check. Each costs about a microsecond. */
-const heapOpsPerCheckMax = 5000;
+const maxHeapOpsPerCheck = 5000;
 
 /** The deadline of a lease, in lease time. */
 interface LeaseEnd {
@@ -285,7 +285,7 @@ export class Lessor {
     this.#noteStall();
     const next = this.#order.peek();
     if (this.#isClosed || this.#leaderTerm === undefined || next === undefined) return;
-    const isFull = this.#revoking.size >= revokesPendingMax;
+    const isFull = this.#revoking.size >= maxRevokesPending;
     const delayMs = Math.max(isFull ? revokesFullMs : 1, Math.min(checkMs, next.rank - this.#nowMs));
     this.#timer?.cancel();
     this.#dueMs = this.#options.clock.nowMs() + delayMs;
@@ -317,7 +317,7 @@ export class Lessor {
   #revokeEnded(): void {
     const nowMs = this.#nowMs;
     let revokes = 0;
-    for (let samples = 0; samples < heapOpsPerCheckMax && this.#revoking.size < revokesPendingMax; samples++) {
+    for (let samples = 0; samples < maxHeapOpsPerCheck && this.#revoking.size < maxRevokesPending; samples++) {
       const next = this.#order.peek();
       if (next === undefined || next.rank > nowMs) return;
       const end = next.item;
@@ -336,7 +336,7 @@ export class Lessor {
         this.#rank(end);
         continue;
       }
-      if (revokes++ === revokesPerCheckMax) return;
+      if (revokes++ === maxRevokesPerCheck) return;
       // Schedule the retry in case the revoke fails.
       end.endMs = nowMs + revokeRetryMs;
       this.#rank(end);
@@ -379,7 +379,7 @@ export class Lessor {
       if (remainingTtlSeconds * 1000 < checkpointIntervalMs) continue;
       checkpoints.push({ id: lease.id, remainingTtlSeconds });
       if (remainingTtlSeconds < lease.ttlSeconds) this.#shortened.set(lease.id, ++this.#shortenedLast);
-      if (checkpoints.length === checkpointsPerCommandMax) send();
+      if (checkpoints.length === maxCheckpointsPerCommand) send();
     }
     send();
   }

@@ -18,9 +18,9 @@ import type { PeerAddress, Transport } from "./transport.ts";
 
 /** The replica's part of the memory budget. */
 export interface ReplicaMemory {
-  readonly raft: Pick<RaftOptions, "uncommittedBytesMax" | "applyingBytesMax" | "inflightBytesMax">;
+  readonly raft: Pick<RaftOptions, "maxUncommittedBytes" | "maxApplyingBytes" | "maxInflightBytes">;
   /** Above this, applying pauses until the store's write buffer has been flushed. */
-  readonly writeBufferBytesMax: number;
+  readonly maxWriteBufferBytes: number;
   /** The largest response that a write may build now. */
   readonly responseBytesMax: () => number;
 }

@@ -134,7 +134,7 @@ export class Replica {
     this.#leadership = new ReadIndex({ ...reads, appliedIndex: () => Number.POSITIVE_INFINITY });
     this.#flusher = new Flusher({
       ...shared,
-      memoryBytesMax: options.memory?.writeBufferBytesMax,
+      maxMemoryBytes: options.memory?.maxWriteBufferBytes,
 
       logger: logger.child("replica/flusher"),
       onSeal: () => this.#onSeal().index,

@@ -16,7 +16,7 @@ export interface SimpleToken {
 }
 
 /** Maximum number of tokens. Beyond it, the oldest is evicted. */
-const loginsMax = 100_000;
+const maxLogins = 100_000;
 const sweepMs = 10_000;
 
 export class SimpleTokenTable {
@@ -37,7 +37,7 @@ export class SimpleTokenTable {
     if (result.kind !== "login") return;
     const { name, passwordHash, tokenDigest } = result.login;
     // The map iterates in insertion order, so this evicts the oldest login.
-    if (this.#logins.size >= loginsMax) this.#logins.delete(this.#logins.keys().next().value!);
+    if (this.#logins.size >= maxLogins) this.#logins.delete(this.#logins.keys().next().value!);
     const endsMs = this.#clock.nowMs() + this.#ttlMs;
     this.#logins.set(tokenDigest, { name, passwordHash, index: result.index, endsMs });
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());

@@ -11,7 +11,7 @@ import type { MemberTable } from "./cluster/member-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
-import { leaseTtlSecondsMax } from "./lease/lease-store.ts";
+import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
@@ -41,7 +41,7 @@ export type Applier<K extends Command["kind"]> = (
 ) => BeginResult;
 
 /** Maximum size of previous values that a DeleteRange reads synchronously. Above it, the delete runs incrementally. */
-const previousBytesMax = 1024 * 1024;
+const maxPreviousBytes = 1024 * 1024;
 
 /** The mapped type makes a command kind without an applier a compile error. */
 export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
@@ -67,7 +67,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return done({ kind: "compact", revision: machine.mvcc.currentRevision });
   },
   "lease-grant"(machine, { id, ttlSeconds }) {
-    if (ttlSeconds > leaseTtlSecondsMax) throw new StateError("lease-ttl-too-large");
+    if (ttlSeconds > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
     if (machine.leases.has(id)) throw new StateError("lease-exists");
     machine.leases.grant(id, ttlSeconds);
     return done({ kind: "lease-grant", id, ttlSeconds, revision: machine.mvcc.currentRevision });
@@ -152,7 +152,7 @@ function applyAuthChange(machine: ApplyState, command: AuthCommand): ApplyOutcom
   return done({ kind: "auth", revision: machine.mvcc.currentRevision });
 }
 
-/** Returns the encoded KeyValues of `versions`, or undefined if they exceed `previousBytesMax`. */
+/** Returns the encoded KeyValues of `versions`, or undefined if they exceed `maxPreviousBytes`. */
 function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
   const previous: Uint8Array[] = [];
   let bytes = 0;
@@ -160,7 +160,7 @@ function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): reado
     const keyValue = machine.mvcc.keyValueOf(version);
     previous.push(keyValue);
     bytes += keyValue.length;
-    if (bytes > previousBytesMax && previous.length < versions.length) return undefined;
+    if (bytes > maxPreviousBytes && previous.length < versions.length) return undefined;
   }
   return previous;
 }

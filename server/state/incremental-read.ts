@@ -39,12 +39,12 @@ export class IncrementalRead<Result> {
   }
 
   /**
-   * Does about `rowsMax` rows of work, and returns the result once it is complete. An abandoned read must be closed.
+   * Does about `maxRows` rows of work, and returns the result once it is complete. An abandoned read must be closed.
    * @throws StateReplacedError, or any error of `work`.
    */
-  step(rowsMax: number): Result | undefined {
+  step(maxRows: number): Result | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
-    this.#budget.begin(rowsMax);
+    this.#budget.begin(maxRows);
     const { done, value } = this.#steps.next();
     if (done !== true) return undefined;
     this.close();

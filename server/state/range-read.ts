@@ -64,15 +64,15 @@ export class RangeRead {
   }
 
   /**
-   * Does about `rowsMax` rows of work, and returns the result once it is complete. Commands applied between steps do
+   * Does about `maxRows` rows of work, and returns the result once it is complete. Commands applied between steps do
    * not affect the result. See {@link IncrementalRead}.
    * @throws StateReplacedError
    */
-  step(rowsMax: number): RangeResult | undefined {
+  step(maxRows: number): RangeResult | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
     const known = this.#walk === undefined ? this.#tryFastPath() : undefined;
     if (known !== undefined) return known;
-    return this.#walked.step(rowsMax);
+    return this.#walked.step(maxRows);
   }
 
   /**

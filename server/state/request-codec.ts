@@ -19,7 +19,7 @@ import {
 import { keyRangeOf } from "./key-range.ts";
 
 // Each nesting level takes only a few bytes, so without a limit one request could overflow the stack.
-const txnDepthMax = 128;
+const maxTxnDepth = 128;
 
 const noBytes = new Uint8Array(0);
 
@@ -106,7 +106,7 @@ export function decodeRange(reader: WireReader): RangeOperation {
 }
 
 export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
-  if (depth > txnDepthMax) throw new WireError(`txn is nested more than ${txnDepthMax} levels deep`);
+  if (depth > maxTxnDepth) throw new WireError(`txn is nested more than ${maxTxnDepth} levels deep`);
   let compares = none as readonly Compare[];
   let success = none as readonly Operation[];
   let failure = none as readonly Operation[];

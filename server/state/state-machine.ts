@@ -56,14 +56,14 @@ export interface StateMachineOptions {
   /** Maximum steps per event loop iteration, regardless of elapsed time. */
   readonly turnSteps: number;
   /** Maximum number of events of one revision that are kept in memory or returned at once. */
-  readonly eventsKeptMax: number;
+  readonly maxEventsKept: number;
 }
 
 const defaults: StateMachineOptions = {
   incrementalDeleteThreshold: 256,
   stepRows: 500,
   turnSteps: 16,
-  eventsKeptMax: 1000,
+  maxEventsKept: 1000,
 };
 
 /**
@@ -116,7 +116,7 @@ export class StateMachine {
     this.options = options;
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
-    this.mvcc = new MvccStore(backend, position.mvcc, options.eventsKeptMax, rangeCacheBytes);
+    this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept, rangeCacheBytes);
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);

@@ -14,7 +14,7 @@ export function sortNumberOf(version: KeyVersion, target: RangeOperation["sortTa
 }
 
 /** The largest limit for which insertion sort is used. */
-const limitMax = 64;
+const maxLimit = 64;
 const noValue = new Uint8Array(0);
 
 export class TopN {
@@ -33,7 +33,7 @@ export class TopN {
 
   /** Whether the limit is small enough and the sort does not need values. */
   static suits({ limit, sortTarget }: RangeOperation): boolean {
-    return limit > 0 && limit <= limitMax && sortTarget !== "value";
+    return limit > 0 && limit <= maxLimit && sortTarget !== "value";
   }
 
   /** Whether the limit truncated the result. */

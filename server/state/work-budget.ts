@@ -42,9 +42,9 @@ export class WorkBudget {
     return !this.#isResponseDropped;
   }
 
-  /** Starts a step with a budget of `rowsMax` rows. */
-  begin(rowsMax: number): void {
-    this.#rowsLeft = rowsMax;
+  /** Starts a step with a budget of `maxRows` rows. */
+  begin(maxRows: number): void {
+    this.#rowsLeft = maxRows;
   }
 
   /** The remaining budget in rows, rounded up to an integer of at least 1. */

@@ -28,9 +28,9 @@ export interface TableReader {
   /** Returns the first row in [from, to). */
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined;
   /**
-   * Counts the rows in [from, to), up to about `rowsMax` per call, so that a large count does not block the event loop.
+   * Counts the rows in [from, to), up to about `maxRows` per call, so that a large count does not block the event loop.
    */
-  count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount;
+  count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount;
 }
 
 /** Space reserved for a row's value. It must be filled before the next call to the backend. */

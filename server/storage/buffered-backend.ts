@@ -27,7 +27,7 @@ import { type MemoryMeter, Memtable, type MemtableCursor } from "./memtable.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** Maximum rows to examine, in the store or in memory, when checking whether a run of deletes left a range empty. */
-const emptyCheckRowsMax = 1024;
+const maxEmptyCheckRows = 1024;
 
 const mergeRowsPerTurn = 1000;
 
@@ -177,12 +177,12 @@ export class BufferedBackend implements Backend {
    * Records [from, to) as deleted if it is empty. The check is bounded, because the range may contain many tombstones.
    */
   #noteIfEmpty(table: TableName, from: ByteString, to: ByteString): void {
-    const below = this.#store.count(table, from, to, emptyCheckRowsMax);
+    const below = this.#store.count(table, from, to, maxEmptyCheckRows);
     let { rows } = below;
     let looked = 0;
     for (const layerRows of this.#layersWith(table, from, to)) {
       for (const walk = layerRows.walk(from, to); walk.row !== -1; walk.next()) {
-        if (++looked > emptyCheckRowsMax) return;
+        if (++looked > maxEmptyCheckRows) return;
         rows += rowsAddedBy(layerRows, walk.row);
       }
     }
@@ -215,9 +215,9 @@ export class BufferedBackend implements Backend {
     return undefined;
   }
 
-  count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount {
-    assert(Number.isInteger(rowsMax), () => `invalid row limit: expected an integer, got ${rowsMax}`);
-    const below = this.#store.count(table, from, to, rowsMax);
+  count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
+    assert(Number.isInteger(maxRows), () => `invalid row limit: expected an integer, got ${maxRows}`);
+    const below = this.#store.count(table, from, to, maxRows);
     const countedTo = below.next ?? to;
     let rows = below.rows;
     for (const layerRows of this.#layersWith(table, from, countedTo)) {

@@ -4,7 +4,7 @@ import type { ByteString } from "../lib/byte-string.ts";
 
 /** The minimum run of tombstones that is worth recording. */
 export const deletedRangeRowsMin = 16;
-const rangesMax = 16;
+const maxRanges = 16;
 /** After this many deletes in ascending key order, check whether they left an empty range. */
 const runRows = 128;
 /** Sorts after every byte string. */
@@ -53,7 +53,7 @@ export class DeletedRanges {
       return false;
     });
     apart.push(joined);
-    this.#ranges = apart.slice(-rangesMax);
+    this.#ranges = apart.slice(-maxRanges);
   }
 
   /** Must be called for every inserted row. */

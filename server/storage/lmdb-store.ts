@@ -31,7 +31,7 @@ const copyRowBytes = 128;
 /** Batches are sent to the writer thread in chunks of this size, two at a time. A larger row gets a larger chunk. */
 const chunkBytes = 1024 * 1024;
 /** The library's cursor offset is a 32-bit integer. */
-const rowsPerCountMax = 0xffff_ffff;
+const maxRowsPerCount = 0xffff_ffff;
 
 export interface LmdbStoreOptions {
   /** The store directory. Created if it does not exist. */
@@ -110,10 +110,10 @@ export class LmdbStore implements TableStore {
     return undefined;
   }
 
-  count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount {
+  count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
     const database = this.#environment.tables[table];
     const range = this.#rangeOf(from, to);
-    const offset = Math.min(rowsMax, rowsPerCountMax);
+    const offset = Math.min(maxRows, maxRowsPerCount);
     // The cursor skips `offset` rows natively. If another row follows, the count has reached the limit.
     for (const next of database.getKeys({ ...range, offset, limit: 1 })) return { rows: offset, next };
     return { rows: database.getCount(range), next: undefined };

@@ -70,10 +70,10 @@ export class MemoryStore implements TableStore {
     return { key, value: rows.get(key) as Uint8Array };
   }
 
-  count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount {
+  count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
     let rows = 0;
     for (const key of this.image[table].keys(from, to)) {
-      if (rows === rowsMax) return { rows, next: key };
+      if (rows === maxRows) return { rows, next: key };
       rows++;
     }
     return { rows, next: undefined };

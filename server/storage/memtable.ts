@@ -15,7 +15,7 @@ export interface MemoryMeter {
 
 // Larger chunks make insertion slower, and more chunks make the chunk lookup slower. At this size both are cheap for up
 // to several hundred thousand rows.
-const chunkRowsMax = 512;
+const maxChunkRows = 512;
 /** Estimated memory per row outside the arena: its entries in `#places`, the key order and the hash index. */
 const rowOverheadBytes = 32;
 const placesMin = 64;
@@ -223,7 +223,7 @@ export class Memtable implements RowSpan {
     if (this.#greatestKey === undefined || key > this.#greatestKey) {
       this.#greatestKey = key;
       const last = this.#chunks[this.#chunks.length - 1];
-      if (last === undefined || last.length >= chunkRowsMax) this.#chunks.push([row]);
+      if (last === undefined || last.length >= maxChunkRows) this.#chunks.push([row]);
       else last.push(row);
       return;
     }
@@ -232,7 +232,7 @@ export class Memtable implements RowSpan {
     if (this.#index !== undefined || key !== this.#lastKey) this.#locate(key);
     const chunk = this.#chunks[this.#foundChunk] as number[];
     chunk.splice(this.#foundAt, 0, row);
-    if (chunk.length > chunkRowsMax) this.#chunks.splice(this.#foundChunk + 1, 0, chunk.splice(chunkRowsMax >>> 1));
+    if (chunk.length > maxChunkRows) this.#chunks.splice(this.#foundChunk + 1, 0, chunk.splice(maxChunkRows >>> 1));
   }
 
   /** Removes a row without leaving a tombstone. */

@@ -9,10 +9,10 @@ export interface RowKeys {
 }
 
 const slotsMin = 64;
-const slotsMax = 32 * 1024;
+const maxSlots = 32 * 1024;
 /** The low bits of a hash select the slot within a partition; the bits from this one up select the partition. */
 const partBitsFrom = 17;
-const partBitsMax = 32 - partBitsFrom;
+const maxPartBits = 32 - partBitsFrom;
 const emptySlot = 0;
 const deletedSlot = -1;
 
@@ -98,10 +98,10 @@ export class RowIndex {
     for (const entry of old.slots) if (entry > 0) rows++;
     let slotCount = slotsMin;
     while (slotCount < rows * 4) slotCount *= 2;
-    // Once all partition bits are used, a partition cannot split and grows beyond `slotsMax` instead.
-    const isSplit = slotCount > slotsMax && old.bits < partBitsMax;
-    const lower = isSplit ? new Part(old.bits + 1, slotsMax) : new Part(old.bits, slotCount);
-    const upper = isSplit ? new Part(old.bits + 1, slotsMax) : lower;
+    // Once all partition bits are used, a partition cannot split and grows beyond `maxSlots` instead.
+    const isSplit = slotCount > maxSlots && old.bits < maxPartBits;
+    const lower = isSplit ? new Part(old.bits + 1, maxSlots) : new Part(old.bits, slotCount);
+    const upper = isSplit ? new Part(old.bits + 1, maxSlots) : lower;
     const splitBit = 1 << old.bits;
     for (let slot = 0; slot < old.slots.length; slot++) {
       const entry = old.slots[slot] as number;

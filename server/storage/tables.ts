@@ -38,4 +38,4 @@ export const tableNames = [
 export type TableName = (typeof tableNames)[number];
 
 /** Maximum size of a table key in bytes: the limit of lmdb-js at the default page size. */
-export const tableKeyBytesMax = 1978;
+export const maxTableKeyBytes = 1978;

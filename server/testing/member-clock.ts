@@ -11,7 +11,7 @@ interface PendingTimer {
 }
 
 /** Maximum lateness of a timer. A member treats twice this delay as a stall. */
-const lateMsMax = 100;
+const maxLateMs = 100;
 /** Minimum step of `advance`. Timers may fire this late, but long durations need fewer steps. */
 const stepMsMin = 50;
 /** Minimum timer delay. With zero, a timer that reschedules itself would fire in an endless loop. */
@@ -38,7 +38,7 @@ export class MemberClock implements Clock {
   nowMs(): number {
     const seenMs = this.#system.nowMs();
     const passedMs = this.#isStopped ? 0 : seenMs - this.#seenMs;
-    const latestMs = (this.#timers.peek()?.rank ?? Number.POSITIVE_INFINITY) + lateMsMax;
+    const latestMs = (this.#timers.peek()?.rank ?? Number.POSITIVE_INFINITY) + maxLateMs;
     this.#nowMs = Math.max(this.#nowMs, Math.min(this.#nowMs + passedMs, latestMs));
     this.#seenMs = seenMs;
     return this.#nowMs;

@@ -25,7 +25,7 @@ export const frameHeaderBytes = 24;
 const frameMagic = 0x51_46_52_4d; // "QFRM"
 const maskAt = 16;
 const headerChecksumAt = 20;
-const masksMax = 256;
+const maxMasks = 256;
 const frameAlignmentBytes = 8;
 const sectorBytes = 512;
 
@@ -111,7 +111,7 @@ export class FrameEncoder {
     let checksum = this.#seal(mask, place);
     // If the payload has 256 sectors that each repeat a different byte, no mask works. Fall back to mask 0.
     while (hasGap(this.#bytes, 0, this.#length, place.offset, 1)) {
-      const next = (mask + 1) % masksMax;
+      const next = (mask + 1) % maxMasks;
       applyMask(this.#bytes, frameHeaderBytes, this.#length, mask ^ next);
       mask = next;
       checksum = this.#seal(mask, place);
@@ -208,24 +208,24 @@ function applyMask(bytes: Buffer, start: number, end: number, mask: number): voi
 }
 
 /**
- * Whether any sector's overlap with [start, end) has at most `bitsMax` bits set.
+ * Whether any sector's overlap with [start, end) has at most `maxBits` bits set.
  *
  * @param fileOffset The file offset of `bytes[0]`.
  */
-function hasGap(bytes: Buffer, start: number, end: number, fileOffset: number, bitsMax: number): boolean {
+function hasGap(bytes: Buffer, start: number, end: number, fileOffset: number, maxBits: number): boolean {
   for (let from = start; from < end; ) {
     const to = Math.min(end, from + sectorBytes - ((fileOffset + from) % sectorBytes));
-    if (hasFewBits(bytes, from, to, bitsMax)) return true;
+    if (hasFewBits(bytes, from, to, maxBits)) return true;
     from = to;
   }
   return false;
 }
 
-function hasFewBits(bytes: Buffer, start: number, end: number, bitsMax: number): boolean {
+function hasFewBits(bytes: Buffer, start: number, end: number, maxBits: number): boolean {
   let bits = 0;
   for (let at = start; at < end; at++) {
     for (let rest = bytes[at] as number; rest !== 0; rest &= rest - 1) bits++;
-    if (bits > bitsMax) return false;
+    if (bits > maxBits) return false;
   }
   return true;
 }

@@ -15,7 +15,7 @@ const lengthBytes = 4;
 const digestBytes = 32;
 const fileEnding = ".snapshot";
 /** Maximum chunk size. A larger length indicates corruption. */
-export const snapshotChunkBytesMax = 64 * 1024 * 1024;
+export const maxSnapshotChunkBytes = 64 * 1024 * 1024;
 
 /** A complete snapshot file. */
 export interface SnapshotFile {
@@ -247,7 +247,7 @@ class ClosedFile implements SnapshotFile {
         if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");
         return at;
       }
-      if (length > snapshotChunkBytesMax) throw damaged(`invalid chunk length ${length}`);
+      if (length > maxSnapshotChunkBytes) throw damaged(`invalid chunk length ${length}`);
       const chunk = reader.read(at + lengthBytes, length);
       if (chunk.length < length) throw damaged("the snapshot is truncated inside a chunk");
       hash.update(chunk);

@@ -336,9 +336,9 @@ export class Wal implements LogReader {
    * are deleted whole, so some of those entries remain. Resolves when the deletions are done; closing the WAL cancels
    * those that have not started.
    *
-   * @param held Also retains segments with entries after `neededAfter`, newest first, up to a total of `heldBytesMax`.
+   * @param held Also retains segments with entries after `neededAfter`, newest first, up to a total of `maxHeldBytes`.
    */
-  release(index: number, held?: { readonly neededAfter: number; readonly heldBytesMax: number }): Promise<void> {
+  release(index: number, held?: { readonly neededAfter: number; readonly maxHeldBytes: number }): Promise<void> {
     const lastOf = (position: number): number =>
       this.#segments[position + 1]?.header.previous.index ?? Number.POSITIVE_INFINITY;
     let count = 0;
@@ -346,7 +346,7 @@ export class Wal implements LogReader {
     let heldBytes = 0;
     while (held !== undefined && count > 0 && lastOf(count - 1) > held.neededAfter) {
       heldBytes += (this.#segments[count - 1] as OpenSegment).file.sizeBytes();
-      if (heldBytes > held.heldBytesMax) break;
+      if (heldBytes > held.maxHeldBytes) break;
       count--;
     }
     if (count > 0) {

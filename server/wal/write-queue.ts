@@ -8,7 +8,7 @@ const sizeHintBytes = 256 * 1024;
  * Frames kept for reuse: one is written while the next one fills. Reallocating them would cost more GC time than the
  * write.
  */
-const sparesMax = 2;
+const maxSpares = 2;
 
 export class QueuedFrame {
   readonly encoder = new FrameEncoder(sizeHintBytes);
@@ -134,7 +134,7 @@ export class WriteQueue {
     const frame = this.#frames.shift() as QueuedFrame;
     this.#end = { index: frame.endIndex, term: frame.endTerm };
     // Do not keep a buffer that grew for a very large entry.
-    const isWorthKeeping = this.#spares.length < sparesMax && frame.encoder.capacityBytes <= 2 * this.#bytesMax;
+    const isWorthKeeping = this.#spares.length < maxSpares && frame.encoder.capacityBytes <= 2 * this.#bytesMax;
     if (isWorthKeeping) this.#spares.push(frame);
   }
 }

@@ -70,7 +70,7 @@ export class ChunkedReplay {
         this.#groups.set(watcher, new WatcherGroup(watcher));
       }
     }
-    this.#stepEvents = Math.min(64, limits.catchUpMatchesMax / this.#groups.size);
+    this.#stepEvents = Math.min(64, limits.maxCatchUpMatches / this.#groups.size);
   }
 
   get groups(): Iterable<WatcherGroup> {
@@ -79,15 +79,15 @@ export class ChunkedReplay {
 
   /** Processes the next chunk of events. Returns whether the replay has finished. */
   step(): boolean {
-    const { catchUpRevisionsMax, catchUpMatchesMax } = this.#limits;
-    const eventsMax = Math.min(catchUpRevisionsMax, Math.ceil(this.#stepEvents));
-    const { events, nextSub } = this.#source.readEventsOf(this.revision, this.#sub, eventsMax);
+    const { maxCatchUpRevisions, maxCatchUpMatches } = this.#limits;
+    const maxEvents = Math.min(maxCatchUpRevisions, Math.ceil(this.#stepEvents));
+    const { events, nextSub } = this.#source.readEventsOf(this.revision, this.#sub, maxEvents);
     this.#matches = 1;
     for (const event of events) {
       this.#collect(event);
       this.#enforceLimit();
     }
-    this.#stepEvents = eventsMax * Math.min(4, catchUpMatchesMax / this.#matches);
+    this.#stepEvents = maxEvents * Math.min(4, maxCatchUpMatches / this.#matches);
     this.#sub = nextSub ?? 0;
     return nextSub === undefined || this.#index.isEmpty;
   }
@@ -125,8 +125,8 @@ export class ChunkedReplay {
 
   /** The first group is never deferred, so every pass makes progress. */
   #enforceLimit(): void {
-    const { revisionBytesMax } = this.#limits;
-    while (this.#eventBytes + this.#references * referenceBytes > revisionBytesMax) {
+    const { maxRevisionBytes } = this.#limits;
+    while (this.#eventBytes + this.#references * referenceBytes > maxRevisionBytes) {
       const kept = Math.floor(this.#collecting.length / 2);
       for (const group of this.#collecting.splice(kept)) this.#discard(group, kept === 0 ? "too-large" : "deferred");
       const separateBytes = this.#collecting.reduce((sum, group) => sum + memoryOf(group), 0);

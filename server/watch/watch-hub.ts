@@ -140,7 +140,7 @@ export class WatchHub {
     if (isEmptyRange(request.range)) return emptyRangeReason;
     if (request.watchId !== 0n && stream.watchers.has(request.watchId)) return duplicateIdReason;
     if (request.startRevision < 0) return negativeRevisionReason;
-    if (this.#watcherBytes + sizeOfWatcher(request) > this.#limits.watchersBytesMax) return tooManyRequestsReason;
+    if (this.#watcherBytes + sizeOfWatcher(request) > this.#limits.maxWatchersBytes) return tooManyRequestsReason;
     return undefined;
   }
 
@@ -219,7 +219,7 @@ export class WatchHub {
     const matching = new Map<Watcher, number[]>();
     let matches = 0;
     for (const [index, event] of events.entries()) {
-      if (matches > this.#limits.catchUpMatchesMax) return "too-many";
+      if (matches > this.#limits.maxCatchUpMatches) return "too-many";
       this.#synced.visitMatching(event, (watcher) => {
         matches++;
         const indexes = matching.get(watcher);
@@ -295,10 +295,10 @@ export class WatchHub {
     let from = Number.POSITIVE_INFINITY;
     for (const watcher of this.#unsynced) from = Math.min(from, watcher.nextRevision);
     if (from === Number.POSITIVE_INFINITY) return;
-    const { catchUpRevisionsMax, catchUpBytesMax, catchUpMatchesMax } = this.#limits;
+    const { maxCatchUpRevisions, maxCatchUpBytes, maxCatchUpMatches } = this.#limits;
     const batches: WatchedBatch[] = [];
     let matchesPerWatcher = 1;
-    for (const { revision, events } of this.#source.readEvents(from, catchUpRevisionsMax, catchUpBytesMax)) {
+    for (const { revision, events } of this.#source.readEvents(from, maxCatchUpRevisions, maxCatchUpBytes)) {
       // The store can be ahead of the hub. Later revisions arrive through notify(), so no event is newer than its header.
       if (revision > this.#notifiedRevision) break;
       if (events === undefined) {
@@ -318,7 +318,7 @@ export class WatchHub {
       if (watcher.nextRevision > readTo && !isAtEnd) continue;
       this.#replay(watcher, batches, readTo);
       // The remaining watchers are now the furthest behind, so the next call starts with them.
-      if ((matches += matchesPerWatcher) >= catchUpMatchesMax) return;
+      if ((matches += matchesPerWatcher) >= maxCatchUpMatches) return;
     }
   }
 

@@ -11,38 +11,38 @@ export interface WatchLimits {
   /**
    * Maximum size of the events queued on one stream. A single revision may exceed it, since revisions are not split.
    */
-  readonly queueBytesMax: number;
-  /** Once the events queued on all streams reach this size, each stream is limited to `reducedQueueBytesMax`. */
-  readonly allQueuesBytesMax: number;
-  readonly reducedQueueBytesMax: number;
+  readonly maxQueueBytes: number;
+  /** Once the events queued on all streams reach this size, each stream is limited to `maxReducedQueueBytes`. */
+  readonly maxAllQueuesBytes: number;
+  readonly maxReducedQueueBytes: number;
   /** Maximum memory for the events of one revision. A watcher whose events alone exceed it is cancelled. */
-  readonly revisionBytesMax: number;
+  readonly maxRevisionBytes: number;
   /** Maximum memory for all watchers. Create requests beyond it are rejected. */
-  readonly watchersBytesMax: number;
+  readonly maxWatchersBytes: number;
   /**
    * Maximum number of queued control responses per stream. Beyond it, the server stops reading the client's requests.
    */
-  readonly queueMessagesMax: number;
+  readonly maxQueueMessages: number;
   /** Consecutive revisions for one watcher are coalesced into one response up to this size. */
-  readonly joinBytesMax: number;
+  readonly maxJoinBytes: number;
   /** Maximum revisions and bytes to read from history per step. */
-  readonly catchUpRevisionsMax: number;
-  readonly catchUpBytesMax: number;
+  readonly maxCatchUpRevisions: number;
+  readonly maxCatchUpBytes: number;
   /** Maximum number of event-to-watcher matches per step. */
-  readonly catchUpMatchesMax: number;
+  readonly maxCatchUpMatches: number;
 }
 
 export const watchLimitsDefault: WatchLimits = {
-  queueBytesMax: 4 * 1024 * 1024,
-  allQueuesBytesMax: 256 * 1024 * 1024,
-  reducedQueueBytesMax: 64 * 1024,
-  revisionBytesMax: 1024 * 1024 * 1024,
-  watchersBytesMax: 128 * 1024 * 1024,
-  queueMessagesMax: 10_000,
-  joinBytesMax: 256 * 1024,
-  catchUpRevisionsMax: 1000,
-  catchUpBytesMax: 1024 * 1024,
-  catchUpMatchesMax: 100_000,
+  maxQueueBytes: 4 * 1024 * 1024,
+  maxAllQueuesBytes: 256 * 1024 * 1024,
+  maxReducedQueueBytes: 64 * 1024,
+  maxRevisionBytes: 1024 * 1024 * 1024,
+  maxWatchersBytes: 128 * 1024 * 1024,
+  maxQueueMessages: 10_000,
+  maxJoinBytes: 256 * 1024,
+  maxCatchUpRevisions: 1000,
+  maxCatchUpBytes: 1024 * 1024,
+  maxCatchUpMatches: 100_000,
 };
 
 export type WatchMessage =
@@ -200,7 +200,7 @@ export class QueueMemory {
   }
 }
 
-/** `full`: retry after `onDrain` is called. `too-large`: the events exceed `revisionBytesMax`. */
+/** `full`: retry after `onDrain` is called. `too-large`: the events exceed `maxRevisionBytes`. */
 export type Offer = "queued" | "full" | "too-large";
 
 type QueuedMessage = Exclude<WatchMessage, EventsMessage> | QueuedEvents;
@@ -256,7 +256,7 @@ export class WatchStream {
    * is true.
    */
   get isOverrun(): boolean {
-    return this.#queuedControls > this.#limits.queueMessagesMax;
+    return this.#queuedControls > this.#limits.maxQueueMessages;
   }
 
   /** The size of the events in the response that {@link take} returns next. */
@@ -292,7 +292,7 @@ export class WatchStream {
   offer(watcher: Watcher, batch: WatchedBatch, eventIndexes: readonly number[], headerRevision: number): Offer {
     if (!this.requestSpace()) return "full";
     // Encode all events before queueing any, so that a read error cannot leave a partial revision in the queue.
-    const encoded = batch.encode(eventIndexes, watcher.options.wantsPrevious, this.#limits.revisionBytesMax);
+    const encoded = batch.encode(eventIndexes, watcher.options.wantsPrevious, this.#limits.maxRevisionBytes);
     return encoded === undefined ? "too-large" : this.offerEncoded(watcher, encoded, headerRevision);
   }
 
@@ -312,7 +312,7 @@ export class WatchStream {
   /** An empty queue accepts a revision of any size, so large ones must also wait while the shared pool is full. */
   #requestMemory({ bytes, holders }: EncodedEvents): boolean {
     const { pool } = this.#memory;
-    if (!pool.isFull || holders > 0 || bytes <= this.#limits.reducedQueueBytesMax) return true;
+    if (!pool.isFull || holders > 0 || bytes <= this.#limits.maxReducedQueueBytes) return true;
     if (this.#isPoolAwaited) return false;
     this.#isPoolAwaited = true;
     pool.onPressureRelieved(() => {
@@ -327,10 +327,10 @@ export class WatchStream {
    * `onDrain`.
    */
   get #capacityBytes(): number {
-    const { queueBytesMax, allQueuesBytesMax, reducedQueueBytesMax } = this.#limits;
-    return this.#memory.bytes < allQueuesBytesMax && this.#memory.pool.spareBytes > 0
-      ? queueBytesMax
-      : reducedQueueBytesMax;
+    const { maxQueueBytes, maxAllQueuesBytes, maxReducedQueueBytes } = this.#limits;
+    return this.#memory.bytes < maxAllQueuesBytes && this.#memory.pool.spareBytes > 0
+      ? maxQueueBytes
+      : maxReducedQueueBytes;
   }
 
   #join(watcher: Watcher, encoded: EncodedEvents, revision: number): void {
@@ -338,7 +338,7 @@ export class WatchStream {
     this.#memory.hold(encoded);
     const { open } = watcher;
     // Do not coalesce across a progress notification, which would deliver later events before it.
-    if (open !== undefined && open.bytes < this.#limits.joinBytesMax && open.noticesBefore === this.#notices) {
+    if (open !== undefined && open.bytes < this.#limits.maxJoinBytes && open.noticesBefore === this.#notices) {
       open.join(encoded, revision);
       return;
     }

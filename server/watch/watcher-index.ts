@@ -17,10 +17,10 @@ export function sizeOfWatcher({ range }: WatcherOptions): number {
 /**
  * V8 hashes very long strings by length only, which makes a Map of them linear. Longer keys go in the interval tree.
  */
-const mappedKeyBytesMax = 1000;
+const maxMappedKeyBytes = 1000;
 
 function isMapped(range: KeyRange): range is Extract<KeyRange, { kind: "key" }> {
-  return range.kind === "key" && range.key.length <= mappedKeyBytesMax;
+  return range.kind === "key" && range.key.length <= maxMappedKeyBytes;
 }
 
 function boundsOf(range: KeyRange): readonly [from: ByteString, to: ByteString | undefined] {

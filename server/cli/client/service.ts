@@ -13,7 +13,7 @@ export interface Service {
   close(timeoutMs: number): Promise<void>;
 }
 
-const stopMsMax = 5_000;
+const maxStopMs = 5_000;
 /** Extra time after the shutdown timeout before the process exits regardless. */
 const lateMs = 1_000;
 
@@ -49,8 +49,8 @@ export async function runService(
   await new Promise<never>((_, reject) => {
     onStopSignal((signal) => {
       logger.child("cli/service").log("info", "received signal, stopping", { signal });
-      new SystemTimer(stopMsMax + lateMs, () => exitBySignal(signal), { keepsProcessAlive: true });
-      service.close(stopMsMax).then(() => exitBySignal(signal), reject);
+      new SystemTimer(maxStopMs + lateMs, () => exitBySignal(signal), { keepsProcessAlive: true });
+      service.close(maxStopMs).then(() => exitBySignal(signal), reject);
     });
   });
 }

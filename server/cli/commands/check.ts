@@ -29,12 +29,12 @@ const amounts: { readonly [size in Size]: { readonly writes: number; readonly ca
   xl: { writes: 3_000_000, callers: 1_000 },
 };
 
-const slowestMsMax = 500;
-const deviationMsMax = 100;
+const maxSlowestMs = 500;
+const maxDeviationMs = 100;
 /** Minimum fraction of the target rate that passes the check. */
 const paceShareMin = 0.9;
 /** CPU usage of this process, as a fraction of one core, above which the client may have been the bottleneck. */
-const ownShareMax = 0.9;
+const maxOwnShare = 0.9;
 
 const seconds = (milliseconds: number): string => `${(milliseconds / 1000).toFixed(6)}s`;
 
@@ -74,8 +74,8 @@ const perf: Command = {
     const hasErrors = await reportErrors(context, result.errors);
     const written = Math.floor(result.perSecond) + 1;
     const isPaced = result.perSecond / perSecond > paceShareMin;
-    const isQuick = result.slowestMs <= slowestMsMax;
-    const isEven = result.deviationMs <= deviationMsMax;
+    const isQuick = result.slowestMs <= maxSlowestMs;
+    const isEven = result.deviationMs <= maxDeviationMs;
     const lines = [
       isPaced ? `PASS: Throughput is ${written} writes/s` : `FAIL: Throughput too low: ${written} writes/s`,
       `${isQuick ? "PASS: Slowest request took" : "Slowest request took too long:"} ${seconds(result.slowestMs)}`,
@@ -84,7 +84,7 @@ const perf: Command = {
     const hasPassed = !hasErrors && isPaced && isQuick && isEven;
     await context.out.write(`${lines.join("\n")}\n${hasPassed ? "PASS" : "FAIL"}\n`);
     if (hasPassed) return;
-    if ((cpu.user + cpu.system) / 1000 / result.elapsedMs > ownShareMax) {
+    if ((cpu.user + cpu.system) / 1000 / result.elapsedMs > maxOwnShare) {
       context.warn("warning: this client was CPU-bound, so the result may understate the cluster's throughput");
     }
     throw new SilentExit(exitStatus.error);

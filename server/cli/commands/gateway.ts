@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { systemClock } from "../../lib/system-clock.ts";
-import { descriptorsInUse, descriptorsMax } from "../../lib/system-descriptors.ts";
+import { descriptorsInUse, maxDescriptors } from "../../lib/system-descriptors.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
 import type { Command } from "../client/command.ts";
@@ -61,7 +61,7 @@ async function run(context: CommandContext): Promise<void> {
       // Each proxied connection uses two file descriptors.
       connectionsMax: Math.max(
         1,
-        Math.min(connectionsMax, Math.floor((descriptorsMax() - descriptorsInUse() - descriptorsReserved) / 2)),
+        Math.min(connectionsMax, Math.floor((maxDescriptors() - descriptorsInUse() - descriptorsReserved) / 2)),
       ),
       logger,
       clock: systemClock,

@@ -78,7 +78,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
 
 // Streaming request statistics in constant memory: throughput, maximum latency and standard deviation.
 
-const errorTextsMax = 20;
+const maxErrorTexts = 20;
 
 export class Latencies {
   /** Duration of the whole run. */
@@ -108,7 +108,7 @@ export class Latencies {
   }
 
   fail(error: Error): void {
-    const text = this.errors.size < errorTextsMax || this.errors.has(error.message) ? error.message : "others";
+    const text = this.errors.size < maxErrorTexts || this.errors.has(error.message) ? error.message : "others";
     this.errors.set(text, (this.errors.get(text) ?? 0) + 1);
   }
 }

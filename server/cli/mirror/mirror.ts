@@ -212,7 +212,7 @@ interface Change {
 }
 
 /** Maximum batch size, well below the default request size limit. */
-const joinedBytesMax = 512 * 1024;
+const maxJoinedBytes = 512 * 1024;
 const none = new Uint8Array(0);
 
 class MirrorWriter {
@@ -238,12 +238,12 @@ class MirrorWriter {
   async add(changes: readonly Change[]): Promise<void> {
     const sizeBytes = changes.reduce((sum, { key, value = none }) => sum + key.length + value.length, 0);
     const isFull =
-      this.#waiting.size + changes.length > this.#operationsMax || this.#waitingBytes + sizeBytes > joinedBytesMax;
+      this.#waiting.size + changes.length > this.#operationsMax || this.#waitingBytes + sizeBytes > maxJoinedBytes;
     // A transaction cannot write the same key twice.
     if (isFull || changes.some(({ key }) => this.#waiting.has(byteStringFrom(key)))) await this.flush();
     for (const change of changes) {
       const changeBytes = change.key.length + (change.value?.length ?? 0);
-      const isOver = this.#waiting.size >= this.#operationsMax || this.#waitingBytes + changeBytes > joinedBytesMax;
+      const isOver = this.#waiting.size >= this.#operationsMax || this.#waitingBytes + changeBytes > maxJoinedBytes;
       if (isOver) await this.flush();
       this.#waiting.set(byteStringFrom(change.key), change);
       this.#waitingBytes += changeBytes;

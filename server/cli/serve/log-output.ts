@@ -29,11 +29,11 @@ export interface LogSettings {
 }
 
 export interface LogRotation {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   /** Days to retain rotated files; 0 for no limit. */
-  readonly ageDaysMax: number;
+  readonly maxAgeDays: number;
   /** Number of rotated files to retain; 0 for no limit. */
-  readonly backupsMax: number;
+  readonly maxBackups: number;
   /** Whether the timestamps in rotated file names use local time instead of UTC. */
   readonly isLocalTime: boolean;
   /** Whether rotated files are gzipped. */
@@ -87,7 +87,7 @@ function logFile(path: string, rotation: LogRotation | undefined): WriteLine {
   return (line) => {
     const bytes = Buffer.from(line);
     try {
-      if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.sizeBytesMax) rotate(rotation);
+      if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.maxSizeBytes) rotate(rotation);
     } catch (error) {
       // Keep writing to the current file. The next line retries the rotation.
       if (!hasRotationFailed) report(`rotate ${path}`, error);
@@ -135,10 +135,10 @@ function removeOldBackups(path: string, rotation: LogRotation, report: Report): 
     }))
     .filter(({ date }) => date !== undefined)
     .sort((a, b) => (a.name < b.name ? 1 : -1));
-  const oldestDate = timeForName(new Date(Date.now() - rotation.ageDaysMax * 86_400_000), rotation.isLocalTime);
+  const oldestDate = timeForName(new Date(Date.now() - rotation.maxAgeDays * 86_400_000), rotation.isLocalTime);
   for (const [index, { name, date }] of old.entries()) {
-    const isTooMany = rotation.backupsMax > 0 && index >= rotation.backupsMax;
-    const isTooOld = rotation.ageDaysMax > 0 && date! < oldestDate;
+    const isTooMany = rotation.maxBackups > 0 && index >= rotation.maxBackups;
+    const isTooOld = rotation.maxAgeDays > 0 && date! < oldestDate;
     try {
       if (isTooMany || isTooOld) rmSync(join(dir, name), { force: true });
     } catch (error) {

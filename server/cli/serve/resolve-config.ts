@@ -41,7 +41,7 @@ export type Resolved =
   | { readonly kind: "problems"; readonly problems: readonly Problem[] }
   | { readonly kind: "config"; readonly config: ServeConfig };
 
-const electionTimeoutMsMax = 50_000;
+const maxElectionTimeoutMs = 50_000;
 /** A larger entry would fit in neither a peer frame nor a snapshot chunk, and would block replication permanently. */
 const maxRequestBytesLimit = 32 * 1024 * 1024;
 const watchProgressMsDefault = 600_000;
@@ -120,7 +120,7 @@ function resolveMember(
     const least = 5 * heartbeatIntervalMs;
     expect(false, "election-timeout", `at least ${least} (five times --heartbeat-interval)`, `${least}`);
   }
-  expect(electionTimeoutMs <= electionTimeoutMsMax, "election-timeout", `at most ${electionTimeoutMsMax}`, "1000");
+  expect(electionTimeoutMs <= maxElectionTimeoutMs, "election-timeout", `at most ${maxElectionTimeoutMs}`, "1000");
   const maxFeatureVersion = table.integer("max-feature-version");
   const { min: minFeatureVersion } = supportedFeatureVersions;
   expect(

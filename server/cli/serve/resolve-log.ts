@@ -65,9 +65,9 @@ function resolveRotation(
   }
   const megabytes = numberOf("maxsize");
   return {
-    sizeBytesMax: (megabytes === 0 ? 100 : megabytes) * mebibyte,
-    ageDaysMax: numberOf("maxage"),
-    backupsMax: numberOf("maxbackups"),
+    maxSizeBytes: (megabytes === 0 ? 100 : megabytes) * mebibyte,
+    maxAgeDays: numberOf("maxage"),
+    maxBackups: numberOf("maxbackups"),
     isLocalTime: values["localtime"] === true,
     compresses: values["compress"] === true,
   };

@@ -27,7 +27,7 @@ import type { explainFailure as ExplainFailure } from "./start-failure.ts";
  * Time limit for graceful shutdown. Shutdown takes under 1.5 s, plus up to 5 s for in-flight requests. Acknowledged
  * writes are durable even if it does not complete.
  */
-const stopMsMax = 6400;
+const maxStopMs = 6400;
 
 const usageStatus = 2;
 const failureStatus = 1;
@@ -106,10 +106,10 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     // wait for.
     const stopped = Promise.all([...sidecars.map((sidecar) => sidecar.close()), member?.close()]);
     const onLate = (): void => {
-      own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": stopMsMax });
+      own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": maxStopMs });
       exitBySignal(signal);
     };
-    new SystemTimer(stopMsMax, onLate, { keepsProcessAlive: true });
+    new SystemTimer(maxStopMs, onLate, { keepsProcessAlive: true });
     stopped.then(
       () => {
         own.log("info", "stopped", { signal });

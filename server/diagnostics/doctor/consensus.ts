@@ -3,7 +3,7 @@ import { type Finding, finding } from "../finding.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** A member that lags by more entries may need a snapshot to catch up. */
-const lagMax = 5000;
+const maxLag = 5000;
 const changesMin = 4;
 const secondsPerChangeMin = 3600;
 
@@ -29,7 +29,7 @@ export function checkLeader({ report }: CheckContext): readonly Finding[] {
 
 export function checkProgress({ report }: CheckContext): readonly Finding[] {
   const voters = report.members.filter(({ status, isLearner }) => status !== undefined && !isLearner);
-  const late = voters.filter(({ status }) => (status?.lag ?? 0) > lagMax);
+  const late = voters.filter(({ status }) => (status?.lag ?? 0) > maxLag);
   if (late.length === 0) return voters.length < 2 ? [] : [finding("good", "member.inSync", {})];
   return late.map((member) =>
     finding("warning", "member.behind", { member: nameOf(member), lag: member.status?.lag ?? 0 }),
@@ -41,7 +41,7 @@ export function checkLearners({ report }: CheckContext): readonly Finding[] {
     const { id, isLearner, status } = member;
     if (!isLearner || status === undefined) return [];
     const name = nameOf(member);
-    return status.lag > lagMax
+    return status.lag > maxLag
       ? [finding("note", "learner.behind", { member: name, lag: status.lag })]
       : [finding("warning", "learner.ready", { member: name }, `quorate member promote ${id}`)];
   });

@@ -5,18 +5,18 @@ import { quantile } from "../member-metrics.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** Consensus tolerates clock skew, but log timestamps and certificate validation do not. */
-const clockOffMsMax = 500;
+const maxClockOffMs = 500;
 /** Slower fsyncs delay every write, and several in a row can trigger a leader election. */
-const diskSecondsMax = 0.05;
+const maxDiskSeconds = 0.05;
 /** With fewer samples, startup dominates the histogram. */
 const writesMin = 100;
-const descriptorsShareMax = 0.8;
+const maxDescriptorsShare = 0.8;
 
 export function checkClocks({ report }: CheckContext): readonly Finding[] {
   const clocks = report.members.flatMap((member) => (member.clock === undefined ? [] : [{ member, ...member.clock }]));
   if (clocks.length === 0) return [];
-  const early = clocks.filter(({ aheadMinMs }) => aheadMinMs > clockOffMsMax);
-  const late = clocks.filter(({ aheadMaxMs }) => aheadMaxMs < -clockOffMsMax);
+  const early = clocks.filter(({ aheadMinMs }) => aheadMinMs > maxClockOffMs);
+  const late = clocks.filter(({ aheadMaxMs }) => aheadMaxMs < -maxClockOffMs);
   const offSecondsOf = ({ aheadMinMs, aheadMaxMs }: (typeof clocks)[number]): number =>
     Math.max(aheadMinMs, -aheadMaxMs) / 1000;
   const off = [...early, ...late];
@@ -41,24 +41,24 @@ export function checkDisks({ report }: CheckContext): readonly Finding[] {
     return p99Seconds === undefined || !isTelling ? [] : [{ member: nameOf(member), p99Seconds }];
   });
   if (disks.length === 0) return [];
-  const slow = disks.filter(({ p99Seconds }) => p99Seconds > diskSecondsMax);
+  const slow = disks.filter(({ p99Seconds }) => p99Seconds > maxDiskSeconds);
   if (slow.length > 0) {
-    return slow.map((disk) => finding("warning", "disk.slow", { ...disk, limitSeconds: diskSecondsMax }));
+    return slow.map((disk) => finding("warning", "disk.slow", { ...disk, limitSeconds: maxDiskSeconds }));
   }
   return [finding("good", "disk.good", { p99Seconds: Math.max(...disks.map(({ p99Seconds }) => p99Seconds)) })];
 }
 
 export function checkDescriptors({ report }: CheckContext): readonly Finding[] {
-  const listed = report.members.filter(({ metrics }) => metrics?.descriptorsMax !== undefined);
-  const few = listed.filter((member) => openShareOf(member) > descriptorsShareMax);
+  const listed = report.members.filter(({ metrics }) => metrics?.maxDescriptors !== undefined);
+  const few = listed.filter((member) => openShareOf(member) > maxDescriptorsShare);
   if (few.length === 0) return listed.length === 0 ? [] : [finding("good", "descriptors.good", {})];
   return few.map((member) => {
-    const { descriptorsOpen: open = 0, descriptorsMax: most = 0 } = member.metrics ?? {};
+    const { descriptorsOpen: open = 0, maxDescriptors: most = 0 } = member.metrics ?? {};
     return finding("warning", "descriptors.few", { member: nameOf(member), open, most });
   });
 }
 
 function openShareOf({ metrics }: MemberReport): number {
-  const { descriptorsOpen = 0, descriptorsMax = 0 } = metrics ?? {};
-  return descriptorsMax > 0 ? descriptorsOpen / descriptorsMax : 0;
+  const { descriptorsOpen = 0, maxDescriptors = 0 } = metrics ?? {};
+  return maxDescriptors > 0 ? descriptorsOpen / maxDescriptors : 0;
 }

@@ -5,12 +5,12 @@ import { type KeyVersion, readHistory, type StoredValue } from "../history.ts";
 import type { ExplainContext, Explanation } from "./explanation.ts";
 import { identify, near } from "./names.ts";
 
-const versionsMax = 8;
-const lettersMax = 60;
+const maxVersions = 8;
+const maxLetters = 60;
 
 /** Returns `undefined` if the key has not existed recently. */
 export async function explainKey({ client, name, signal }: ExplainContext): Promise<Explanation | undefined> {
-  const history = await readHistory(client, name, { versionsMax, signal });
+  const history = await readHistory(client, name, { maxVersions, signal });
   const [newest, ...older] = history.versions;
   if (newest === undefined) return undefined;
   const findings: Finding[] = [];
@@ -48,5 +48,5 @@ const versionFinding = (version: KeyVersion): Finding =>
 /** Formats a value as one truncated line. */
 function shown({ text, encoding, bytes: size }: StoredValue): string {
   const line = encoding === "base64" ? text : JSON.stringify(text);
-  return line.length <= lettersMax ? line : `${line.slice(0, lettersMax)}… (${size} B)`;
+  return line.length <= maxLetters ? line : `${line.slice(0, maxLetters)}… (${size} B)`;
 }

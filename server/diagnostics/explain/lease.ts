@@ -7,7 +7,7 @@ import { readLease } from "../key-leases.ts";
 import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
 import { identify } from "./names.ts";
 
-const idMax = 2n ** 63n;
+const maxId = 2n ** 63n;
 
 /** The name is a hexadecimal lease ID, as printed by `quorate lease list`. */
 export async function explainLease(context: ExplainContext): Promise<Explanation> {
@@ -17,7 +17,7 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
   });
   const digits = /^(?:0x)?([\da-f]{1,16})$/i.exec(name)?.[1];
   const id = digits === undefined ? 0n : BigInt(`0x${digits}`);
-  if (id === 0n || id >= idMax) {
+  if (id === 0n || id >= maxId) {
     return answer(false, [finding("warning", "lease.badName", { name }, "quorate lease list")]);
   }
   const lease = await readLease(client, id, signal);

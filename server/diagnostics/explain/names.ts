@@ -56,8 +56,8 @@ export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal
   know(client, guess(info), signal);
 
 /** Maximum number of keys scanned in each range when searching for similar names. */
-const keysMax = 2000;
-const nearMax = 3;
+const maxKeys = 2000;
+const maxNear = 3;
 
 /** Suggests similar names: the same name with another kind, a misspelling, or a parent or child path. */
 export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
@@ -71,14 +71,14 @@ export async function findNear({ client, name, signal }: ExplainContext, kind: K
     }
     if (found.size > 0) break;
   }
-  const nearest = [...found.values()].sort((a, b) => a.distance - b.distance).slice(0, 2 * nearMax);
+  const nearest = [...found.values()].sort((a, b) => a.distance - b.distance).slice(0, 2 * maxNear);
   const known = new Map<string, Known>();
   for (const candidate of nearest) {
     const one = await know(client, candidate.guess, signal);
     if (one.kind !== kind || one.name !== name) known.set(`${one.kind} ${one.name}`, one);
   }
   if (known.size === 0) return [finding("note", "near.nothing", {}, 'quorate get "" --prefix --keys-only --limit=20')];
-  return [...known.values()].slice(0, nearMax).map(near);
+  return [...known.values()].slice(0, maxNear).map(near);
 }
 
 export const near = ({ kind, name }: Known): Finding =>
@@ -96,7 +96,7 @@ async function readKeys(
   signal: AbortSignal | undefined,
 ): Promise<readonly KeyWithLease[]> {
   try {
-    return (await listKeyLeases(client, range, { limit: keysMax, signal })).keys;
+    return (await listKeyLeases(client, range, { limit: maxKeys, signal })).keys;
   } catch (error) {
     // Do not suggest keys that the user cannot read.
     if (isDenied(error)) return [];

@@ -12,7 +12,7 @@ import { listKeyLeases } from "../key-leases.ts";
 import type { ExplainContext } from "./explanation.ts";
 
 /** Maximum number of keys scanned under a name. */
-const keysMax = 100_000;
+const maxKeys = 100_000;
 const pageKeys = 10_000;
 
 export interface KeysBelow {
@@ -29,7 +29,7 @@ export async function readKeysBelow({ client, signal }: ExplainContext, prefix: 
     const page = await listKeyLeases(client, { from, to }, { limit: pageKeys, signal });
     keys.push(...page.keys);
     if (page.next === undefined) return { keys, remarks: [] };
-    if (keys.length >= keysMax) {
+    if (keys.length >= maxKeys) {
       return { keys, remarks: [finding("warning", "name.truncated", { prefix, count: keys.length })] };
     }
     from = page.next;
@@ -37,7 +37,7 @@ export async function readKeysBelow({ client, signal }: ExplainContext, prefix: 
 }
 
 /** Values are read only for this many entries at the head of the queue. */
-const valuesMax = 100;
+const maxValues = 100;
 
 /** Returns the holder and waiters of a lock or election in FIFO order. */
 export async function readWaitQueue(
@@ -50,7 +50,7 @@ export async function readWaitQueue(
   const contenders = await Promise.all(
     line.map(async (info, index) => {
       const codec = lenientText;
-      const kv = index < valuesMax ? await client.kv.get(info.keyBytes, { codec, signal }) : { ...info, value: "" };
+      const kv = index < maxValues ? await client.kv.get(info.keyBytes, { codec, signal }) : { ...info, value: "" };
       // Skip a key that was deleted or recreated after the listing.
       return kv === undefined || kv.createRevision !== info.createRevision ? [] : [toContender(kv)];
     }),

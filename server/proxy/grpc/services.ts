@@ -60,7 +60,7 @@ export function createPassedServices(
 // Forwards a server-streaming call, such as Snapshot, with backpressure from the client to the member.
 
 /** The upstream call is paused when this many messages are buffered. */
-const waitingMax = 8;
+const maxWaiting = 8;
 
 export function passStream(
   upstream: Upstream,
@@ -78,7 +78,7 @@ export function passStream(
     next: () => waiting.shift(),
     onSent: () => {
       if (failure !== undefined && waiting.length === 0) responseStream.end(toServerError(failure));
-      if (!isPaused || waiting.length > waitingMax / 2) return;
+      if (!isPaused || waiting.length > maxWaiting / 2) return;
       isPaused = false;
       call?.resume();
     },
@@ -93,7 +93,7 @@ export function passStream(
   const onMessage = (message: Uint8Array): void => {
     waiting.push(rewrite(message));
     responseStream.wake();
-    if (waiting.length < waitingMax || isPaused) return;
+    if (waiting.length < maxWaiting || isPaused) return;
     isPaused = true;
     call?.pause();
   };

@@ -15,7 +15,7 @@ const requestIdTag = 8;
 const responseIdTag = 16;
 const unavailable = 14;
 /** The proxy stops reading from a client that has this many pending responses. */
-const waitingMax = 1_000;
+const maxWaiting = 1_000;
 
 /** An encoded keepalive request and its lease ID. */
 export interface KeepAlive {
@@ -56,7 +56,7 @@ class ClientKeepAlives {
       signal: context.signal,
       next: () => (this.#renewals[0]?.answer === undefined ? undefined : this.#renewals.shift()!.answer),
       onSent: () => {
-        if (this.#renewals.length < waitingMax / 2) this.#requestStream?.resume();
+        if (this.#renewals.length < maxWaiting / 2) this.#requestStream?.resume();
         this.#finishIfDone();
       },
       onEnd: () => {
@@ -69,7 +69,7 @@ class ClientKeepAlives {
         const renewal: PendingRenewal = { client: this, answer: undefined };
         this.#renewals.push(renewal);
         shared.ask(keepAlive, renewal);
-        return this.#renewals.length < waitingMax;
+        return this.#renewals.length < maxWaiting;
       },
       onEnd: (error) => {
         this.#isHalfClosed = true;

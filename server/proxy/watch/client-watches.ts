@@ -33,9 +33,9 @@ type Step =
   | { readonly kind: "progress" };
 
 /** Watches are detached when the client's send queue exceeds this size. */
-const queueBytesMax = 4 * 1024 * 1024;
+const maxQueueBytes = 4 * 1024 * 1024;
 /** The proxy stops reading from a client that has this many queued responses and pending requests. */
-const waitingMax = 10_000;
+const maxWaiting = 10_000;
 const everyWatch = -1n;
 const unavailable = 14;
 const staleToken = /etcdserver: (invalid auth token|revision of auth store is old)$/;
@@ -86,12 +86,12 @@ export class ClientWatches {
   }
 
   #hasCapacity(): boolean {
-    return this.#queue.length + this.#steps.length < waitingMax;
+    return this.#queue.length + this.#steps.length < maxWaiting;
   }
 
   #onSent(): void {
     if (this.#hasCapacity()) this.#requestStream?.resume();
-    if (this.#held.size === 0 || this.#queueBytes > queueBytesMax / 2) return;
+    if (this.#held.size === 0 || this.#queueBytes > maxQueueBytes / 2) return;
     const held = [...this.#held];
     this.#held.clear();
     for (const watch of held) this.#release(watch);
@@ -136,7 +136,7 @@ export class ClientWatches {
       onEvents: (watch, batch) => {
         const partBytes = request.fragment ? this.#options.fragmentBytes : Number.POSITIVE_INFINITY;
         for (const message of batch.messagesFor(watch.id!, partBytes)) this.#send(message);
-        if (this.#queueBytes <= queueBytesMax) return;
+        if (this.#queueBytes <= maxQueueBytes) return;
         watch.hold();
         this.#held.add(watch);
       },

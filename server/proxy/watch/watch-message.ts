@@ -2,7 +2,7 @@
 // watch ID.
 
 import { type ResponseHeader, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { varintBytesMax } from "../../lib/wire-put.ts";
+import { maxVarintBytes } from "../../lib/wire-put.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
@@ -126,7 +126,7 @@ const aboutBytes = (about: Partial<WatchResponse>): Uint8Array =>
 export const messageOf = (about: Partial<WatchResponse>): EncodedMessage => new EncodedMessage([aboutBytes(about)]);
 
 function toField(event: Uint8Array): Uint8Array {
-  const writer = new WireWriter(event.length + 1 + varintBytesMax);
+  const writer = new WireWriter(event.length + 1 + maxVarintBytes);
   writer.bytesField(eventsTag >>> 3, event);
   return writer.finish();
 }

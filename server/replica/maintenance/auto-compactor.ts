@@ -24,7 +24,7 @@ export interface AutoCompactorOptions {
 }
 
 /** Maximum time between compactions, and the number of revision samples per period. */
-const periodMsMax = 60 * 60 * 1000;
+const maxPeriodMs = 60 * 60 * 1000;
 const samplesPerPeriod = 10;
 const intervalMsMin = 100;
 const revisionModeIntervalMs = 5 * 60 * 1000;
@@ -77,8 +77,8 @@ export class AutoCompactor {
     if (settings.mode === "revision") return currentRevision() - settings.retentionRevisions;
     const oldest = this.#samples[0] as number;
     this.#samples.push(currentRevision());
-    const samplesMax = Math.max(1, Math.floor(settings.retentionMs / this.#intervalMs));
-    if (this.#samples.length > samplesMax) this.#samples.shift();
+    const maxSamples = Math.max(1, Math.floor(settings.retentionMs / this.#intervalMs));
+    if (this.#samples.length > maxSamples) this.#samples.shift();
     return oldest;
   }
 
@@ -103,7 +103,7 @@ export class AutoCompactor {
 }
 
 function periodOf(retentionMs: number): number {
-  return Math.min(retentionMs, periodMsMax);
+  return Math.min(retentionMs, maxPeriodMs);
 }
 
 /** Encodes an `etcdserverpb.CompactionRequest`. KV commands are stored in the log in their wire format. */

@@ -7,7 +7,7 @@ import { type Backend, StorageError, type WaitForCommandBoundary } from "../../s
 export interface FlusherOptions {
   readonly backend: Backend;
   /** Above this buffer size, applying pauses until a flush completes. Default: 256 MiB. */
-  readonly memoryBytesMax?: number | undefined;
+  readonly maxMemoryBytes?: number | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   /**
@@ -50,7 +50,7 @@ export class Flusher {
 
   /** Whether the buffer is so large that applying should pause until {@link FlusherOptions.onFlushed} is called. */
   get isOverfull(): boolean {
-    return this.#options.backend.memoryBytes > (this.#options.memoryBytesMax ?? memoryBytesMaxDefault);
+    return this.#options.backend.memoryBytes > (this.#options.maxMemoryBytes ?? memoryBytesMaxDefault);
   }
 
   /** Call after writing rows. Starts or schedules a flush. */

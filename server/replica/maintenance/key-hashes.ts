@@ -31,18 +31,18 @@ export interface KeyHashesOptions {
 }
 
 /** Number of compaction hashes that are kept, and that may be pending. */
-const rememberedMax = 10;
+const maxRemembered = 10;
 /**
  * CPU time limit for a compaction hash, enough for a few million rows. Physical compaction waits for the hash, so if
  * the limit is exceeded, compaction hashes are suspended for a while. The periodic corruption check still covers the
  * store.
  */
-const compactionWorkMsMax = 10_000;
+const maxCompactionWorkMs = 10_000;
 const suspensionMs = 60 * 60 * 1000;
 /** Maximum number of concurrent hash requests. Requests for the same revision count as one. */
-const requestedMax = 16;
+const maxRequested = 16;
 /** Number of hashes computed for peers that are kept until they poll again. */
-const preparedMax = 4;
+const maxPrepared = 4;
 const stepRows = { min: 32, max: 512 } as const;
 const stepMs = 1;
 /** Delay between steps of a background job, which limits it to about 10% of the time. */
@@ -122,7 +122,7 @@ export class KeyHashes {
     const known = this.#prepared.find((hash) => hash.revision === revision);
     if (known !== undefined) return known;
     const preparing = this.#jobs.filter((job) => job.isPrepared);
-    if (preparing.length >= preparedMax && !preparing.some(({ point }) => point.revision === revision)) {
+    if (preparing.length >= maxPrepared && !preparing.some(({ point }) => point.revision === revision)) {
       throw new ReplicaError("too-many-requests");
     }
     this.#jobFor(revision).isPrepared = true;
@@ -161,7 +161,7 @@ export class KeyHashes {
       (job) => job.point.revision === point.revision && job.point.compactRevision === point.compactRevision,
     );
     if (same !== undefined) return same;
-    if (asked.length >= requestedMax) throw new ReplicaError("too-many-requests");
+    if (asked.length >= maxRequested) throw new ReplicaError("too-many-requests");
     return this.#begin(point);
   }
 
@@ -213,7 +213,7 @@ export class KeyHashes {
     if (compactRevision === 0 || this.#options.clock.nowMs() < this.#suspendedUntilMs) return;
     const waiting = this.#jobs.filter((job) => job.point.isOfCompaction);
     // Cancel the oldest job, whose result would be evicted as soon as it finished.
-    if (waiting.length >= rememberedMax) this.#fail(waiting[0] as Job, new ReplicaError("too-many-requests"));
+    if (waiting.length >= maxRemembered) this.#fail(waiting[0] as Job, new ReplicaError("too-many-requests"));
     this.#begin(point);
   }
 
@@ -287,14 +287,14 @@ export class KeyHashes {
       this.#stepSize.note(nowMs - fromMs);
       job.workedMs += nowMs - fromMs;
       if (done !== true) {
-        if (point.isOfCompaction && job.workedMs > compactionWorkMsMax) this.#suspendCompactionHashes();
+        if (point.isOfCompaction && job.workedMs > maxCompactionWorkMs) this.#suspendCompactionHashes();
         return;
       }
       this.#seconds.observe((nowMs - job.startedMs) / 1000);
       const { revision, compactRevision } = point;
       const hash = { hash: value, revision, compactRevision };
-      if (point.isOfCompaction) this.#remembered = [...this.#remembered, hash].slice(-rememberedMax);
-      else if (job.isPrepared) this.#prepared = [...this.#prepared, hash].slice(-preparedMax);
+      if (point.isOfCompaction) this.#remembered = [...this.#remembered, hash].slice(-maxRemembered);
+      else if (job.isPrepared) this.#prepared = [...this.#prepared, hash].slice(-maxPrepared);
       job.result.resolve(hash);
       this.#end(job);
     } catch (error) {

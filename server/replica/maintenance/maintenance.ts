@@ -249,7 +249,7 @@ const hex = (id: bigint): string => id.toString(16);
 const stepRows = 250;
 /** Time and step limits of one batch, and the delay between batches, which is shorter while a client is waiting. */
 const workMs = 3;
-const stepsMax = 8;
+const maxSteps = 8;
 const pauseMs = 10;
 const waitedPauseMs = 1;
 /** Delay while all remaining rows are pinned by reads. */
@@ -302,7 +302,7 @@ class PhysicalCompactor {
     this.#beganMs ??= clock.nowMs();
     const endMs = clock.nowMs() + workMs;
     try {
-      for (let steps = 0; !isDone && steps < stepsMax && clock.nowMs() < endMs; steps++) isDone = mvcc.sweep(stepRows);
+      for (let steps = 0; !isDone && steps < maxSteps && clock.nowMs() < endMs; steps++) isDone = mvcc.sweep(stepRows);
     } catch (error) {
       onFailed(error);
       return;

@@ -48,13 +48,13 @@ export class WalRetention {
     const straggler = node.straggler;
     const neededAfter = Math.min(index, straggler?.after ?? index);
     // Once the retained WAL exceeds the store's size, sending a new snapshot is faster than sending the entries.
-    const heldBytesMax = wal.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
-    wal.release(index, { neededAfter, heldBytesMax }).catch(onFailed);
+    const maxHeldBytes = wal.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
+    wal.release(index, { neededAfter, maxHeldBytes }).catch(onFailed);
     if (straggler !== undefined && wal.firstIndex() - 1 > straggler.after) {
       logger.log("warn", "follower lag exceeds WAL retention; snapshot required", {
         member: straggler.id.toString(16),
         neededAfter: straggler.after,
-        heldBytesMax,
+        maxHeldBytes,
       });
     }
     this.#timer?.cancel();

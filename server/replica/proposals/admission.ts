@@ -28,7 +28,7 @@ export interface AdmissionOptions {
 }
 
 /** Proposals are rejected when more committed entries than this are unapplied, as in etcd. */
-const backlogMax = 5000;
+const maxBacklog = 5000;
 /** WAL space reserved for commands that do not add data, and the part of it that is reserved for alarms. */
 const reserveBytes = 4 * 1024 * 1024;
 const lastReserveBytes = 2 * 1024 * 1024;
@@ -54,7 +54,7 @@ export class Admission {
     // An unhealthy member must still be able to raise and clear its alarm.
     if (command.kind === "alarm") return;
     if (health.isStalledFollower) throw new ReplicaError("stalled");
-    if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
+    if (backlog() > maxBacklog) throw new ReplicaError("too-many-requests");
     const room = wal.freeBytes - sizeBytes;
     if (room < lastReserveBytes || ((room < reserveBytes || isDiskFull()) && addsToStore(command)))
       throw new ReplicaError(health.canOthersWrite ? "disk-full" : "no-space");

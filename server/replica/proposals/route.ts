@@ -39,12 +39,12 @@ interface Held {
 /** Interval for retrying held proposals without a leader change, since a transfer may have been aborted. */
 const retryMs = 100;
 /** Maximum size of the held proposals. Beyond it, rejections are returned immediately. */
-const heldBytesMax = 128 * 1024 * 1024;
+const maxHeldBytes = 128 * 1024 * 1024;
 /**
  * Maximum size of a follower's in-flight proposals; a single larger one is allowed. This stays below the peer
  * connection's send buffer, because a dropped proposal is noticed only when its request times out.
  */
-const forwardedBytesMax = 56 * 1024 * 1024;
+const maxForwardedBytes = 56 * 1024 * 1024;
 /** Only proposals up to this size may overtake those that are held by backpressure. */
 const smallBytes = 64 * 1024;
 
@@ -105,7 +105,7 @@ export class ProposalRoute {
 
   #tryToPropose(data: Uint8Array): ProposeOutcome {
     const inFlightBytes = this.#inFlightBytes;
-    const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= forwardedBytesMax;
+    const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
     const hasTurn = !this.#isFull || data.length <= smallBytes;
     if (hasRoom && hasTurn) return this.#options.node.propose(data);
     return { kind: "rejected", reason: "uncommitted-full" };
@@ -139,7 +139,7 @@ export class ProposalRoute {
 
   /** Returns how long a proposal rejected for this reason may be held, or undefined if it should fail now. */
   #holdUntilMs(reason: ProposalRejection, sizeBytes: number): number | undefined {
-    if (this.#heldBytes > 0 && this.#heldBytes + sizeBytes > heldBytesMax) return undefined;
+    if (this.#heldBytes > 0 && this.#heldBytes + sizeBytes > maxHeldBytes) return undefined;
     const nowMs = this.#options.clock.nowMs();
     switch (reason) {
       case "leader-transfer":
@@ -200,7 +200,7 @@ export class ProposalRoute {
     // The proposal is not lost: it is still being applied while later entries finish. A retry would apply it twice.
     if (table.isApplying(id)) return;
     const data = isCertain ? table.dataOf(id) : undefined;
-    if (data === undefined || this.#heldBytes + data.length > heldBytesMax) {
+    if (data === undefined || this.#heldBytes + data.length > maxHeldBytes) {
       table.reject(id, new ReplicaError("leader-changed"));
       return;
     }
@@ -250,7 +250,7 @@ export class ProposalRoute {
 
   /** Call for every applied entry, whichever member proposed it. */
   onEntry({ index, term }: Entry, id: ProposalId | undefined): void {
-    if (this.#heldBytes > 0 && this.#inFlightBytes < forwardedBytesMax / 2) this.#releaseSoon();
+    if (this.#heldBytes > 0 && this.#inFlightBytes < maxForwardedBytes / 2) this.#releaseSoon();
     if (this.#accepted.size > 0) {
       // A different entry was committed at the proposal's index, so the proposal can never be committed.
       const lost = this.#accepted.onApplied(index, id);

@@ -1,6 +1,6 @@
 // The variables of /debug/vars. The names follow Go's expvar and etcd where Node.js has an equivalent.
 import { getHeapStatistics } from "node:v8";
-import { descriptorsMax } from "../../lib/system-descriptors.ts";
+import { maxDescriptors } from "../../lib/system-descriptors.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { redactedArguments } from "./debug-handler.ts";
 
@@ -14,7 +14,7 @@ const roles = {
 const progressStates = { probe: "StateProbe", replicate: "StateReplicate", snapshot: "StateSnapshot" } as const;
 
 export function debugVariables(replica: Pick<Replica, "raftStatus">): { readonly [name: string]: unknown } {
-  const limit = descriptorsMax();
+  const limit = maxDescriptors();
   const { id, term, vote, commit, leader, role, applied, progress, transferee } = replica.raftStatus();
   return {
     cmdline: redactedArguments(),

@@ -221,7 +221,7 @@ class JsonRequest {
   /** Never call `return()` on this iterator: it would close the connection before the response is sent. */
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #values = new JsonValues();
-  readonly #textBytesMax: number;
+  readonly #maxTextBytes: number;
   #complete: string[] = [];
   #heldBytes = 0;
 
@@ -229,7 +229,7 @@ class JsonRequest {
     this.#options = options;
     this.#chunks = request.body[Symbol.asyncIterator]();
     // Base64 takes four characters per three bytes. The rest allows for field names and whitespace.
-    this.#textBytesMax = Math.ceil((options.messageBytesMax * 4) / 3) + 64 * 1024;
+    this.#maxTextBytes = Math.ceil((options.messageBytesMax * 4) / 3) + 64 * 1024;
   }
 
   /**
@@ -262,7 +262,7 @@ class JsonRequest {
     let passedBytes = 0;
     for (let chunk = await this.#chunks.next(); chunk.done !== true; chunk = await this.#chunks.next()) {
       passedBytes += chunk.value.length;
-      if (passedBytes > this.#textBytesMax) throw this.#tooLarge();
+      if (passedBytes > this.#maxTextBytes) throw this.#tooLarge();
     }
   }
 
@@ -284,13 +284,13 @@ class JsonRequest {
   }
 
   #hold(bytes: number): void {
-    if (this.#heldBytes + bytes > this.#textBytesMax) throw this.#tooLarge();
+    if (this.#heldBytes + bytes > this.#maxTextBytes) throw this.#tooLarge();
     if (!this.#options.budget.tryReserve(bytes))
       throw new RequestTooLargeError("too many request bytes waiting to be processed");
     this.#heldBytes += bytes;
   }
 
   #tooLarge(): RequestTooLargeError {
-    return new RequestTooLargeError(`request body larger than ${this.#textBytesMax} bytes`);
+    return new RequestTooLargeError(`request body larger than ${this.#maxTextBytes} bytes`);
   }
 }

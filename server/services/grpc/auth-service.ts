@@ -33,7 +33,7 @@ export interface AuthServiceOptions {
 }
 
 /** User and role names are stored as database keys, so their length is limited. */
-const nameBytesMax = 1000;
+const maxNameBytes = 1000;
 /** New passwords have at most 72 bytes, but a user restored from an older etcd may have a longer one. */
 const maxLoginPasswordLength = 4096;
 
@@ -80,7 +80,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       },
       ({ name, password }) => {
         // Reject before waiting for anything, so that anonymous clients cannot make the member hold large requests.
-        if (name.length <= nameBytesMax && password.length <= maxLoginPasswordLength) return;
+        if (name.length <= maxNameBytes && password.length <= maxLoginPasswordLength) return;
         throw auth.isEnabled ? new AccessError("authentication-failed") : new StateError("auth-not-enabled");
       },
     ),
@@ -160,6 +160,6 @@ const everything: Permission = { type: "read-write", range: { kind: "interval", 
 
 function checkedName(text: string): ByteString {
   const name = nameOfText(text);
-  if (name.length > nameBytesMax) throw new AccessError("name-too-long");
+  if (name.length > maxNameBytes) throw new AccessError("name-too-long");
   return name;
 }

@@ -1,6 +1,6 @@
 // Builds the ResponseHeader of every response: cluster ID, member ID, revision and Raft term.
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { putShort, putVarint, varintBytesMax } from "../../lib/wire-put.ts";
+import { maxVarintBytes, putShort, putVarint } from "../../lib/wire-put.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
 
 export interface HeaderSource {
@@ -39,8 +39,8 @@ export class Header {
   }
 
   /** An upper bound of the bytes written by {@link Header.writeTo}. */
-  get sizeBytesMax(): number {
-    return 2 + this.#ids.length + 2 * (1 + varintBytesMax);
+  get maxSizeBytes(): number {
+    return 2 + this.#ids.length + 2 * (1 + maxVarintBytes);
   }
 
   /** Encodes the header as field 1 at offset `at` and returns the end offset. */

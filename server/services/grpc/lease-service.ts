@@ -5,7 +5,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { StateError } from "../../state/errors.ts";
-import { leaseTtlSecondsMax } from "../../state/lease/lease-store.ts";
+import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
 import type { Caller } from "../auth/caller.ts";
 import { keepAliveWireDefinition, leaseDefinition, type leaseTimeToLiveWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
@@ -178,7 +178,7 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
   return {
     leaseGrant: interceptor.unary(path("LeaseGrant"), async ({ ID, TTL }, _context, { principal: author }) => {
       replica.checkQuota({ kind: "lease-grant", id: ID, ttlSeconds: 0 });
-      if (TTL > leaseTtlSecondsMax) throw new StateError("lease-ttl-too-large");
+      if (TTL > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
       const ttlSeconds = Math.max(Number(TTL), options.minTtlSeconds);
       for (;;) {
         const id = ID === 0n ? randomLeaseId(options.random) : ID;

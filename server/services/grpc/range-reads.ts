@@ -35,7 +35,7 @@ const maxWaitingRows = 32_000;
 /** Maximum number of reads that run concurrently. */
 const maxActive = 4;
 /** Maximum number of queued reads, per client and in total. Further reads are rejected. */
-const waitingMax = { client: 5_000, all: 100_000 } as const;
+const maxWaiting = { client: 5_000, all: 100_000 } as const;
 /** Maximum queued long reads per client that have already taken their first step. Others are queued unstarted. */
 const maxBegun = 4;
 /** An active read may always use this much memory. */
@@ -52,7 +52,7 @@ export interface Read<Result> {
   /** Memory used by the partial response. */
   readonly responseBytes: number;
   /** Reads up to the given number of rows. Returns the result once the read is complete. */
-  step(rowsMax: number): Result | undefined;
+  step(maxRows: number): Result | undefined;
   /** Pins the read's revision. Must be called before the read is queued. */
   pin(): void;
   /** Releases the read's resources. Must be called if the read is abandoned. */
@@ -76,7 +76,7 @@ export class RangeReads {
   readonly #clock: Clock;
   /** The running reads, in round-robin order. */
   readonly #active: Job[] = [];
-  readonly #waiting = new FairQueue<Job>(waitingMax, () => this.#schedule());
+  readonly #waiting = new FairQueue<Job>(maxWaiting, () => this.#schedule());
   #turnRows = 0;
   readonly #stepSize = new StepSize(stepRowsRange.min, stepRowsRange.max, stepMs);
   #isScheduled = false;

@@ -1,11 +1,11 @@
 // Responses of hot-path RPCs that encode themselves directly into the connection's output buffer, without an
 // intermediate buffer. Other transports get the same bytes from `encodeResponse`.
 import {
+  maxVarint64Bytes,
+  maxVarintBytes,
   putBytes,
   putVarint,
   putVarint64,
-  varint64BytesMax,
-  varintBytesMax,
   varintLength,
 } from "../../lib/wire-put.ts";
 import { KeyValueBlocks, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
@@ -19,7 +19,7 @@ import type { Header } from "./header.ts";
 /** A response that encodes itself into a caller-provided buffer. */
 export interface WireResponse {
   /** An upper bound of the encoded size. */
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   /** Encodes the message into `target` at offset `at` and returns the end offset. */
   writeTo(target: Uint8Array, at: number): number;
 }
@@ -30,7 +30,7 @@ export type ServiceResponse = WireResponse | EncodedMessage;
 /** Encodes a response into a buffer, for transports that do not support in-place encoding. */
 export function encodeResponse(response: ServiceResponse): Uint8Array {
   if (response instanceof EncodedMessage) return response.toBytes();
-  const bytes = Buffer.allocUnsafe(response.sizeBytesMax);
+  const bytes = Buffer.allocUnsafe(response.maxSizeBytes);
   return bytes.subarray(0, response.writeTo(bytes, 0));
 }
 
@@ -38,12 +38,12 @@ export function encodeResponse(response: ServiceResponse): Uint8Array {
 export const responseHooks: Required<
   Pick<FastMethodHooks<never, WireResponse>, "responseSizeBytes" | "responseEncodeInto">
 > = {
-  responseSizeBytes: (response) => response.sizeBytesMax,
+  responseSizeBytes: (response) => response.maxSizeBytes,
   responseEncodeInto: (response, target, start) => response.writeTo(target, start),
 };
 
 /** Maximum size of the tag and length of a length-delimited field. */
-const maxFieldBytes = 1 + varintBytesMax;
+const maxFieldBytes = 1 + maxVarintBytes;
 
 function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array): number {
   target[at] = tag;
@@ -52,7 +52,7 @@ function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array
 
 /** Encodes a PutResponse. Also used for responses that contain only a header. */
 export class PutWireResponse implements WireResponse {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   readonly #header: Header;
   readonly #result: PutResult;
 
@@ -60,7 +60,7 @@ export class PutWireResponse implements WireResponse {
     this.#header = header;
     this.#result = result;
     const { previous } = result;
-    this.sizeBytesMax = header.sizeBytesMax + (previous === undefined ? 0 : maxFieldBytes + previous.length);
+    this.maxSizeBytes = header.maxSizeBytes + (previous === undefined ? 0 : maxFieldBytes + previous.length);
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -72,7 +72,7 @@ export class PutWireResponse implements WireResponse {
 
 /** Encodes a TxnResponse that contains only puts. Other txns are encoded by response-encoder.ts. */
 export class PutTxnWireResponse implements WireResponse {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   readonly #header: Header;
   readonly #result: TxnResult;
 
@@ -80,7 +80,7 @@ export class PutTxnWireResponse implements WireResponse {
   constructor(header: Header, result: TxnResult) {
     this.#header = header;
     this.#result = result;
-    this.sizeBytesMax = header.sizeBytesMax + 2 + result.results.length * (7 + varintBytesMax);
+    this.maxSizeBytes = header.maxSizeBytes + 2 + result.results.length * (7 + maxVarintBytes);
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -109,7 +109,7 @@ export class PutTxnWireResponse implements WireResponse {
 
 /** Encodes a small or single-key RangeResponse. Large ones are encoded by response-encoder.ts. */
 export class RangeWireResponse implements WireResponse {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   readonly #header: Header;
   readonly #result: RangeResult;
 
@@ -117,8 +117,8 @@ export class RangeWireResponse implements WireResponse {
     this.#header = header;
     this.#result = result;
     const { keyValues } = result;
-    const bytes = header.sizeBytesMax + 2 + 1 + varintBytesMax + sizeBytesOf(keyValues);
-    this.sizeBytesMax = keyValues instanceof KeyValueBlocks ? bytes : bytes + keyValues.length * maxFieldBytes;
+    const bytes = header.maxSizeBytes + 2 + 1 + maxVarintBytes + sizeBytesOf(keyValues);
+    this.maxSizeBytes = keyValues instanceof KeyValueBlocks ? bytes : bytes + keyValues.length * maxFieldBytes;
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -141,7 +141,7 @@ export class RangeWireResponse implements WireResponse {
 
 /** Encodes a LeaseKeepAliveResponse. `revision` is the store's revision when the request arrived. */
 export class KeepAliveWireResponse implements WireResponse {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   readonly #header: Header;
   readonly #revision: number;
   readonly #id: bigint;
@@ -152,7 +152,7 @@ export class KeepAliveWireResponse implements WireResponse {
     this.#revision = revision;
     this.#id = id;
     this.#ttlSeconds = ttlSeconds;
-    this.sizeBytesMax = header.sizeBytesMax + 1 + varint64BytesMax + 1 + varintBytesMax;
+    this.maxSizeBytes = header.maxSizeBytes + 1 + maxVarint64Bytes + 1 + maxVarintBytes;
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -171,7 +171,7 @@ export class KeepAliveWireResponse implements WireResponse {
 
 /** Encodes a WatchResponse with the events `[from, to)` of a watch message. */
 export class EventsWireResponse implements WireResponse {
-  readonly sizeBytesMax: number;
+  readonly maxSizeBytes: number;
   readonly #header: Header;
   readonly #message: EventsMessage;
   readonly #from: number;
@@ -184,9 +184,9 @@ export class EventsWireResponse implements WireResponse {
     this.#from = from;
     this.#to = to;
     this.#isFragment = isFragment;
-    let bytes = header.sizeBytesMax + 1 + varint64BytesMax + 2;
+    let bytes = header.maxSizeBytes + 1 + maxVarint64Bytes + 2;
     for (let i = from; i < to; i++) bytes += (message.events[i] as Uint8Array).length + maxFieldBytes;
-    this.sizeBytesMax = bytes;
+    this.maxSizeBytes = bytes;
   }
 
   writeTo(target: Uint8Array, at: number): number {

@@ -1,6 +1,6 @@
 // Parses and validates `/v2/keys` requests. Parameters come from the query string or a form body.
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { leaseTtlSecondsMax } from "../../state/lease/lease-store.ts";
+import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
 import { type HttpRequest, readBody } from "../../transport/http/http-handler.ts";
 import { V2Error, type V2ErrorCode } from "./errors.ts";
 import { cleanPath, type NodePath } from "./layout.ts";
@@ -70,8 +70,8 @@ export async function readKeysRequest(
   const previousValue = fields.get("prevValue");
   if (previousValue === "") throw new V2Error(201, '"prevValue" cannot be empty');
   const ttl = number("ttl", 202);
-  if (ttl !== undefined && ttl > leaseTtlSecondsMax)
-    throw new V2Error(202, `"ttl" must not exceed ${leaseTtlSecondsMax}`);
+  if (ttl !== undefined && ttl > maxLeaseTtlSeconds)
+    throw new V2Error(202, `"ttl" must not exceed ${maxLeaseTtlSeconds}`);
   const exists = flag("prevExist", "prevExist");
   const isRefresh = flag("refresh", "refresh") === true;
   const value = fields.get("value");

@@ -16,7 +16,7 @@ import { sortInSteps } from "../sort-in-steps.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 
 /** Longest TTL that may be granted, as in etcd. */
-export const leaseTtlSecondsMax = 9_000_000_000;
+export const maxLeaseTtlSeconds = 9_000_000_000;
 
 export interface Lease {
   readonly id: bigint;
@@ -126,9 +126,9 @@ export class LeaseStore {
     return hasLongKey(keys) ? yield* sortInSteps(keys, compareKeys, budget) : keys;
   }
 
-  /** Synchronous variant of {@link keysOf}. Returns undefined if the lease has more than `keysMax` keys. */
-  fewKeysOf(id: bigint, keysMax: number): readonly ByteString[] | undefined {
-    const { keys, next } = this.#readKeys(id, leaseKeyOf(id), keysMax);
+  /** Synchronous variant of {@link keysOf}. Returns undefined if the lease has more than `maxKeys` keys. */
+  fewKeysOf(id: bigint, maxKeys: number): readonly ByteString[] | undefined {
+    const { keys, next } = this.#readKeys(id, leaseKeyOf(id), maxKeys);
     if (next !== undefined) return undefined;
     return hasLongKey(keys) ? keys.sort(compareKeys) : keys;
   }
@@ -154,15 +154,15 @@ export class LeaseStore {
     }
   }
 
-  /** Reads up to `keysMax` keys in table order. `next` is the table key to resume from, if more remain. */
+  /** Reads up to `maxKeys` keys in table order. `next` is the table key to resume from, if more remain. */
   #readKeys(
     id: bigint,
     from: ByteString,
-    keysMax: number,
+    maxKeys: number,
   ): { readonly keys: ByteString[]; readonly next: ByteString | undefined } {
     const keys: ByteString[] = [];
     for (const row of this.#backend.scan("leaseKeys", from, `${leaseKeyOf(id)}\xff\xff\xff\xff\xff\xff\xff`)) {
-      if (keys.length >= keysMax) return { keys, next: row.key };
+      if (keys.length >= maxKeys) return { keys, next: row.key };
       checkKeyRow("leaseKeys", row.key, row.value);
       const prefix = uint48FromByteString(row.key, 8);
       keys.push((prefix === 0 ? "" : this.#keySpace.expand(prefix)) + row.key.slice(14));

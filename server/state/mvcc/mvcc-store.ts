@@ -42,7 +42,7 @@ const revisionEnd = 2 ** 48 - 1;
 
 export class MvccStore {
   readonly backend: Backend;
-  readonly #eventsKeptMax: number;
+  readonly #maxEventsKept: number;
   readonly keySpace: KeySpace;
   /** Cached range results, valid at {@link tableRevision}. */
   readonly rangeCache: RangeCache;
@@ -60,15 +60,15 @@ export class MvccStore {
   readonly #pinned = new PinnedRevisions();
   #generation = 0;
 
-  /** @param eventsKeptMax Maximum number of events of one revision that are kept in memory or returned at once. */
+  /** @param maxEventsKept Maximum number of events of one revision that are kept in memory or returned at once. */
   constructor(
     backend: Backend,
     position: MvccPosition = initialMvccPosition,
-    eventsKeptMax = Number.POSITIVE_INFINITY,
+    maxEventsKept = Number.POSITIVE_INFINITY,
     rangeCacheBytes?: number,
   ) {
     this.rangeCache = new RangeCache(rangeCacheBytes);
-    this.#eventsKeptMax = eventsKeptMax;
+    this.#maxEventsKept = maxEventsKept;
     this.backend = backend;
     this.keySpace = new KeySpace(backend);
     this.#currentRevision = position.currentRevision;
@@ -79,7 +79,7 @@ export class MvccStore {
       backend,
       keySpace: this.keySpace,
       rangeCache: this.rangeCache,
-      eventsKeptMax,
+      maxEventsKept,
       onEnd: (batch) => {
         this.#writeTxn = undefined;
         if (batch !== undefined) this.#currentRevision = batch.revision;
@@ -90,7 +90,7 @@ export class MvccStore {
       keySpace: this.keySpace,
       // `beginDeletion` has already evicted the affected ranges, so this transaction gets a dummy cache.
       rangeCache: new RangeCache(),
-      eventsKeptMax,
+      maxEventsKept,
       onEnd: () => {
         this.#deletion = undefined;
       },
@@ -232,17 +232,17 @@ export class MvccStore {
   }
 
   /**
-   * Returns the first `versionsMax` stored versions in a range, including keys that an incremental delete has not
+   * Returns the first `maxVersions` stored versions in a range, including keys that an incremental delete has not
    * removed yet.
    */
-  storedIn(range: KeyRange, versionsMax: number): readonly KeyVersion[] {
+  storedIn(range: KeyRange, maxVersions: number): readonly KeyVersion[] {
     if (range.kind === "key") {
       const version = this.stored(range.key);
       return version === undefined ? [] : [version];
     }
     const source = { reader: this.backend, keySpace: this.keySpace, tableRevision: 0, deletion: undefined };
-    const scan = new RangeScan(source, range, 0, { limit: versionsMax, isCounted: false });
-    while (!scan.step(versionsMax));
+    const scan = new RangeScan(source, range, 0, { limit: maxVersions, isCounted: false });
+    while (!scan.step(maxVersions));
     return scan.take();
   }
 
@@ -341,13 +341,13 @@ export class MvccStore {
 
   /**
    * Reads the events of complete revisions from `fromRevision` on, oldest first. Returns at least one revision if there
-   * is one, and stops after `revisionsMax` revisions or once `bytesMax` is reached. A revision with too many events is
+   * is one, and stops after `maxRevisions` revisions or once `bytesMax` is reached. A revision with too many events is
    * returned alone and without them; use {@link readEventsOf} for it.
    *
    * `fromRevision` must not be below the compact revision unless it is pinned.
    * @throws CorruptRecordError if a row is corrupt or missing.
    */
-  readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): EventBatch[] {
+  readEvents(fromRevision: number, maxRevisions: number, bytesMax: number): EventBatch[] {
     assert(
       fromRevision >= this.#sweptRevision,
       `events requested from revision ${fromRevision}, but the store is compacted to ${this.#compactRevision}`,
@@ -362,13 +362,13 @@ export class MvccStore {
       const revision = revisionOfEventKey(row.key);
       if (revision.main !== main) {
         this.#checkNextRevision(main, revision.main);
-        if (batches.length >= revisionsMax || bytes >= bytesMax) return batches;
+        if (batches.length >= maxRevisions || bytes >= bytesMax) return batches;
         main = revision.main;
         events = [];
         batches.push({ revision: main, events });
       }
       this.#checkSub(revision, events.length);
-      if (events.length === this.#eventsKeptMax) {
+      if (events.length === this.#maxEventsKept) {
         batches.pop();
         return batches.length > 0 ? batches : [{ revision: main, events: undefined }];
       }
@@ -380,19 +380,19 @@ export class MvccStore {
   }
 
   /**
-   * Reads up to `eventsMax` events of one revision, starting at sub-revision `fromSub`. `nextSub` is where to resume,
+   * Reads up to `maxEvents` events of one revision, starting at sub-revision `fromSub`. `nextSub` is where to resume,
    * or undefined at the end.
    * @throws CorruptRecordError if a row is corrupt or missing.
    */
   readEventsOf(
     revision: number,
     fromSub: number,
-    eventsMax: number,
+    maxEvents: number,
   ): { readonly events: readonly Event[]; readonly nextSub: number | undefined } {
     const events: Event[] = [];
     for (const row of this.backend.scan("events", eventKeyOf(revision, fromSub), eventKeyOf(revision + 1, 0))) {
       const position = revisionOfEventKey(row.key);
-      if (events.length === eventsMax) return { events, nextSub: position.sub };
+      if (events.length === maxEvents) return { events, nextSub: position.sub };
       this.#checkSub(position, fromSub + events.length);
       events.push(eventOf(row));
     }
@@ -421,11 +421,11 @@ export class MvccStore {
   }
 
   /**
-   * Runs one step of physical compaction, covering about `rowsMax` events. Returns true if nothing more can be removed
+   * Runs one step of physical compaction, covering about `maxRows` events. Returns true if nothing more can be removed
    * for now; rows of pinned revisions are left for later. Call it only between commands. A crash between steps is safe,
    * because the position is flushed atomically with the rows.
    */
-  sweep(rowsMax: number): boolean {
+  sweep(maxRows: number): boolean {
     assert(this.isAtCommandBoundary, "physical compaction started while a command is partially applied");
     const target = this.#pinned.oldestUpTo(this.#compactRevision);
     if (this.#sweptRevision >= target) return true;
@@ -436,7 +436,7 @@ export class MvccStore {
     const rows: Row[] = [];
     let next: ByteString | undefined;
     for (const row of this.backend.scan("events", from, eventKeyOf(target + 1, 0))) {
-      if (rows.length === rowsMax) {
+      if (rows.length === maxRows) {
         next = row.key;
         break;
       }
@@ -493,12 +493,12 @@ function eventOf({ key, value }: Row): Event {
 // Finds recently changed keys, so that a count at an older revision can be corrected without reading every row.
 
 /** Limits on the history that is read to find changed keys. */
-const changedRevisionsMax = 2_000;
-const changedBytesMax = 4 * 1024 * 1024;
+const maxChangedRevisions = 2_000;
+const maxChangedBytes = 4 * 1024 * 1024;
 
 interface ChangeSource {
   readonly currentRevision: number;
-  readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): readonly EventBatch[];
+  readEvents(fromRevision: number, maxRevisions: number, bytesMax: number): readonly EventBatch[];
   versionAt(key: ByteString, revision: number): KeyVersion | undefined;
 }
 
@@ -511,7 +511,7 @@ function changedKeys(
   revision: number,
   existedAt: number,
 ): ReadonlyMap<ByteString, boolean> | undefined {
-  const batches = store.readEvents(revision + 1, changedRevisionsMax, changedBytesMax);
+  const batches = store.readEvents(revision + 1, maxChangedRevisions, maxChangedBytes);
   if (batches.at(-1)?.revision !== store.currentRevision) return undefined;
   const changed = new Map<ByteString, boolean>();
   for (const { events } of batches) {

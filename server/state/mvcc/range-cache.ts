@@ -11,11 +11,11 @@ import { type KeyRange, rangeIncludes } from "../key-range.ts";
 import type { KeyValueBlocks } from "./key-value-blocks.ts";
 
 const bytesMaxDefault = 32 * 1024 * 1024;
-const rangesMax = 256;
+const maxRanges = 256;
 /** Memory limit for remembering the ranges that were read once. */
-const seenBytesMax = 256 * 1024;
+const maxSeenBytes = 256 * 1024;
 /** Updating an entry slows down writes, so it is evicted after this many writes without a read. */
-const writesPerReadMax = 256;
+const maxWritesPerRead = 256;
 /** Estimated overhead per key: two references, a string and a view. Also used per remembered range. */
 const keyOverheadBytes = 160;
 
@@ -39,19 +39,19 @@ export class RangeCache {
   #seenBytes = 0;
   #bytes = 0;
   readonly #bytesMax: number;
-  readonly #rangeBytesMax: number;
+  readonly #maxRangeBytes: number;
 
   /**
    * @param bytesMax Limit for the whole cache. Each result counts twice, since its encoded response may be cached too.
    */
   constructor(bytesMax = bytesMaxDefault) {
     this.#bytesMax = bytesMax;
-    this.#rangeBytesMax = bytesMax / 4;
+    this.#maxRangeBytes = bytesMax / 4;
   }
 
   /** Whether a response is small enough to be cached. */
   fits({ length, sizeBytes }: KeyValueBlocks): boolean {
-    return sizeBytes * 2 + length * keyOverheadBytes <= this.#rangeBytesMax;
+    return sizeBytes * 2 + length * keyOverheadBytes <= this.#maxRangeBytes;
   }
 
   /** Approximate memory usage in bytes. */
@@ -85,7 +85,7 @@ export class RangeCache {
     this.#seen.add(name);
     this.#seenBytes += name.length + keyOverheadBytes;
     for (const oldest of this.#seen) {
-      if (this.#seenBytes <= seenBytesMax) break;
+      if (this.#seenBytes <= maxSeenBytes) break;
       this.#forget(oldest);
     }
     return false;
@@ -103,14 +103,14 @@ export class RangeCache {
     if (known !== undefined) this.#drop(known);
     let bytes = from.length + (to?.length ?? 0) + keyOverheadBytes;
     for (let i = 0; i < keys.length; i++) bytes += costOf(keys[i] as ByteString, keyValues[i] as Uint8Array);
-    if (bytes > this.#rangeBytesMax) return;
+    if (bytes > this.#maxRangeBytes) return;
     const kept = keyValues.map(toOwnMemory);
     const entry: Entry = { from, to, keys, keyValues: kept, bytes, isHandedOut: false, writesSinceRead: 0 };
     this.#ranges.insert(from, to, entry);
     this.#byUse.add(entry);
     this.#bytes += bytes;
     for (const oldest of this.#byUse) {
-      if (this.#bytes <= this.#bytesMax && this.#byUse.size <= rangesMax) break;
+      if (this.#bytes <= this.#bytesMax && this.#byUse.size <= maxRanges) break;
       this.#drop(oldest);
     }
   }
@@ -123,9 +123,9 @@ export class RangeCache {
     this.#ranges.visitContaining(key, (entry) => {
       const bytesBefore = entry.bytes;
       own ??= keyValue && toOwnMemory(keyValue);
-      if (++entry.writesSinceRead <= writesPerReadMax) patch(entry, key, own);
+      if (++entry.writesSinceRead <= maxWritesPerRead) patch(entry, key, own);
       this.#bytes += entry.bytes - bytesBefore;
-      if (entry.writesSinceRead > writesPerReadMax || entry.bytes > this.#rangeBytesMax) {
+      if (entry.writesSinceRead > maxWritesPerRead || entry.bytes > this.#maxRangeBytes) {
         dropped ??= [];
         dropped.push(entry);
       }

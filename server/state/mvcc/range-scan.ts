@@ -30,9 +30,9 @@ export interface ScanSource {
 }
 
 /** Above this many changed keys, a count falls back to reading every row. */
-const changesMax = 2_000;
+const maxChanges = 2_000;
 
-const partRowsMax = 256;
+const maxPartRows = 256;
 
 export interface RangeScanOptions {
   /** Maximum number of versions to collect; 0 for no limit. */
@@ -98,7 +98,7 @@ export class RangeScan {
     while (this.#versions.length === 0) {
       if (this.#isDone) return undefined;
       const before = this.#rowsSeen;
-      this.step(Math.min(budget.rowsLeft, partRowsMax));
+      this.step(Math.min(budget.rowsLeft, maxPartRows));
       if (budget.spend(this.#rowsSeen - before) && !this.#isDone) yield;
     }
     return this.take();
@@ -113,9 +113,9 @@ export class RangeScan {
     }
   }
 
-  /** Scans about `rowsMax` more rows. Returns whether the scan is finished. */
-  step(rowsMax: number): boolean {
-    let budget = rowsMax;
+  /** Scans about `maxRows` more rows. Returns whether the scan is finished. */
+  step(maxRows: number): boolean {
+    let budget = maxRows;
     while (!this.#isDone && budget > 0) {
       const span = this.#span as KeySpan;
       const isMoved = this.#source.tableRevision !== this.revision;
@@ -125,7 +125,7 @@ export class RangeScan {
       else budget -= this.#stepCurrent(span, budget);
       if (this.#isFull() && !this.#options.isCounted) this.#isDone = true;
     }
-    this.#rowsSeen += rowsMax - budget;
+    this.#rowsSeen += maxRows - budget;
     return this.#isDone;
   }
 
@@ -164,8 +164,8 @@ export class RangeScan {
 
   #stepCount(span: KeySpan, budget: number): number {
     // Counting rows natively is about ten times faster than reading them.
-    const rowsMax = Math.max(1, budget * 10);
-    const { rows, next } = this.#source.reader.count(span.currentTable, span.currentFrom, span.currentTo, rowsMax);
+    const maxRows = Math.max(1, budget * 10);
+    const { rows, next } = this.#source.reader.count(span.currentTable, span.currentFrom, span.currentTo, maxRows);
     this.#countOnlyRows += rows + this.#difference(span.currentFrom, next ?? span.currentTo);
     if (next === undefined) this.#nextSpan();
     // Advance the history bound too, so that counted keys are not counted again if the store advances.
@@ -180,7 +180,7 @@ export class RangeScan {
     if (span.currentTable !== "current" || this.#changes === undefined) return false;
     if (this.#changesUntil === tableRevision) return true;
     const more = this.#source.changedAfter?.(this.#changesUntil, this.revision);
-    if (more === undefined || this.#changes.size + more.size > changesMax) {
+    if (more === undefined || this.#changes.size + more.size > maxChanges) {
       this.#changes = undefined;
       return false;
     }
@@ -203,8 +203,8 @@ export class RangeScan {
     // History is usually short, so `current` gets the budget that it leaves; opening a cursor costs as much as many
     // rows.
     const history = collectHistory(this.#source.reader, span, this.revision, Math.max(1, budget >>> 1));
-    const currentRowsMax = Math.max(1, budget - history.rowsSeen);
-    const current = collectCurrent(this.#source.reader, span, this.revision, currentRowsMax);
+    const maxCurrentRows = Math.max(1, budget - history.rowsSeen);
+    const current = collectCurrent(this.#source.reader, span, this.revision, maxCurrentRows);
     // Keys past the nearer end were read from only one table. The next step reads them again.
     const decidedTo = smaller(current.decidedTo, history.decidedTo);
     checkSuperseded(current.superseded, history.versions, decidedTo);
@@ -238,7 +238,7 @@ interface CollectedCurrent extends Collected {
 }
 
 /** Collects the current versions that were written at or before `revision`. */
-function collectCurrent(reader: TableReader, span: KeySpan, revision: number, rowsMax: number): CollectedCurrent {
+function collectCurrent(reader: TableReader, span: KeySpan, revision: number, maxRows: number): CollectedCurrent {
   const versions: KeyVersion[] = [];
   const superseded: ByteString[] = [];
   let rowsSeen = 0;
@@ -246,7 +246,7 @@ function collectCurrent(reader: TableReader, span: KeySpan, revision: number, ro
     const version = decodeVersionRow(span.keyOfCurrent(row.key), row.value);
     if (version.modRevision <= revision) versions.push(version);
     else if (version.createRevision <= revision) superseded.push(version.key);
-    if (++rowsSeen >= rowsMax) return { versions, superseded, decidedTo: version.key, rowsSeen };
+    if (++rowsSeen >= maxRows) return { versions, superseded, decidedTo: version.key, rowsSeen };
   }
   return { versions, superseded, decidedTo: undefined, rowsSeen };
 }
@@ -266,10 +266,10 @@ function checkSuperseded(
 }
 
 // After this many history rows of one key, seek instead of continuing row by row.
-const skipRowsMax = 16;
+const maxSkipRows = 16;
 
 /** Collects the superseded versions that were live at `revision`. */
-function collectHistory(reader: TableReader, span: KeySpan, revision: number, rowsMax: number): Collected {
+function collectHistory(reader: TableReader, span: KeySpan, revision: number, maxRows: number): Collected {
   const versions: KeyVersion[] = [];
   let rowsSeen = 0;
   let from = span.historyFrom;
@@ -281,7 +281,7 @@ function collectHistory(reader: TableReader, span: KeySpan, revision: number, ro
       rowsSeen++;
       const rowKey = span.keyOfHistory(row.key);
       if (rowKey !== key) {
-        if (key !== undefined && rowsSeen >= rowsMax) return { versions, decidedTo: key, rowsSeen };
+        if (key !== undefined && rowsSeen >= maxRows) return { versions, decidedTo: key, rowsSeen };
         key = rowKey;
         isDecided = false;
         keyRows = 0;
@@ -295,8 +295,8 @@ function collectHistory(reader: TableReader, span: KeySpan, revision: number, ro
         else if (version.createRevision <= revision) throw new CorruptRecordError(span.historyTable, row.key);
         isDecided = true;
       }
-      if (++keyRows < skipRowsMax) continue;
-      if (isDecided && rowsSeen >= rowsMax) return { versions, decidedTo: rowKey, rowsSeen };
+      if (++keyRows < maxSkipRows) continue;
+      if (isDecided && rowsSeen >= maxRows) return { versions, decidedTo: rowKey, rowsSeen };
       from = isDecided ? after(span, rowKey).historyFrom : row.key.slice(0, keyEnd) + uint48ToByteString(revision + 1);
       continue search;
     }

@@ -50,7 +50,7 @@ export interface WriteTxnHost {
   /** Updated on every write. */
   readonly rangeCache: RangeCache;
   /** If a transaction has more events than this, none of them are kept in memory. */
-  readonly eventsKeptMax: number;
+  readonly maxEventsKept: number;
   /** Called once when the transaction ends. `batch` is undefined if nothing was written. */
   onEnd(batch: EventBatch | undefined): void;
 }
@@ -122,7 +122,7 @@ export class WriteTxn {
     const event = new WrittenEvent(kind, keyValue.key, space, rowBytes, previous);
     // Most transactions write one key. An array literal avoids the spare capacity that `push` allocates.
     if (this.#eventCount++ === 0) this.#events = [event];
-    else if (this.#eventCount > this.#host.eventsKeptMax) this.#events = undefined;
+    else if (this.#eventCount > this.#host.maxEventsKept) this.#events = undefined;
     else this.#events?.push(event);
     if (this.#host.rangeCache.size > 0)
       this.#host.rangeCache.onChange(event.key, kind === "put" ? event.keyValue : undefined);

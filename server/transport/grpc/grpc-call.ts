@@ -315,12 +315,12 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   /** Encodes a response directly into the connection's output buffer. */
   #sendInPlace(response: unknown): boolean {
     const { method, stream, environment } = this;
-    const sizeBytesMax = method.sizeBytes!(response);
-    if (sizeBytesMax > environment.limits.maxSendMessageBytes) return this.#rejectOversize(sizeBytesMax);
+    const maxSizeBytes = method.sizeBytes!(response);
+    if (maxSizeBytes > environment.limits.maxSendMessageBytes) return this.#rejectOversize(maxSizeBytes);
     if (!this.#hasSentHeaders) this.#sendHeaders();
-    const start = stream.beginData(messagePrefixBytes + sizeBytesMax);
+    const start = stream.beginData(messagePrefixBytes + maxSizeBytes);
     if (start === -1) {
-      const encoded = this.#encodeToBuffer(response, sizeBytesMax);
+      const encoded = this.#encodeToBuffer(response, maxSizeBytes);
       return encoded !== undefined && this.#sendEncoded(encoded, 0);
     }
     const { bytes } = environment.output;
@@ -338,8 +338,8 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return true;
   }
 
-  #encodeToBuffer(response: unknown, sizeBytesMax: number): Buffer | undefined {
-    const target = Buffer.allocUnsafe(sizeBytesMax);
+  #encodeToBuffer(response: unknown, maxSizeBytes: number): Buffer | undefined {
+    const target = Buffer.allocUnsafe(maxSizeBytes);
     try {
       return target.subarray(0, this.method.encodeInto!(response, target, 0));
     } catch (error) {

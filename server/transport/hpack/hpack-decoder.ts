@@ -135,7 +135,7 @@ function hpackError(what: string): ConnectionError {
 class HpackDynamicTable {
   /** Our SETTINGS_HEADER_TABLE_SIZE. The peer may select a smaller size. */
   readonly #sizeBytesLimit: number;
-  #sizeBytesMax: number;
+  #maxSizeBytes: number;
   #sizeBytes = 0;
   #ring: (HeaderField | undefined)[] = [];
   /** Ring index of the newest entry. */
@@ -144,7 +144,7 @@ class HpackDynamicTable {
 
   constructor(sizeBytesLimit: number) {
     this.#sizeBytesLimit = sizeBytesLimit;
-    this.#sizeBytesMax = sizeBytesLimit;
+    this.#maxSizeBytes = sizeBytesLimit;
   }
 
   get sizeBytes(): number {
@@ -158,8 +158,8 @@ class HpackDynamicTable {
 
   /** Inserts a field. A field larger than the table empties the table and is not stored (RFC 7541 section 4.4). */
   insert(field: HeaderField): void {
-    this.#evictTo(this.#sizeBytesMax - field.sizeBytes);
-    if (field.sizeBytes > this.#sizeBytesMax) return;
+    this.#evictTo(this.#maxSizeBytes - field.sizeBytes);
+    if (field.sizeBytes > this.#maxSizeBytes) return;
     if (this.#count === this.#ring.length) this.#grow();
     this.#newest = (this.#newest + 1) & (this.#ring.length - 1);
     this.#ring[this.#newest] = field;
@@ -168,10 +168,10 @@ class HpackDynamicTable {
   }
 
   /** Applies a dynamic table size update. Returns false if it exceeds the limit. */
-  resize(sizeBytesMax: number): boolean {
-    if (sizeBytesMax > this.#sizeBytesLimit) return false;
-    this.#sizeBytesMax = sizeBytesMax;
-    this.#evictTo(sizeBytesMax);
+  resize(maxSizeBytes: number): boolean {
+    if (maxSizeBytes > this.#sizeBytesLimit) return false;
+    this.#maxSizeBytes = maxSizeBytes;
+    this.#evictTo(maxSizeBytes);
     return true;
   }
 

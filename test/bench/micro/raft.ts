@@ -27,7 +27,7 @@ function createMember(id: MemberId, voters: readonly MemberId[]): Member {
     hardState: emptyHardState,
     confState: { ...emptyConfState, voters },
     appliedIndex: 0,
-    uncommittedBytesMax: Number.MAX_SAFE_INTEGER,
+    maxUncommittedBytes: Number.MAX_SAFE_INTEGER,
   });
   return { id, node, log, inbox: [], applied: 0 };
 }

@@ -45,7 +45,7 @@ const p99MsMax = 25;
 const p99RatioMax = 0.25;
 const loopDelayMsMax = 20;
 /** Above this, the generator's own delay distorts the latencies. */
-const lateMsMax = 10;
+const maxLateMs = 10;
 
 /** In cells with two values, the first server comes first. */
 export function formatNeighbours(measured: readonly MeasuredRow[], contenders: readonly string[]): string {
@@ -120,7 +120,7 @@ function notesOf(entries: readonly NeighbourEntry[], isCompared: boolean): strin
     const { contender, runs, problem } = entry;
     const failure = runs.find((run) => run.failure !== undefined)?.failure;
     if (failure !== undefined) notes.push(`${contender}: ${failure}`);
-    if (worstOf(entry, "lateMaxMs") > lateMsMax)
+    if (worstOf(entry, "lateMaxMs") > maxLateMs)
       notes.push(`load late by up to ${formatShort(worstOf(entry, "lateMaxMs"))} ms (${contender})`);
     if (problem !== undefined) notes.push(`${contender} FAILED`);
   }

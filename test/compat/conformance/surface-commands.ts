@@ -89,7 +89,7 @@ function words(text: string): readonly string[] {
   return text.split(/\s+/).filter((word) => word !== "");
 }
 
-const sameOutput = inFile("e2e/cli/etcdctl-same")("output matches etcdctl");
+const sameOutput = inFile("e2e/cli/etcdctl-parity")("output matches etcdctl");
 const client = inFile("e2e/cli/client");
 const tutorial = inFile("e2e/cli/tutorial/tutorial")("the tutorial's output matches etcd");
 const text = inFile("e2e/cli/text");

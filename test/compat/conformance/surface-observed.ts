@@ -6,7 +6,7 @@ const access = inFile("server/services/auth/matrix")(
 );
 const client = inFile("e2e/cli/client");
 const flags = inFile("e2e/cli/flags");
-const sameCommands = inFile("e2e/cli/etcdctl-same")("output matches etcdctl");
+const sameCommands = inFile("e2e/cli/etcdctl-parity")("output matches etcdctl");
 const tutorial = inFile("e2e/cli/tutorial/tutorial")("the tutorial's output matches etcd");
 
 export const observedRows: readonly Row[] = [

@@ -207,5 +207,5 @@ export const limitRows: readonly Row[] = [
     inFile("server/services/concurrency")("a lock without a lease gets a 60-second lease that is not renewed"),
   ),
   row("N21", "the Go client's maximum send size", otherwise("a client limit, not a server limit")),
-  row("N22", "hexadecimal IDs", inFile("e2e/cli/etcdctl-same")("output matches etcdctl")),
+  row("N22", "hexadecimal IDs", inFile("e2e/cli/etcdctl-parity")("output matches etcdctl")),
 ];

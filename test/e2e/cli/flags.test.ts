@@ -474,7 +474,7 @@ test("logging flags set outputs, level and rotation", async () => {
     level: "debug",
     format: "console",
     outputs: ["a.log"],
-    rotation: { sizeBytesMax: 1024 * 1024, backupsMax: 3, ageDaysMax: 0, isLocalTime: false, compresses: false },
+    rotation: { maxSizeBytes: 1024 * 1024, maxBackups: 3, maxAgeDays: 0, isLocalTime: false, compresses: false },
   });
   assert.deepEqual((await configOf(["--log-outputs=systemd/journal,default"])).log.outputs, ["stderr"]);
   assert.equal((await problemsOf(["--enable-log-rotation"])).length, 1);

@@ -12,7 +12,7 @@ function openFullLog(t: TestContext) {
   const dir = join(scratch, "logs");
   const path = join(dir, "q.log");
   mkdirSync(dir);
-  const rotation = { sizeBytesMax: 100, ageDaysMax: 0, backupsMax: 1, isLocalTime: false, compresses: false };
+  const rotation = { maxSizeBytes: 100, maxAgeDays: 0, maxBackups: 1, isLocalTime: false, compresses: false };
   const write = openLogOutputs({ level: "info", format: "json", outputs: [path], rotation });
   write("x".repeat(100));
   return { scratch, dir, path, write };

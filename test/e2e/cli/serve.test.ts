@@ -329,7 +329,7 @@ test("log rotation renames full files and limits the number of backups", async (
   const dir = scratch(t);
   const path = join(dir, "q.log");
   appendFileSync(path, "from before\n");
-  const rotation = { sizeBytesMax: 100, ageDaysMax: 0, backupsMax: 2, isLocalTime: false, compresses: false };
+  const rotation = { maxSizeBytes: 100, maxAgeDays: 0, maxBackups: 2, isLocalTime: false, compresses: false };
   const write = openLogOutputs({ level: "info", format: "json", outputs: [path], rotation });
   for (let index = 0; index < 40; index++) {
     write(`line ${index} ${"x".repeat(30)}\n`);
@@ -345,7 +345,7 @@ test("log rotation renames full files and limits the number of backups", async (
 
   const compressing = openLogOutputs({
     ...{ level: "info", format: "json", outputs: [path] },
-    rotation: { ...rotation, backupsMax: 1, compresses: true },
+    rotation: { ...rotation, maxBackups: 1, compresses: true },
   });
   compressing(`${"y".repeat(99)}\n`);
   compressing("the newest\n");

@@ -48,8 +48,8 @@ export const watchMutants: readonly Mutant[] = [
     name: "watch/progress-late",
     description: "Events that follow a progress notification are merged into a response that precedes it.",
     file: "server/watch/watch-stream.ts",
-    line: "if (open !== undefined && open.bytes < this.#limits.joinBytesMax && open.noticesBefore === this.#notices) {",
-    broken: "if (open !== undefined && open.bytes < this.#limits.joinBytesMax) {",
+    line: "if (open !== undefined && open.bytes < this.#limits.maxJoinBytes && open.noticesBefore === this.#notices) {",
+    broken: "if (open !== undefined && open.bytes < this.#limits.maxJoinBytes) {",
   },
   {
     name: "watch/revision-split",

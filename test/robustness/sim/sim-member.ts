@@ -229,7 +229,7 @@ export class SimMember {
     let transport: SimTransport | undefined;
     const core = await openMemberCore({
       // Use tiny thresholds, so that incremental execution is exercised with few keys.
-      commandSteps: { incrementalDeleteThreshold: 1, stepRows: 4, turnSteps: 1, eventsKeptMax: 2 },
+      commandSteps: { incrementalDeleteThreshold: 1, stepRows: 4, turnSteps: 1, maxEventsKept: 2 },
       identity: {
         memberId: id,
         clusterId: 1n,

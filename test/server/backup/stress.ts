@@ -26,7 +26,7 @@ const valueBytes = 100;
 const steadySeconds = 5;
 /** A generous timeout: latency is reported, not asserted. */
 const longTimeout = { timeout: "2m" } as const;
-const memoryBytesMax = 200 * 1024 * 1024;
+const maxMemoryBytes = 200 * 1024 * 1024;
 
 /** Memory of a process in bytes: anonymous, and file-backed (which the kernel can reclaim). */
 interface Memory {
@@ -173,7 +173,7 @@ async function main(keys: number): Promise<void> {
     const path = join(dir, "snapshot");
     const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
     const { before, most } = await saveUnderWrites(own, path);
-    if (keys <= 1_000_000) assert(most.own - before.own <= memoryBytesMax, "more memory than a snapshot may take");
+    if (keys <= 1_000_000) assert(most.own - before.own <= maxMemoryBytes, "more memory than a snapshot may take");
 
     const sides = findBothSides();
     if (sides === undefined) return;

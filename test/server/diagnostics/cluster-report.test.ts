@@ -216,7 +216,7 @@ test("metrics parsing sums series, filters by label and leaves missing metrics u
   );
   assert.deepEqual(metrics.latency, { count: 9, sumSeconds: 0, buckets: [{ seconds: 0.1, count: 7 }] });
   assert.equal(metrics.descriptorsOpen, 12);
-  assert.equal(metrics.descriptorsMax, 1_048_576);
+  assert.equal(metrics.maxDescriptors, 1_048_576);
   assert.equal(metrics.diskSync, undefined);
   assert.equal(metrics.requestsHandled, undefined);
 });

@@ -27,7 +27,7 @@ const metrics: MemberMetrics = {
   ...readMemberMetrics("", 0),
   startedAtMs: nowMs - 10 * dayMs,
   diskSync: { count: 1000, sumSeconds: 2, buckets: [{ seconds: 0.004, count: 1000 }] },
-  ...{ leaderChanges: 2, descriptorsOpen: 40, descriptorsMax: 1000 },
+  ...{ leaderChanges: 2, descriptorsOpen: 40, maxDescriptors: 1000 },
 };
 
 type Change = Partial<Omit<MemberReport, "status" | "metrics">> & {

@@ -31,8 +31,8 @@ eachServer((world) => {
     assert.equal(oldest?.kind === "put" && oldest.leaseId, id.toString(16));
 
     await client.kv.delete(key);
-    assert.deepEqual((await readHistory(client, key, { versionsMax: 2 })).versions.map(short), ["deleted", "three"]);
-    assert.equal((await readHistory(client, key, { versionsMax: 2 })).before, "more");
+    assert.deepEqual((await readHistory(client, key, { maxVersions: 2 })).versions.map(short), ["deleted", "three"]);
+    assert.equal((await readHistory(client, key, { maxVersions: 2 })).before, "more");
     assert.deepEqual((await readHistory(client, key, { bytesMax: 8 })).versions.map(short), [
       "deleted",
       "three",
@@ -59,7 +59,7 @@ eachServer((world) => {
     const { departures, sinceRevision, isCompactedBefore } = await readDepartures(
       client,
       { prefix },
-      { departuresMax: 2 },
+      { maxDepartures: 2 },
     );
     assert.deepEqual(
       departures.map(({ key, revision, last }) => [key, revision, last && Buffer.from(last.value).toString()]),

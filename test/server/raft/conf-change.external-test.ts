@@ -59,7 +59,7 @@ const drawProgress = (progress: Progress, confState: ConfState): string =>
 
 /** Runs one test file. Each command adds one log entry, which determines where new members are probed. */
 function createConfChangeRunner(): (command: TestCommand) => string {
-  const tracker = new Tracker({ inflightMessagesMax: 10, inflightBytesMax: 1000 });
+  const tracker = new Tracker({ maxInflightMessages: 10, maxInflightBytes: 1000 });
   let lastIndex = 0;
   return (command) => {
     const steps = parseSteps(command.input);

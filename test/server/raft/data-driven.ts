@@ -74,7 +74,7 @@ export class Story {
     const raft = {
       electionTicks: Number(argValue(command, "election", "10")),
       preVote: !hasFlag(command, "no-pre-vote"),
-      inflightMessagesMax: Number(argValue(command, "inflight", "256")),
+      maxInflightMessages: Number(argValue(command, "inflight", "256")),
     };
     for (const id of [...ids("voters"), ...ids("learners")]) this.#hosts.set(id, new Host({ id, bootstrap, raft }));
     return "ok";

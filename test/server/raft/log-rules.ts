@@ -237,8 +237,8 @@ export const logRules: readonly Rule[] = [
 
   rule("in-flight appends stay within the message and byte limits", () => {
     for (const raft of [
-      { inflightMessagesMax: 4, appendBytesMax: 100 },
-      { inflightBytesMax: 400, appendBytesMax: 100 },
+      { maxInflightMessages: 4, maxAppendBytes: 100 },
+      { maxInflightBytes: 400, maxAppendBytes: 100 },
     ]) {
       const host = alone({ raft });
       const term = lead(host);
@@ -252,8 +252,8 @@ export const logRules: readonly Rule[] = [
       }
       const sent = take(host, "append").filter(({ to }) => to === 2n);
       const bytes = sent.flatMap(({ entries }) => entries).reduce((sum, one) => sum + entrySizeBytes(one), 0);
-      assert(sent.length <= (raft.inflightMessagesMax ?? 256) + 1, `${sent.length} messages`);
-      assert(bytes <= (raft.inflightBytesMax ?? 1e6) + 200, `${bytes} bytes`);
+      assert(sent.length <= (raft.maxInflightMessages ?? 256) + 1, `${sent.length} messages`);
+      assert(bytes <= (raft.maxInflightBytes ?? 1e6) + 200, `${bytes} bytes`);
       // An acknowledgement frees the window, and the pending entries are sent.
       const last = sent.flatMap(({ entries }) => entries).at(-1)?.index ?? 0;
       host.node.step(accepted(2n, term, last));
@@ -278,7 +278,7 @@ export const logRules: readonly Rule[] = [
   }),
 
   rule("without a quorum, a leader rejects proposals beyond the byte limit until entries commit", () => {
-    const host = alone({ raft: { uncommittedBytesMax: 1000 } });
+    const host = alone({ raft: { maxUncommittedBytes: 1000 } });
     const term = lead(host);
     host.settle();
     let taken = 0;
@@ -297,7 +297,7 @@ export const logRules: readonly Rule[] = [
   }),
 
   rule("entries being applied stay within their limit, and a snapshot frees it", () => {
-    const host = alone({ raft: { applyBytesMax: 60, applyingBytesMax: 100 } });
+    const host = alone({ raft: { maxApplyBytes: 60, maxApplyingBytes: 100 } });
     host.node.step(append(2n, 2, id(1, 1), entriesOf(2, 2, 2, 2, 2, 2, 2, 2), 9));
     host.collect();
     host.completeSaves();

@@ -15,8 +15,8 @@ test("Inflights matches a list model", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   for (let round = 0; round < 200; round++) {
-    const [messagesMax, bytesMax] = [1 + random.below(40), 1 + random.below(500)];
-    const window = new Inflights(messagesMax, bytesMax);
+    const [maxMessages, bytesMax] = [1 + random.below(40), 1 + random.below(500)];
+    const window = new Inflights(maxMessages, bytesMax);
     let model: { last: number; bytes: number }[] = [];
     let last = 0;
     for (let move = 0; move < 200; move++) {
@@ -35,7 +35,7 @@ test("Inflights matches a list model", () => {
       }
       const bytes = model.reduce((sum, one) => sum + one.bytes, 0);
       assert.deepEqual([window.count, window.bytes], [model.length, bytes], `seed ${seed}, round ${round}`);
-      assert.equal(window.full, model.length >= messagesMax || bytes >= bytesMax);
+      assert.equal(window.full, model.length >= maxMessages || bytes >= bytesMax);
     }
   }
 });
@@ -142,8 +142,8 @@ test("invalid options are rejected with a descriptive error", () => {
   };
   assert.throws(() => resolveOptions({ ...base, electionTicks: 1 }), /electionTicks \(1\) must be greater than/);
   assert.throws(
-    () => resolveOptions({ ...base, appendBytesMax: 0 }),
-    /invalid appendBytesMax: expected a positive integer/,
+    () => resolveOptions({ ...base, maxAppendBytes: 0 }),
+    /invalid maxAppendBytes: expected a positive integer/,
   );
   assert.throws(() => resolveOptions({ ...base, id: 0n }), /ID must not be 0/);
   const confState = { ...base.confState, learners: [0n] };

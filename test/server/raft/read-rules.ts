@@ -224,7 +224,7 @@ export const readRules: readonly Rule[] = [
   }),
 
   rule("reads that wait are limited", () => {
-    const host = new Host({ id: 1n, bootstrap: bootstrapSnapshot(voters), raft: { readsMax: 3 } });
+    const host = new Host({ id: 1n, bootstrap: bootstrapSnapshot(voters), raft: { maxReads: 3 } });
     lead(host);
     for (let i = 0; i < 3; i++) ask(host);
     assert.deepEqual(host.node.readIndex(), { kind: "rejected", reason: "too-many-reads" });

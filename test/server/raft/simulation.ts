@@ -208,10 +208,10 @@ export class Simulation {
 
   #checkLimits(host: Host): void {
     const { uncommittedBytes, progress } = host.node.status();
-    const { inflightMessagesMax = 256, uncommittedBytesMax = 1 << 26 } = this.#raft;
+    const { maxInflightMessages = 256, maxUncommittedBytes = 1 << 26 } = this.#raft;
     for (const { id, inflightMessages } of progress)
-      assert(inflightMessages <= inflightMessagesMax, `${inflightMessages} appends are on the way to ${id}`);
-    assert(uncommittedBytes <= uncommittedBytesMax + 1000, `${uncommittedBytes} bytes wait at leader ${host.id}`);
+      assert(inflightMessages <= maxInflightMessages, `${inflightMessages} appends are on the way to ${id}`);
+    assert(uncommittedBytes <= maxUncommittedBytes + 1000, `${uncommittedBytes} bytes wait at leader ${host.id}`);
   }
 
   #takeAnswers(host: Host): void {
@@ -456,13 +456,13 @@ function drawOptions(random: Random): Partial<RaftOptions> {
     preVote: one(random, [true, true, true, false]),
     electionTicks: one(random, [5, 10]),
     heartbeatTicks: one(random, [1, 2]),
-    appendBytesMax: one(random, [200, 1000, 1 << 20]),
-    inflightMessagesMax: one(random, [1, 3, 256]),
-    inflightBytesMax: one(random, [100, 1000, 1 << 24]),
-    uncommittedBytesMax: one(random, [400, 5000, 1 << 26]),
-    applyBytesMax: one(random, [40, 500, 1 << 22]),
-    applyingBytesMax: one(random, [100, 1000, 1 << 26]),
-    readsMax: one(random, [3, 10_000]),
+    maxAppendBytes: one(random, [200, 1000, 1 << 20]),
+    maxInflightMessages: one(random, [1, 3, 256]),
+    maxInflightBytes: one(random, [100, 1000, 1 << 24]),
+    maxUncommittedBytes: one(random, [400, 5000, 1 << 26]),
+    maxApplyBytes: one(random, [40, 500, 1 << 22]),
+    maxApplyingBytes: one(random, [100, 1000, 1 << 26]),
+    maxReads: one(random, [3, 10_000]),
     holdCommits: one(random, [true, false]),
   };
 }

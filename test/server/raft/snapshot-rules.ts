@@ -179,7 +179,7 @@ export const snapshotRules: readonly Rule[] = [
   ),
 
   rule("a term that is not known matches nothing: a member throttled behind a compacted log gets a snapshot", () => {
-    const host = alone({ raft: { inflightMessagesMax: 1 } });
+    const host = alone({ raft: { maxInflightMessages: 1 } });
     const term = lead(host);
     host.settle();
     host.node.step(accepted(2n, term, 2));
@@ -208,7 +208,7 @@ export const snapshotRules: readonly Rule[] = [
   }),
 
   rule("a follower forwards proposals and learns which were rejected", () => {
-    const group = new Group({ voters, raft: { uncommittedBytesMax: 200 } });
+    const group = new Group({ voters, raft: { maxUncommittedBytes: 200 } });
     assert.deepEqual(group.host(2n).node.propose(encode("early")), { kind: "rejected", reason: "no-leader" });
     group.elect(1n);
     assert.deepEqual(group.host(2n).node.propose(encode("a")), { kind: "forwarded", to: 1n, sequence: 1 });

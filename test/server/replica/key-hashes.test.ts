@@ -8,7 +8,7 @@ import { KeyHashes } from "../../../server/replica/maintenance/key-hashes.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 
 /** Tiny steps, so that commands are applied incrementally. */
-const commandSteps = { incrementalDeleteThreshold: 4, stepRows: 2, turnSteps: 1, eventsKeptMax: 100 };
+const commandSteps = { incrementalDeleteThreshold: 4, stepRows: 2, turnSteps: 1, maxEventsKept: 100 };
 
 const compact = (member: WorldMember, revision: number) =>
   member.replica.propose({ kind: "compact", revision, isPhysical: false }, Buffer.from([0x08, revision]));

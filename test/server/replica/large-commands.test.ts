@@ -11,7 +11,7 @@ const keys = 400;
 /** Creates a member with many keys under "many/" and a very small step size. */
 async function withManyKeys(lease = 0n) {
   const world = await World.start(1, {
-    commandSteps: { incrementalDeleteThreshold: 8, stepRows: 4, turnSteps: 16, eventsKeptMax: 100 },
+    commandSteps: { incrementalDeleteThreshold: 8, stepRows: 4, turnSteps: 16, maxEventsKept: 100 },
   });
   const member = world.members[0] as WorldMember;
   const grant = { kind: "lease-grant", id: 5n, ttlSeconds: 1000 } as const;

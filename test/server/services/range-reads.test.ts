@@ -36,10 +36,10 @@ class ObservedRead extends RangeRead {
   static inProgressMax = 0;
   steps = 0;
 
-  override step(rowsMax: number): ReturnType<RangeRead["step"]> {
+  override step(maxRows: number): ReturnType<RangeRead["step"]> {
     if (this.steps++ === 0) ObservedRead.inProgress++;
     ObservedRead.inProgressMax = Math.max(ObservedRead.inProgressMax, ObservedRead.inProgress);
-    const result = super.step(rowsMax);
+    const result = super.step(maxRows);
     if (result !== undefined) ObservedRead.inProgress--;
     return result;
   }

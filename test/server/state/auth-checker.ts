@@ -44,7 +44,7 @@ export class AuthChecker {
     incrementalDeleteThreshold: 1,
     stepRows: 1,
     turnSteps: 1,
-    eventsKeptMax: 3,
+    maxEventsKept: 3,
   });
   readonly #granted = new Map<string, Map<string, Permission>>();
   readonly #rolesOf = new Map<string, Set<string>>();
@@ -289,7 +289,7 @@ export class AuthChecker {
  * incrementally. Every member must allow the put, however far its delete has progressed.
  */
 export function putDuringIncrementalDelete(): void {
-  const options = { incrementalDeleteThreshold: 1, stepRows: 1, turnSteps: 1, eventsKeptMax: 3 };
+  const options = { incrementalDeleteThreshold: 1, stepRows: 1, turnSteps: 1, maxEventsKept: 3 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   let index = 0;
   const apply = (command: Command): ApplyOutcome => machine.apply(++index, 1, command, systemUser);

@@ -12,7 +12,7 @@ export function finish<Result>(work: (budget: WorkBudget) => Steps<Result>): Res
 }
 
 /** Runs an incremental read to completion. */
-export function readAll<Result>(read: { step(rowsMax: number): Result | undefined }): Result {
+export function readAll<Result>(read: { step(maxRows: number): Result | undefined }): Result {
   for (;;) {
     const result = read.step(1000);
     if (result !== undefined) return result;

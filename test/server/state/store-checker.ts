@@ -39,7 +39,7 @@ interface OpenDeletion {
 }
 
 /** Tiny limits, so that most operations run incrementally. */
-const steps = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, eventsKeptMax: 3 };
+const steps = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, maxEventsKept: 3 };
 
 export class StoreChecker {
   readonly random: Random;

@@ -13,7 +13,7 @@ import { NaiveTables, textOf } from "./naive-tables.ts";
 import { type StoreKind, type StoreLocation, storeKinds } from "./stores.ts";
 
 const tables: readonly TableName[] = ["current", "events", "history"];
-const keysMax = 300;
+const maxKeys = 300;
 
 /** Applies random operations to a backend and its model. */
 class Checker {
@@ -38,7 +38,7 @@ class Checker {
   }
 
   #key(): string {
-    const number = this.#random.below(keysMax);
+    const number = this.#random.below(maxKeys);
     // Cover all byte values, and make some keys prefixes of others.
     return String.fromCharCode(number % 256) + (number % 3 === 0 ? "" : `\0\xff${number}`);
   }
@@ -105,14 +105,14 @@ class Checker {
     const table = this.#table();
     const [from, to] = this.#bounds();
     const expected = [...this.#model.scan(table, from, to)];
-    const rowsMax = this.#random.below(3) === 0 ? this.#random.below(10) : Number.POSITIVE_INFINITY;
+    const maxRows = this.#random.below(3) === 0 ? this.#random.below(10) : Number.POSITIVE_INFINITY;
     let at = 0;
     for (const { key, value } of this.#backend.scan(table, from, to)) {
       assert.equal(key, expected[at]?.key);
       assertSameValue(value, expected[at]?.value);
       this.#keep(value);
       at++;
-      if (at >= rowsMax) return;
+      if (at >= maxRows) return;
     }
     assert.equal(at, expected.length);
     const first = this.#backend.first(table, from, to);
@@ -123,11 +123,11 @@ class Checker {
   #count(): void {
     const table = this.#table();
     const [from, to] = this.#bounds();
-    const rowsMax = 1 + this.#random.below(40);
+    const maxRows = 1 + this.#random.below(40);
     let rows = 0;
     let at: string | undefined = from;
     while (at !== undefined) {
-      const counted = this.#backend.count(table, at, to, rowsMax);
+      const counted = this.#backend.count(table, at, to, maxRows);
       // A partial count must cover exactly the rows before `next`.
       assert.equal(counted.rows, this.#model.count(table, at, counted.next ?? to).rows);
       rows += counted.rows;

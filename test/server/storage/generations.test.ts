@@ -11,7 +11,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { tableKeyBytesMax, tableNames } from "../../../server/storage/tables.ts";
+import { maxTableKeyBytes, tableNames } from "../../../server/storage/tables.ts";
 import { withWire } from "../../robustness/crash/fs-faults/writes.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -48,7 +48,7 @@ test("lmdb is pinned to the version that defines the store format", () => {
 
 test("defragmentation copies every row of every table", async (t) => {
   const store = openStore(t, tempDir(t));
-  const keys = ["\0", "\0\0", "\x01", "a", "a".repeat(tableKeyBytesMax), "\xff"];
+  const keys = ["\0", "\0\0", "\x01", "a", "a".repeat(maxTableKeyBytes), "\xff"];
   const sizes = [0, 1, 4096, 20_000, 100, 1_500_000];
   const rows = tableNames.flatMap((table) => keys.map((key, i) => ({ table, key, value: randomBytes(sizes[i]!) })));
   await store.write(encodeChanges(rows), () => undefined);

@@ -12,9 +12,9 @@ test("rows are found by key after many inserts and deletes", (t) => {
   const keys: string[] = [];
   const rows = new Map<string, number>();
   const index = new RowIndex({ hasKey: (row, key) => keys[row] === key });
-  const keysMax = 150_000;
+  const maxKeys = 150_000;
   for (let step = 0; step < 600_000; step++) {
-    const key = `key ${random.below(keysMax)}`;
+    const key = `key ${random.below(maxKeys)}`;
     const expected = rows.get(key);
     assert.equal(index.find(key), expected ?? -1);
     if (expected === undefined) {
@@ -26,5 +26,5 @@ test("rows are found by key after many inserts and deletes", (t) => {
       rows.delete(key);
     }
   }
-  for (let at = 0; at < keysMax; at++) assert.equal(index.find(`key ${at}`), rows.get(`key ${at}`) ?? -1);
+  for (let at = 0; at < maxKeys; at++) assert.equal(index.find(`key ${at}`), rows.get(`key ${at}`) ?? -1);
 });

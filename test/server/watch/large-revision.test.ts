@@ -23,7 +23,7 @@ async function setUp(build: URL) {
   const { WatchHub } = await load<Hub>("watch/watch-hub.js");
   const { watchLimitsDefault } = await load<Stream>("watch/watch-stream.js");
 
-  const options = { incrementalDeleteThreshold: 10, stepRows: 10, turnSteps: 16, eventsKeptMax: 20 };
+  const options = { incrementalDeleteThreshold: 10, stepRows: 10, turnSteps: 16, maxEventsKept: 20 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   const { mvcc } = machine;
   let index = 0;
@@ -44,7 +44,7 @@ async function setUp(build: URL) {
       for (const batch of batches) hub.notify(batch);
     };
   };
-  const hub = new WatchHub(mvcc, () => undefined, { ...watchLimitsDefault, catchUpRevisionsMax: 60 });
+  const hub = new WatchHub(mvcc, () => undefined, { ...watchLimitsDefault, maxCatchUpRevisions: 60 });
   const put = (key: string) =>
     apply({
       kind: "put",

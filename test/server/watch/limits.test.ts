@@ -60,7 +60,7 @@ test("many stalled clients use bounded memory and miss no events", () => {
   const clients = 20;
   const rounds = 300;
   const value = "v".repeat(10_000);
-  const scene = new Scene({ allQueuesBytesMax: 1_000_000, reducedQueueBytesMax: 50_000 });
+  const scene = new Scene({ maxAllQueuesBytes: 1_000_000, maxReducedQueueBytes: 50_000 });
   const streams = Array.from({ length: clients }, (_, index) => scene.watch(`key ${index}`));
   let most = 0;
   for (let round = 0; round < rounds; round++) {
@@ -84,7 +84,7 @@ test("many stalled clients use bounded memory and miss no events", () => {
 });
 
 test("watchers receive all of a revision that exceeds the memory limit, in several passes", () => {
-  const scene = new Scene({ revisionBytesMax: 500_000 });
+  const scene = new Scene({ maxRevisionBytes: 500_000 });
   for (let i = 0; i < 2000; i++) scene.put(`k/${i}`, "v");
   const streams = Array.from({ length: 40 }, (_, index) => {
     const stream = scene.hub.openStream(() => undefined);

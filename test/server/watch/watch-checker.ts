@@ -39,16 +39,16 @@ class Client {
 
 /** Limits small enough that each of them is reached occasionally. */
 export const tightLimits: WatchLimits = {
-  queueBytesMax: 3000,
-  allQueuesBytesMax: 6000,
-  reducedQueueBytesMax: 500,
-  revisionBytesMax: 2 ** 30,
-  watchersBytesMax: 1_000_000,
-  queueMessagesMax: 50,
-  joinBytesMax: 800,
-  catchUpRevisionsMax: 7,
-  catchUpBytesMax: 2000,
-  catchUpMatchesMax: 20,
+  maxQueueBytes: 3000,
+  maxAllQueuesBytes: 6000,
+  maxReducedQueueBytes: 500,
+  maxRevisionBytes: 2 ** 30,
+  maxWatchersBytes: 1_000_000,
+  maxQueueMessages: 50,
+  maxJoinBytes: 800,
+  maxCatchUpRevisions: 7,
+  maxCatchUpBytes: 2000,
+  maxCatchUpMatches: 20,
 };
 
 export class WatchChecker {

@@ -8,7 +8,7 @@ interface Door {
   readonly port: number;
 }
 
-const helloBytesMax = 16 * 1024;
+const maxHelloBytes = 16 * 1024;
 
 export class PeerNetwork implements AsyncDisposable {
   readonly #doors = new Map<string, Door>();
@@ -55,7 +55,7 @@ export class PeerNetwork implements AsyncDisposable {
     const onData = (chunk: Buffer): void => {
       chunks.push(chunk);
       size += chunk.length;
-      if (!chunk.includes(10) && size < helloBytesMax) return;
+      if (!chunk.includes(10) && size < maxHelloBytes) return;
       caller.removeListener("data", onData);
       caller.pause();
       const received = Buffer.concat(chunks);

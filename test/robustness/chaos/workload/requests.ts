@@ -2,7 +2,7 @@
 import type { Random } from "../../../../server/lib/random.ts";
 import type { Compare, Keys, KeyValue, TxnStep } from "../../linearizability/operation.ts";
 
-const keysMax = 24;
+const maxKeys = 24;
 const all: Keys = { kind: "interval", from: "k", to: "l" };
 
 /** The keys that KV clients write. Lease clients use other keys. */
@@ -44,7 +44,7 @@ export class RequestSource {
   }
 
   #name(): string {
-    return `k${String(this.#random.below(keysMax)).padStart(2, "0")}`;
+    return `k${String(this.#random.below(maxKeys)).padStart(2, "0")}`;
   }
 
   #key(): Keys {
