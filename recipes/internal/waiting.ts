@@ -194,8 +194,6 @@ export class WaitDeadline {
     this.#given = options.signal;
     this.#waitMs = options.timeout === undefined ? Number.POSITIVE_INFINITY : toMs(options.timeout, "timeout");
     this.#warnAfter(warningDelayMs.first);
-    if (options.signal?.aborted) this.#end();
-    else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
     if (Number.isFinite(this.#waitMs)) {
       this.#timer = setTimeout(
         () => {
@@ -205,6 +203,8 @@ export class WaitDeadline {
         Math.min(this.#waitMs, maxTimerMs),
       );
     }
+    if (options.signal?.aborted) this.#end();
+    else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
   /** Aborts on timeout or cancellation. */

@@ -20,6 +20,7 @@ import {
   Topic,
   type WaitOptions,
 } from "../../recipes/index.ts";
+import { WaitDeadline } from "../../recipes/internal/waiting.ts";
 import { type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
@@ -143,4 +144,11 @@ eachTarget((world) => {
     await second.release();
     await (await old.acquire()).release();
   });
+});
+
+test("a call with an aborted signal leaves no timer that keeps the process alive", () => {
+  const timers = (): number => process.getActiveResourcesInfo().filter((type) => type === "Timeout").length;
+  const before = timers();
+  new WaitDeadline("nothing", { signal: AbortSignal.abort(), timeout: "30s" }).dispose();
+  assert.equal(timers(), before);
 });
