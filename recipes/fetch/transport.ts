@@ -74,7 +74,8 @@ export class Transport {
         clearTimeout(timer);
         // Until the body is read, its error is kept in `message.errored`.
         message.on("error", () => undefined);
-        request.setTimeout(bodyTimeoutMs, () => fail("timeout", new Error(`no data for ${bodyTimeoutMs} ms`)));
+        // The request emits only its first timeout, which the agent's keep-alive timeout may have used up.
+        message.setTimeout(bodyTimeoutMs, () => fail("timeout", new Error(`no data for ${bodyTimeoutMs} ms`)));
         resolve({ message });
       });
       const stopListening = onAbort(signal, () => fail("caller", outgoing.signal?.reason));

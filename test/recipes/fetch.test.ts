@@ -1,8 +1,15 @@
 // Tests of `createFetch` with real HTTP servers: routing, conformance with the global fetch, retries and ejection.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type RequestListener } from "node:http";
+import {
+  type ClientRequest,
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type ServerResponse,
+} from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
@@ -386,6 +393,31 @@ eachTarget((world) => {
     assert(isCanceled);
     await abortOnArrival(new DOMException("late", "TimeoutError"), (signal) => fetch("http://billing/", { signal }));
     assert.equal(await bodyOf(fetch("http://billing/", post)), "healthy");
+  });
+
+  test("a stalled body times out, even if the headers took longer than the keep-alive timeout", async (t) => {
+    let pending: ServerResponse | undefined;
+    using server = await startHttp((_, response) => {
+      pending = response;
+    });
+    const { fetch } = await setUp([server.address]);
+    let sent: ClientRequest | undefined;
+    const onStart = (message: unknown): void => {
+      const { request } = message as { readonly request: ClientRequest };
+      if (request.path === "/stalled") sent = request;
+    };
+    subscribe("http.client.request.start", onStart);
+    t.after(() => unsubscribe("http.client.request.start", onStart));
+    const responding = fetch("http://billing/stalled");
+    await waitFor("the request arrives", () => pending !== undefined);
+    const socket = sent!.socket!;
+    socket.emit("timeout");
+    pending!.write("part");
+    const response = await responding;
+    assert.equal(socket.timeout, 300_000);
+    socket.emit("timeout");
+    pending!.end();
+    assert.equal(await failureOf(response.text()), "CONNECTION_FAILED unknown");
   });
 
   test("axios sends requests by name, with retries and fetchOptions", async () => {
