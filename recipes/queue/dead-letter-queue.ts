@@ -118,13 +118,13 @@ export class DeadLetterQueue<T> {
       const key = layout.delayedKey(dueImmediately, reset);
       return [op.delete(layout.reasonKey(record)), ...layout.store(key, reset, stored.value)];
     };
-    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, requeue)) !== undefined;
+    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, requeue)) === "removed";
   }
 
-  /** Deletes a dead letter, which frees its ID. Returns `false` if it does not exist. */
+  /** Deletes a dead letter, which frees its ID, even if the store is full. Returns `false` if it does not exist. */
   async discard(id: string, options: WaitOptions = {}): Promise<boolean> {
     const forget = async ({ layout, record }: StoredItem) => layout.forget(record);
-    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) !== undefined;
+    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) === "removed";
   }
 
   async #decode(value: Uint8Array): Promise<T | undefined> {

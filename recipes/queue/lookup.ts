@@ -1,16 +1,27 @@
 // Finds items by ID and removes them, for deduplication, `cancel` and the dead-letter queue.
-import { type Client, compare, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
+import {
+  type Client,
+  ClientError,
+  type Compare,
+  compare,
+  type KeyInfo,
+  type KeyValue,
+  type Op,
+  op,
+} from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import {
   noResponseError,
+  retry,
   retryDelayMs,
   retryRead,
+  unconfirmedError,
   type WaitDeadline,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
-import { generatedIdForm, type ItemRecord, type ItemState, type QueueLayout } from "./layout.ts";
+import { generatedIdForm, type ItemRecord, type ItemState, type QueueLayout, recordText } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 
 export interface StoredItem {
@@ -101,32 +112,67 @@ async function find(client: Client, layouts: Layouts, query: ItemQuery, signal: 
   return query.states.includes(indexed.state) ? indexed : undefined;
 }
 
+/** Returns whether a consumer holds the item. A claim never returns once it has expired, unless the item is rewritten. */
+async function isHeld(client: Client, { layout, record, state }: StoredItem, signal: AbortSignal): Promise<boolean> {
+  return state === "claimed" && (await client.kv.keys(layout.claims + recordText(record), { signal })).length > 0;
+}
+
+interface Removal {
+  readonly conditions: readonly Compare[];
+  readonly writes: readonly Op<unknown>[];
+}
+
+/** Commits a removal without an idempotency key. Returns whether it was applied. */
+async function commitDirectly(client: Client, { conditions, writes }: Removal, deadline: WaitDeadline) {
+  const txn = client
+    .txn()
+    .if(...conditions)
+    .then(...writes);
+  let unconfirmed: unknown;
+  const onFailure = (error: unknown): void => {
+    if (error instanceof ClientError && error.outcome === "unknown") unconfirmed = error;
+  };
+  const { succeeded } = await retry(deadline, (signal) => txn.commit({ signal }), { onFailure });
+  if (succeeded || unconfirmed === undefined) return succeeded;
+  throw unconfirmedError("failed to confirm the removal of an item while the store is full", unconfirmed);
+}
+
 /**
- * Deletes an item exactly once, unless it is claimed, together with the writes that `getWrites` returns.
- *
- * @returns The state in which the item was found, or `undefined` if it does not exist.
+ * Deletes an item exactly once, unless a consumer holds it, together with the writes that `getWrites` returns. If those
+ * are all deletes, it also works while the store is full.
  */
 export function removeItem(
   context: QueueContext,
   query: ItemQuery,
   options: WaitOptions,
   getWrites: (item: StoredItem, signal: AbortSignal) => Promise<readonly Op<unknown>[]>,
-): Promise<ItemState | undefined> {
+): Promise<"removed" | "inFlight" | "notFound"> {
   const { client, name } = context;
-  const remove = async (layouts: Layouts, deadline: WaitDeadline): Promise<ItemState | undefined> => {
-    for (let attempt = 1; ; attempt++) {
-      const item = await retryRead(deadline, (signal) => find(client, layouts, query, signal));
-      if (item === undefined || item.state === "claimed") return item?.state;
-      const { key, modRevision } = item.info;
-      const writes = [op.delete(key), ...(await retryRead(deadline, (signal) => getWrites(item, signal)))];
-      const conditions = [compare(key).modRevision("==", modRevision)];
-      const writer = await connectedWriter(context, layouts.own, deadline);
-      const { kind } = await writer.write({ conditions, writes, otherwise: [] }, deadline);
-      if (kind === "written") return item.state;
-      await sleep(retryDelayMs(attempt), deadline.signal);
+  return waitForCluster(`queue ${name}`, options, noResponseError(client), async (deadline) => {
+    const remove = async (layouts: Layouts, commit: (removal: Removal) => Promise<boolean>) => {
+      for (let attempt = 1; ; attempt++) {
+        const item = await retryRead(deadline, (signal) => find(client, layouts, query, signal));
+        if (item === undefined) return "notFound";
+        if (await retryRead(deadline, (signal) => isHeld(client, item, signal))) return "inFlight";
+        const { key, modRevision } = item.info;
+        const writes = [op.delete(key), ...(await retryRead(deadline, (signal) => getWrites(item, signal)))];
+        if (await commit({ conditions: [compare(key).modRevision("==", modRevision)], writes })) return "removed";
+        await sleep(retryDelayMs(attempt), deadline.signal);
+      }
+    };
+    try {
+      return await context.layouts.run("write", deadline, (layouts) =>
+        remove(layouts, async (removal) => {
+          const writer = await connectedWriter(context, layouts.own, deadline);
+          return (await writer.write({ ...removal, otherwise: [] }, deadline)).kind === "written";
+        }),
+      );
+    } catch (error) {
+      if (!(error instanceof ClientError) || error.code !== "NO_SPACE") throw error;
+      // A full store rejects the layout marker, the session and the idempotency key, but accepts deletes.
+      return context.layouts.run("read", deadline, (layouts) =>
+        remove(layouts, (removal) => commitDirectly(client, removal, deadline)),
+      );
     }
-  };
-  return waitForCluster(`queue ${name}`, options, noResponseError(client), (deadline) =>
-    context.layouts.run("write", deadline, (layouts) => remove(layouts, deadline)),
-  );
+  });
 }

@@ -106,6 +106,8 @@ export class Producer {
     const isSameKind = ({ record, dueMs }: NewItem) =>
       record.priority === priority && (dueMs === undefined) === isReady;
     const duplicates = new Set<NewItem>();
+    // After an ID conflict, no further calls join the batch: each new duplicate would fail the write again.
+    let members: ReadonlySet<Chunk> | undefined;
     for (let attempt = 0; ; attempt++) {
       if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
       const tail = isReady
@@ -113,7 +115,7 @@ export class Producer {
         : undefined;
       const writer = await connectedWriter(this.#context, layouts.own, deadline);
       const fits = sizeLimit();
-      const chunks = batch.take((chunk) => isSameKind(chunk[0]!) && fits(chunk));
+      const chunks = batch.take((chunk) => (members?.has(chunk) ?? true) && isSameKind(chunk[0]!) && fits(chunk));
       const candidates = chunks.flat().filter((item) => !duplicates.has(item));
       // Of several items with one ID, the first is added.
       const byId = new Map<string, NewItem>();
@@ -127,6 +129,7 @@ export class Producer {
         return chunks.map((chunk) => chunk.map(toResult));
       }
       batch.putBack();
+      if (conflicts.length > 0) members = new Set(chunks);
       const checks = conflicts.map(async (id) => {
         if (!(await this.#isInUse(id, layouts, deadline))) return;
         for (const item of candidates) if (item.record.id === id) duplicates.add(item);

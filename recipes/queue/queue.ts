@@ -213,7 +213,7 @@ export class Queue<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Removes an item that is ready, delayed or dead-lettered, and frees its ID. A custom ID is found through an index.
+   * Removes an item that no live consumer holds, and frees its ID. A custom ID is found through an index.
    * A generated ID is found by scanning the queue's keys, which takes longer with a large backlog.
    *
    * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
@@ -221,9 +221,8 @@ export class Queue<T = string> implements AsyncDisposable {
    */
   async cancel(id: string, options: WaitOptions = {}): Promise<CancelResult> {
     const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
-    const state = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
-    if (state === undefined) return "notFound";
-    return state === "claimed" ? "inFlight" : "canceled";
+    const result = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
+    return result === "removed" ? "canceled" : result;
   }
 
   /**

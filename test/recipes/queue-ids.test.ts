@@ -1,7 +1,7 @@
 // Tests of item IDs, deduplication and cancellation.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Queue } from "../../recipes/index.ts";
+import { openSession, Queue } from "../../recipes/index.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
 
@@ -64,6 +64,43 @@ eachTarget((world) => {
     });
   }
 
+  test("cancel removes an item whose consumer has crashed, although no consumer has requeued it", async () => {
+    const client = await world.connect();
+    const session = await openSession(client, { ttl: "60s" });
+    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const ids = [(await queue.add("a")).id, (await queue.add("b", { id: "b" })).id];
+    const crashing = new Queue(client, queue.name, { session });
+    for (const id of ids) assert.equal((await crashing.take()).id, id);
+    await crashing.close();
+    await client.lease.revoke(session.id);
+    for (const id of ids) assert.equal(await queue.cancel(id), "canceled");
+    assert.deepEqual(await queue.inspect(), emptyCounts);
+  });
+
+  test("a steady stream of duplicates does not hold up the first of them", async () => {
+    const client = await world.connect();
+    await using queue = new Queue(client, `${world.prefix()}mails`);
+    const ids = Array.from({ length: 8 }, (_, index) => String(index));
+    await queue.addAll(ids, { id: (value) => value });
+    const adding: Promise<unknown>[] = [];
+    const addNext = (): void => {
+      const id = ids.shift();
+      if (id !== undefined) adding.push(queue.add(id, { id }));
+    };
+    // Each rejected write is followed by a lookup of the item, during which the next duplicate arrives.
+    const keys = client.kv.keys.bind(client.kv);
+    client.kv.keys = (...args) => {
+      addNext();
+      return keys(...args);
+    };
+    addNext();
+    await adding[0];
+    assert(ids.length > 0, "the first call returns while duplicates still arrive");
+    assert(adding.length > 1);
+    ids.length = 0;
+    await Promise.all(adding);
+  });
+
   test("concurrent producers add each ID once, in order", async () => {
     const name = `${world.prefix()}mails`;
     const values = Array.from({ length: 70 }, (_, index) => String(index));
@@ -118,5 +155,30 @@ eachTarget((world) => {
     await assert.rejects(queue.addAll(["a"], { id: "a" as never }), /expects a function/);
     await queue.add("x".repeat(2 ** 20), { id: "/".repeat(256) });
     await assertDelivers(queue, ["x".repeat(2 ** 20)]);
+  });
+});
+
+// Uses a dedicated server, because a full store rejects all writes.
+eachTarget((world) => {
+  test("items can be discarded and canceled while the store is out of space", async () => {
+    const client = await world.connect();
+    await using queue = new Queue(client, `${world.prefix()}mails`, { maxAttempts: 1 });
+    const [first, second, third] = (await queue.addAll(["a", "b", "c"])).map(({ id }) => id);
+    for (let count = 0; count < 2; count++) await (await queue.take()).fail("no");
+    // As after an upgrade from version 0.1.
+    await client.kv.delete(`${queue.name}//queue`);
+    const alarm = { memberId: (await client.cluster.list()).members[0]!.id, alarm: "NOSPACE" } as const;
+    await client.maintenance.raiseAlarm(alarm);
+    try {
+      // This client has no session, and cannot open one.
+      const operator = new Queue(await world.connect(), queue.name);
+      await assert.rejects(operator.deadLetters.retry(first!), { code: "NO_SPACE" });
+      assert.equal(await operator.deadLetters.discard(first!), true);
+      assert.equal(await queue.deadLetters.discard(second!), true);
+      assert.deepEqual([await operator.cancel(third!), await operator.cancel(third!)], ["canceled", "notFound"]);
+      assert.deepEqual(await operator.inspect(), emptyCounts);
+    } finally {
+      await client.maintenance.disarm(alarm);
+    }
   });
 });
