@@ -2,8 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, promises, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { syncBuiltinESMExports } from "node:module";
+import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { writeOriginalIdentity } from "../../../server/datadir/identity.ts";
@@ -28,17 +27,10 @@ const put = (store: LmdbStore, key: string, value = Buffer.from("v")) =>
   store.write(encodeChanges([{ table: "current", key, value }]), () => undefined);
 
 function failFsyncOf(t: TestContext, dir: string): void {
-  const { open } = promises;
-  const mocked = t.mock.method(promises, "open", async (path: string, flags: string) => {
-    const file = await open(path, flags);
-    if (path === dir) file.sync = () => Promise.reject(Object.assign(new Error("EIO: i/o error"), { code: "EIO" }));
-    return file;
-  });
-  syncBuiltinESMExports();
-  t.after(() => {
-    mocked.mock.restore();
-    syncBuiltinESMExports();
-  });
+  const { syncDir } = systemDisk;
+  t.mock.method(systemDisk, "syncDir", (path: string) =>
+    path === dir ? Promise.reject(Object.assign(new Error("EIO: i/o error"), { code: "EIO" })) : syncDir(path),
+  );
 }
 
 test("lmdb is pinned to the version that defines the store format", () => {
