@@ -1,5 +1,5 @@
 // Options and events of `loadConfig`.
-import type { Duration, Logger, StandardSchema } from "../../sdk/index.ts";
+import type { Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import type { ConfigError } from "./config-error.ts";
 import type { ConfigSource } from "./config-sources.ts";
 import type { DeepReadonly } from "./config-tree.ts";
@@ -23,6 +23,12 @@ export interface ConfigOptions<S extends StandardSchema> {
    * Paths that take effect only after a restart. Changes to them are listed in `restartRequired` and `pendingRestart`.
    */
   readonly restartRequired?: readonly string[];
+  /**
+   * Puts valid values into effect before they become `current`, at startup and after each change. If it throws or
+   * rejects, the values are rejected with its message, and it must leave the previous ones in effect. Calls do not
+   * overlap, and later updates wait for it. Default: none.
+   */
+  apply?(next: DeepReadonly<SchemaOutput<S>>): void | Promise<void>;
   /**
    * How long to wait for the cluster at startup. After that, `loadConfig` falls back to `lastGood` or to the other
    * sources, and rejects if they do not yield a valid configuration. Default: fall back after 5 s, and keep waiting

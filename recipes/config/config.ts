@@ -361,7 +361,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   #report(error: ConfigError | undefined): void {
-    if (this.#slots.some(({ state }) => state === undefined)) return;
+    // Shutting down may be what made `apply` fail, which says nothing about the release.
+    if (this.#isClosed || this.#slots.some(({ state }) => state === undefined)) return;
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);
     const redact = (text: string): string => redactText(text, this.#current, this.#secrets);
@@ -383,6 +384,13 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     if (outcome instanceof ConfigError) return outcome;
     const previous = this.#current;
     const next = freezeDeep(outcome.value);
+    const differences = previous === undefined ? [] : differingPaths(previous, next);
+    try {
+      if (previous === undefined || differences.length > 0) await this.#options.apply?.(next);
+    } catch (error) {
+      // The error is not kept as the cause, because its message may contain a secret.
+      return ConfigError.of([{ path: "", message: redactText(reasonOf(error), next, this.#secrets) }]);
+    }
     this.#current = next;
     this.#first ??= next;
     this.#rejected = undefined;
@@ -395,7 +403,6 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       this.#slots[index]!.applied = { name: source.name, clusterId, revision };
       this.#slots[index]!.inEffect = states[index];
     }
-    const differences = previous === undefined ? [] : differingPaths(previous, next);
     if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
     // Do not save a state that lacks the cluster's values.
     if (!states.includes(silence)) await this.#save(states);

@@ -33,7 +33,7 @@ export async function loadConfig<S extends StandardSchema>(
 ): Promise<Config<SchemaOutput<S>>> {
   checkOptions(
     options,
-    ["schema", "sources", "lastGood", "secrets", "restartRequired", "logger", "signal", "timeout"],
+    ["schema", "sources", "lastGood", "secrets", "restartRequired", "apply", "logger", "signal", "timeout"],
     "loadConfig",
   );
   checkOverlap(options.sources);

@@ -8,6 +8,7 @@ import { z } from "zod";
 import {
   ConfigReleases,
   cluster,
+  generateConfigKey,
   listConfigs,
   loadConfig,
   openSession,
@@ -40,6 +41,31 @@ eachTarget((world) => {
     return { client, name, shop: new ConfigReleases(client, name, { author: "ci" }) };
   }
   const versions = async (shop: ConfigReleases) => (await shop.history()).map((r) => `${r.version} ${r.state}`);
+
+  test("apply runs once for each change, before it is current, and its failure rejects the release", async () => {
+    const { client, name } = await setUp();
+    const keys = generateConfigKey();
+    const shop = new ConfigReleases(client, name, { keys });
+    const calls: unknown[] = [];
+    let current = (): unknown => undefined;
+    const apply = async ({ n, breaks }: { readonly n: number; readonly breaks?: string | undefined }) => {
+      calls.push([current(), n]);
+      if (breaks !== undefined) throw new Error(`failed to log in with ${breaks}`);
+    };
+    await using config = await startWith(schemaFor("a"), client, name, { instance: "a", keys }, { apply });
+    current = () => config.current.n;
+    await shop.publish({ n: 1 }, { wait: true });
+    const options = { secrets: ["breaks"], canary: { percent: 100 }, wait: true };
+    const { outcome, reason } = await shop.publish({ n: 2, breaks: "hunter22" }, options);
+    assert.deepEqual([outcome, reason], ["rolledBack", "a rejected it: failed to log in with ***"]);
+    await shop.publish({ n: 3 }, { wait: true });
+    assert.deepEqual(calls, [
+      [undefined, 0],
+      [0, 1],
+      [1, 2],
+      [1, 3],
+    ]);
+  });
 
   test("a release replaces all values and is recorded in the history", async () => {
     const { client, name, shop } = await setUp();
