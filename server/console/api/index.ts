@@ -1,5 +1,6 @@
 // The route table of the console API.
 import type { Route } from "../http/routes.ts";
+import { configRoutes } from "./configs.ts";
 import { coordinationRoutes } from "./coordination.ts";
 import { explanationRoutes } from "./explanations.ts";
 import { keyRoutes } from "./keys.ts";
@@ -12,6 +13,7 @@ import { transferRoutes } from "./transfer.ts";
 export const routes: readonly Route[] = [
   overviewRoutes,
   serviceRoutes,
+  configRoutes,
   coordinationRoutes,
   explanationRoutes,
   leaseRoutes,

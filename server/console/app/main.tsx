@@ -9,6 +9,7 @@ import "./style/overview.css";
 import "./style/leases.css";
 import "./style/keys.css";
 import "./style/discovery.css";
+import "./style/configs.css";
 
 applyPreferences();
 render(<App />, document.getElementById("app")!);

@@ -66,12 +66,20 @@ const codes: { readonly [Code in ClientErrorCode]?: ApiErrorCode } = {
   UNAVAILABLE: "UNAVAILABLE",
 };
 
+const recipeCodes: { readonly [Code in RecipeError["code"]]?: ApiErrorCode } = {
+  CONFIG_INVALID: "INVALID",
+  CONFLICT: "CONFLICT",
+  UNCONFIRMED: "UNAVAILABLE",
+  WAIT_TIMEOUT: "UNAVAILABLE",
+};
+
 /** Maps an SDK or recipe error to an API error. Returns `undefined` for an unexpected error, which indicates a bug. */
 export function toApiError(error: unknown): ApiError | undefined {
   if (error instanceof ApiError) return error;
   if (error instanceof CodecError || error instanceof ClientError) {
     return new ApiError(codes[error.code] ?? "FAILED", error.message);
   }
-  if (error instanceof RecipeError && error.code === "WAIT_TIMEOUT") return new ApiError("UNAVAILABLE", error.message);
-  return undefined;
+  if (!(error instanceof RecipeError)) return undefined;
+  const code = recipeCodes[error.code];
+  return code === undefined ? undefined : new ApiError(code, error.message);
 }

@@ -2,7 +2,7 @@
 import { parseDocument } from "yaml";
 
 /** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
-const maxText = 16 * 1024;
+export const maxYamlLength = 16 * 1024;
 const maxAliases = 100;
 
 /**
@@ -13,7 +13,7 @@ const start = /^(?:[^\S\n]*(?:---[^\S\n]*)?(?:#[^\n]*)?\n)*[^\S\n]*(?:- |[\w."'/
 
 /** Returns the YAML document as JSON, or `undefined` if `text` is too long, is invalid YAML or is a plain scalar. */
 export function yamlAsJson(text: string): string | undefined {
-  if (text.length > maxText || !start.test(text)) return undefined;
+  if (text.length > maxYamlLength || !start.test(text)) return undefined;
   try {
     const document = parseDocument(text, { intAsBigInt: true, logLevel: "silent", prettyErrors: false });
     if (document.errors.length > 0) return undefined;

@@ -1,6 +1,7 @@
 // The page table. To add a page, create its directory in pages/ and add an entry here.
 import type { ComponentType } from "preact";
 import { texts } from "../lib/language.ts";
+import { ConfigsPage } from "../pages/configs/configs-page.tsx";
 import { CoordinationPage } from "../pages/coordination/coordination-page.tsx";
 import { KeysPage } from "../pages/keys/keys-page.tsx";
 import { LeasesPage } from "../pages/leases/leases-page.tsx";
@@ -23,17 +24,27 @@ const text = texts({
   en: {
     overview: "Overview",
     services: "Services",
+    configs: "Configuration",
     coordination: "Coordination",
     leases: "Leases",
     keys: "Keys",
     rbac: "Access control",
   },
-  zh: { overview: "概览", services: "服务", coordination: "协调", leases: "租约", keys: "键", rbac: "访问控制" },
+  zh: {
+    overview: "概览",
+    services: "服务",
+    configs: "配置",
+    coordination: "协调",
+    leases: "租约",
+    keys: "键",
+    rbac: "访问控制",
+  },
 });
 
 export const pages: readonly PageEntry[] = [
   { path: "overview", title: () => text().overview, page: OverviewPage },
   { path: "services", title: () => text().services, page: ServicesPage },
+  { path: "configs", title: () => text().configs, page: ConfigsPage },
   { path: "coordination", title: () => text().coordination, page: CoordinationPage },
   { path: "leases", title: () => text().leases, page: LeasesPage },
   { path: "keys", title: () => text().keys, page: KeysPage },

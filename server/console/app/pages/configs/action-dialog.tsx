@@ -1,0 +1,110 @@
+// Confirmation dialog for promoting a canary, withdrawing a rollout and restoring an earlier release.
+import type { JSX, TargetedSubmitEvent } from "preact";
+import { useState } from "preact/hooks";
+import type { PromoteRequest, RollbackRequest } from "../../../shared/configs.ts";
+import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
+import { Dialog } from "../../ui/dialog.tsx";
+import { Field } from "../../ui/field.tsx";
+import { ErrorNotice } from "../../ui/notice.tsx";
+import { toast } from "../../ui/toasts.tsx";
+import { VersionDiff } from "./parts.tsx";
+
+const text = texts({
+  en: {
+    promote: {
+      title: (version: number) => `Promote version ${version}`,
+      effect: "All instances receive these changes.",
+      confirm: "Promote",
+      done: "Promoted",
+    },
+    withdraw: {
+      title: (version: number) => `Roll back version ${version}`,
+      effect: "The instances that received this version return to the previous values.",
+      confirm: "Roll back",
+      done: "Rolled back",
+    },
+    restore: {
+      title: (version: number) => `Restore version ${version}`,
+      effect: "All instances receive these changes, as a new version.",
+      confirm: "Restore",
+      done: "Restored",
+    },
+    reason: "Reason",
+    cancel: "Cancel",
+  },
+  zh: {
+    promote: {
+      title: (version) => `全量发布版本 ${version}`,
+      effect: "所有实例都会收到这些变更。",
+      confirm: "全量发布",
+      done: "已全量发布",
+    },
+    withdraw: {
+      title: (version) => `回滚版本 ${version}`,
+      effect: "已收到此版本的实例会恢复为之前的值。",
+      confirm: "回滚",
+      done: "已回滚",
+    },
+    restore: {
+      title: (version) => `恢复版本 ${version}`,
+      effect: "这些变更会作为新版本发布给所有实例。",
+      confirm: "恢复",
+      done: "已恢复",
+    },
+    reason: "原因",
+    cancel: "取消",
+  },
+});
+
+export interface Action {
+  readonly kind: "promote" | "withdraw" | "restore";
+  readonly version: number;
+  /** The stable version when the user chose the action. */
+  readonly stableVersion: number;
+}
+
+export interface ActionDialogProps {
+  readonly name: string;
+  readonly action: Action;
+  onClose(): void;
+}
+
+export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.Element {
+  const { kind, version, stableVersion } = action;
+  const [message, setMessage] = useState("");
+  const { isBusy, error, send } = useMutation();
+  const t = text();
+  const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
+    event.preventDefault();
+    const target = kind === "restore" ? { to: version } : { version };
+    const isDone = await (kind === "promote"
+      ? send("/configs/promote", { name, version } satisfies PromoteRequest)
+      : send("/configs/rollback", { name, message, baseVersion: stableVersion, target } satisfies RollbackRequest));
+    if (!isDone) return;
+    toast(t[kind].done);
+    onClose();
+  };
+  return (
+    <Dialog title={t[kind].title(version)} onClose={onClose} isWide={kind !== "withdraw"}>
+      <form class="stack" onSubmit={(event) => void submit(event)}>
+        <p>{t[kind].effect}</p>
+        {kind !== "withdraw" && <VersionDiff name={name} from={stableVersion} to={version} />}
+        {kind !== "promote" && (
+          <Field label={t.reason}>
+            <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />
+          </Field>
+        )}
+        <ErrorNotice error={error} loadedAtMs={0} />
+        <div class="actions">
+          <button type="submit" class={kind === "promote" ? "primary" : "danger"} disabled={isBusy}>
+            {t[kind].confirm}
+          </button>
+          <button type="button" onClick={onClose}>
+            {t.cancel}
+          </button>
+        </div>
+      </form>
+    </Dialog>
+  );
+}

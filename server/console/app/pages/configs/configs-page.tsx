@@ -1,0 +1,146 @@
+// Lists the configurations that have releases, or shows the one that the URL names.
+import type { JSX, TargetedSubmitEvent } from "preact";
+import { useState } from "preact/hooks";
+import type { ConfigList, ConfigRow } from "../../../shared/configs.ts";
+import { session } from "../../lib/api.ts";
+import { texts } from "../../lib/language.ts";
+import { useLoaded } from "../../lib/load.ts";
+import { Link, navigate, pathTo } from "../../lib/router.tsx";
+import { DataTable } from "../../ui/data-table.tsx";
+import { EmptyState } from "../../ui/empty-state.tsx";
+import { Progress } from "../../ui/notice.tsx";
+import { Badge, Page } from "../../ui/page.tsx";
+import { SearchField } from "../../ui/search-field.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { ConfigPage } from "./config-page.tsx";
+import { Age } from "./parts.tsx";
+import { PublishDialog } from "./publish-dialog.tsx";
+
+const text = texts({
+  en: {
+    title: "Configuration",
+    prefix: "Name prefix",
+    search: "Search",
+    create: "New configuration",
+    caption: "Configurations",
+    name: "Name",
+    stable: "Stable version",
+    canary: "Canary",
+    version: (version: number) => `Version ${version}`,
+    published: "Last published",
+    author: "Author",
+    none: "No configurations",
+    noneHint: "Configurations appear here after their first release. To publish one, run:",
+    noMatch: "No matches",
+    truncated: "The list is truncated. Search to narrow it.",
+    partial: "Only configurations that you have permission to read are shown.",
+  },
+  zh: {
+    title: "配置",
+    prefix: "名称前缀",
+    search: "搜索",
+    create: "新建配置",
+    caption: "配置列表",
+    name: "名称",
+    stable: "稳定版本",
+    canary: "灰度",
+    version: (version) => `版本 ${version}`,
+    published: "最近发布",
+    author: "发布者",
+    none: "暂无配置",
+    noneHint: "配置在首次发布后会显示在这里。运行以下命令可发布配置：",
+    noMatch: "没有匹配项",
+    truncated: "列表已截断。请通过搜索缩小范围。",
+    partial: "仅显示您有权读取的配置。",
+  },
+});
+
+const maxRows = 300;
+
+/** `rest` is the configuration's name, split at slashes. */
+export function ConfigsPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
+  const name = rest.join("/");
+  return name === "" ? <Overview /> : <ConfigPage key={name} name={name} />;
+}
+
+function Overview(): JSX.Element {
+  // Listing scans all keys under the prefix, so the list is neither polled nor reloaded on each keystroke.
+  const [prefix, setPrefix] = useState("");
+  const { value, error, reload } = useLoaded<ConfigList>(`/configs?prefix=${encodeURIComponent(prefix)}`);
+  const [search, setSearch] = useState("");
+  const [isCreating, setCreating] = useState(false);
+  const rows = value?.configs ?? [];
+  const submit = (event: TargetedSubmitEvent<HTMLFormElement>): void => {
+    event.preventDefault();
+    setPrefix(search);
+    reload();
+  };
+  const t = text();
+  const actions = (
+    <>
+      <form class="actions" onSubmit={submit}>
+        <SearchField label={t.prefix} value={search} onSearch={setSearch} />
+        <button type="submit">{t.search}</button>
+      </form>
+      {session.value?.canWrite && (
+        <button type="button" class="primary" onClick={() => setCreating(true)}>
+          {t.create}
+        </button>
+      )}
+    </>
+  );
+  return (
+    <Page title={t.title} actions={actions}>
+      {(value === undefined || error !== undefined) && <Progress error={error} loadedAtMs={0} />}
+      {value?.configs.length === 0 && prefix === "" ? (
+        <EmptyState title={t.none} hint={t.noneHint} command="quorate config publish releases/shop shop.yaml" />
+      ) : (
+        value !== undefined &&
+        (rows.length === 0 ? <EmptyState title={t.noMatch} /> : <ConfigTable rows={rows.slice(0, maxRows)} />)
+      )}
+      {rows.length > maxRows && <small>{t.truncated}</small>}
+      {value?.isPartial && <small>{t.partial}</small>}
+      {isCreating && (
+        <PublishDialog
+          baseVersion={0}
+          onClose={() => setCreating(false)}
+          onPublished={(name) => navigate(pathTo("configs", name))}
+        />
+      )}
+    </Page>
+  );
+}
+
+function ConfigTable({ rows }: { readonly rows: readonly ConfigRow[] }): JSX.Element {
+  const t = text();
+  return (
+    <div class="card">
+      <DataTable
+        caption={t.caption}
+        rows={rows}
+        keyOf={({ name }) => name}
+        columns={[
+          {
+            title: t.name,
+            cell: ({ name }) => (
+              <Link to={pathTo("configs", name)}>
+                <TruncatedText>{name}</TruncatedText>
+              </Link>
+            ),
+          },
+          { title: t.stable, cell: ({ stable }) => stable?.version ?? "—" },
+          {
+            title: t.canary,
+            cell: ({ canary }) => (canary ? <Badge level="warning">{t.version(canary.version)}</Badge> : "—"),
+          },
+          { title: t.published, isMinor: true, cell: (row) => <Age time={(row.canary ?? row.stable)?.time ?? ""} /> },
+          {
+            title: t.author,
+            isMinor: true,
+            cell: (row) => <TruncatedText>{(row.canary ?? row.stable)?.author ?? ""}</TruncatedText>,
+          },
+        ]}
+      />
+    </div>
+  );
+}

@@ -1,0 +1,105 @@
+// Components and URLs that the configuration pages share.
+import type { JSX } from "preact";
+import type { ConfigDiff, ReleaseValues } from "../../../shared/configs.ts";
+import { texts } from "../../lib/language.ts";
+import { type Loaded, useLoaded } from "../../lib/load.ts";
+import { count } from "../../lib/number.ts";
+import { duration, moment, now } from "../../lib/time.ts";
+import { DataTable } from "../../ui/data-table.tsx";
+import { Notice, Progress } from "../../ui/notice.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
+
+const text = texts({
+  en: {
+    ago: (age: string) => `${age} ago`,
+    same: "No differences.",
+    changes: "Changes",
+    path: "Path",
+    before: "Before",
+    after: "After",
+    more: (n: string) => `${n} more changes are not shown.`,
+    rejected: "These values would be rejected:",
+  },
+  zh: {
+    ago: (age) => `${age}前`,
+    same: "没有差异。",
+    changes: "变更",
+    path: "路径",
+    before: "变更前",
+    after: "变更后",
+    more: (n) => `另有 ${n} 项变更未显示。`,
+    rejected: "这些值会被拒绝：",
+  },
+});
+
+const maxRows = 300;
+const maxValueLength = 2_000;
+
+export const configApi = (route: string, query: { readonly [name: string]: string | number }): string =>
+  `/configs/${route}?${new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)]))}`;
+
+/** Loads the values of a release. Version 0 means no release, and loads nothing. */
+export const useValues = (name: string, version: number): Loaded<ReleaseValues> =>
+  useLoaded(version === 0 ? undefined : configApi("values", { name, version }));
+
+/** Shows the age of an ISO 8601 time. Another client wrote it, so it may be malformed. */
+export function Age({ time }: { readonly time: string }): JSX.Element {
+  const atMs = Date.parse(time);
+  if (Number.isNaN(atMs)) return <>—</>;
+  return (
+    <time dateTime={time} title={moment(atMs)}>
+      {text().ago(duration(Math.max(0, now.value - atMs)))}
+    </time>
+  );
+}
+
+export function VersionDiff(query: { readonly name: string; readonly from: number; readonly to: number }): JSX.Element {
+  const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query));
+  return value === undefined ? <Progress error={error} loadedAtMs={0} /> : <Differences diff={value} />;
+}
+
+export function Differences({ diff: { differences } }: { readonly diff: ConfigDiff }): JSX.Element {
+  const t = text();
+  if (differences.length === 0) return <p class="quiet">{t.same}</p>;
+  return (
+    <>
+      <DataTable
+        caption={t.changes}
+        rows={differences.slice(0, maxRows)}
+        keyOf={({ path }) => path}
+        columns={[
+          { title: t.path, cell: ({ path }) => <TruncatedText>{path}</TruncatedText> },
+          { title: t.before, cell: ({ before }) => <Value value={before} level="problem" /> },
+          { title: t.after, cell: ({ after }) => <Value value={after} level="good" /> },
+        ]}
+      />
+      {differences.length > maxRows && <small>{t.more(count(differences.length - maxRows))}</small>}
+    </>
+  );
+}
+
+function Value({ value, level }: { readonly value: unknown; readonly level: "problem" | "good" }): JSX.Element {
+  if (value === undefined) return <>—</>;
+  const json = JSON.stringify(value);
+  return (
+    <code class={`changed ${level}`}>{json.length > maxValueLength ? `${json.slice(0, maxValueLength)}…` : json}</code>
+  );
+}
+
+export function Issues({ diff: { issues } }: { readonly diff: ConfigDiff }): JSX.Element | null {
+  if (issues.length === 0) return null;
+  return (
+    <Notice level="problem">
+      {text().rejected}
+      <ul>
+        {issues.slice(0, maxRows).map(({ path, message, source }, index) => (
+          <li key={index}>
+            {path !== "" && <code>{path}: </code>}
+            {message}
+            {source !== undefined && ` (${source})`}
+          </li>
+        ))}
+      </ul>
+    </Notice>
+  );
+}

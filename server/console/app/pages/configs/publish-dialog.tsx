@@ -1,0 +1,198 @@
+// Publishes a release in two steps: edit the values, then review the changes and choose who receives them.
+import type { JSX, TargetedSubmitEvent } from "preact";
+import { useState } from "preact/hooks";
+import type { CanaryRequest, ConfigDiff, PreviewRequest, PublishRequest } from "../../../shared/configs.ts";
+import { post, type RequestError, toRequestError } from "../../lib/api.ts";
+import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
+import { Choice } from "../../ui/choice.tsx";
+import { Dialog } from "../../ui/dialog.tsx";
+import { Field } from "../../ui/field.tsx";
+import { ErrorNotice, Progress } from "../../ui/notice.tsx";
+import { toast } from "../../ui/toasts.tsx";
+import { Differences, Issues, useValues } from "./parts.tsx";
+
+const text = texts({
+  en: {
+    title: "Publish a release",
+    name: "Name",
+    values: "Values",
+    valuesHint: "JSON or YAML. *** keeps a stored secret. To add or change a secret, run quorate config publish.",
+    review: "Review changes",
+    message: "Message",
+    audience: "Release to",
+    audiences: { all: "All instances", percent: "Canary by percentage", instances: "By instance", labels: "By label" },
+    selectors: {
+      percent: "Percentage of instances",
+      instances: "Instance IDs, separated by commas",
+      labels: "Labels as name=value, separated by commas",
+    },
+    publish: "Publish",
+    back: "Back",
+    done: "Published",
+  },
+  zh: {
+    title: "发布新版本",
+    name: "名称",
+    values: "值",
+    valuesHint: "JSON 或 YAML。*** 表示保留已存储的机密。如需新增或修改机密，请运行 quorate config publish。",
+    review: "查看变更",
+    message: "说明",
+    audience: "发布范围",
+    audiences: { all: "所有实例", percent: "按比例灰度", instances: "按实例", labels: "按标签" },
+    selectors: { percent: "实例百分比", instances: "实例 ID，以逗号分隔", labels: "标签（name=value），以逗号分隔" },
+    publish: "发布",
+    back: "返回",
+    done: "已发布",
+  },
+});
+
+const audiences = ["all", "percent", "instances", "labels"] as const;
+type Audience = (typeof audiences)[number];
+
+const selectorPatterns = {
+  percent: "\\d+(\\.\\d+)?",
+  instances: ".*[^,\\s].*",
+  labels: "[^=,]+=[^,]*(,[^=,]+=[^,]*)*",
+};
+
+function toCanary(audience: Audience, selector: string): CanaryRequest | undefined {
+  if (audience === "all") return undefined;
+  if (audience === "percent") return { percent: Number(selector) };
+  const parts = selector.split(",").flatMap((part) => part.trim() || []);
+  if (audience === "instances") return { instances: parts };
+  return { labels: Object.fromEntries(parts.map((part) => part.split(/\s*=\s*(.*)/, 2))) };
+}
+
+export interface PublishDialogProps {
+  /** If omitted, the user enters the name of a new configuration. */
+  readonly name?: string;
+  /** The stable version to edit; 0 if there is none. */
+  readonly baseVersion: number;
+  onClose(): void;
+  onPublished(name: string): void;
+}
+
+export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublished }: PublishDialogProps): JSX.Element {
+  const [name, setName] = useState(fixedName ?? "");
+  const base = useValues(name, baseVersion);
+  const [edited, setEdited] = useState<string>();
+  const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: ConfigDiff }>();
+  const [error, setError] = useState<RequestError>();
+  const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
+  const t = text();
+  const review = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
+    event.preventDefault();
+    setError(undefined);
+    const request: PreviewRequest = { name, text: values ?? "", baseVersion };
+    try {
+      setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request) });
+    } catch (reason) {
+      setError(toRequestError(reason));
+    }
+  };
+  return (
+    <Dialog title={t.title} onClose={onClose} isWide>
+      {values === undefined ? (
+        <Progress error={base.error} loadedAtMs={0} />
+      ) : reviewed !== undefined ? (
+        <Review {...reviewed} onBack={() => setReviewed(undefined)} onPublished={onPublished} />
+      ) : (
+        <form class="stack" onSubmit={(event) => void review(event)}>
+          {fixedName === undefined && (
+            <Field label={t.name}>
+              <input
+                required
+                placeholder="releases/shop"
+                spellcheck={false}
+                value={name}
+                onInput={({ currentTarget }) => setName(currentTarget.value)}
+              />
+            </Field>
+          )}
+          <Field label={t.values} hint={t.valuesHint}>
+            <textarea
+              required
+              class="value-field"
+              spellcheck={false}
+              value={values}
+              onInput={({ currentTarget }) => setEdited(currentTarget.value)}
+            />
+          </Field>
+          <ErrorNotice error={error} loadedAtMs={0} />
+          <div class="actions">
+            <button type="submit" class="primary">
+              {t.review}
+            </button>
+          </div>
+        </form>
+      )}
+    </Dialog>
+  );
+}
+
+interface ReviewProps {
+  readonly request: PreviewRequest;
+  readonly diff: ConfigDiff;
+  onBack(): void;
+  onPublished(name: string): void;
+}
+
+function Review({ request, diff, onBack, onPublished }: ReviewProps): JSX.Element {
+  const [message, setMessage] = useState("");
+  const [audience, setAudience] = useState<Audience>("all");
+  const [selector, setSelector] = useState("");
+  const { isBusy, error, send } = useMutation();
+  const canPublish = diff.issues.length === 0 && diff.differences.length > 0;
+  const t = text();
+  const publish = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
+    event.preventDefault();
+    const body: PublishRequest = { ...request, message, canary: toCanary(audience, selector) };
+    if (!(await send("/configs/publish", body))) return;
+    toast(t.done);
+    onPublished(request.name);
+  };
+  const selectAudience = (next: Audience): void => {
+    setAudience(next);
+    setSelector(next === "percent" ? "10" : "");
+  };
+  return (
+    <form class="stack" onSubmit={(event) => void publish(event)}>
+      <Issues diff={diff} />
+      <Differences diff={diff} />
+      {canPublish && (
+        <>
+          <Field label={t.message}>
+            <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />
+          </Field>
+          <Choice
+            label={t.audience}
+            options={audiences.map((value) => ({ value, title: t.audiences[value] }))}
+            value={audience}
+            onChange={selectAudience}
+          />
+          {audience !== "all" && (
+            <Field label={t.selectors[audience]}>
+              <input
+                required
+                pattern={selectorPatterns[audience]}
+                spellcheck={false}
+                value={selector}
+                onInput={({ currentTarget }) => setSelector(currentTarget.value)}
+              />
+            </Field>
+          )}
+        </>
+      )}
+      <ErrorNotice error={error} loadedAtMs={0} />
+      <div class="actions">
+        <button type="submit" class="primary" disabled={isBusy || !canPublish}>
+          {t.publish}
+        </button>
+        <button type="button" onClick={onBack}>
+          {t.back}
+        </button>
+      </div>
+    </form>
+  );
+}
