@@ -177,6 +177,7 @@ const rules: readonly Rule[] = [
       "sdk/",
       "recipes/",
       "package:yargs",
+      "package:mustache",
       "package:yaml",
       "package:string-width",
       "package:@inquirer/password",

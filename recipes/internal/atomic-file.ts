@@ -2,16 +2,30 @@
 // their owner because they may contain secrets.
 import { randomUUID } from "node:crypto";
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
-import { dirname } from "node:path";
+import { basename, dirname, join } from "node:path";
+
+interface FileAttributes {
+  /** Applied regardless of the umask. Default: the file is readable only by its owner. */
+  readonly mode?: number;
+  /** Applied if this process is permitted to change the owner. */
+  readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
+}
 
 /** Atomically replaces a file, creating missing parent directories. */
-export async function writeFileAtomic(path: string, text: string): Promise<void> {
+export async function writeFileAtomic(path: string, text: string, { mode, owner }: FileAttributes = {}): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
-  const scratch = `${path}.${randomUUID()}`;
+  // A hidden name keeps the partial file out of patterns such as `conf.d/*`.
+  const scratch = join(dirname(path), `.${basename(path)}.${randomUUID()}`);
   try {
     const handle = await open(scratch, "wx", 0o600);
     try {
       await handle.writeFile(text);
+      if (owner !== undefined) {
+        await handle.chown(owner.uid, owner.gid).catch((error: NodeJS.ErrnoException) => {
+          if (error.code !== "EPERM") throw error;
+        });
+      }
+      if (mode !== undefined) await handle.chmod(mode);
       await handle.sync();
     } finally {
       await handle.close();

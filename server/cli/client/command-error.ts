@@ -2,7 +2,7 @@
 
 /**
  * etcdctl's exit statuses. `unsupported`: invalid flag value or output format. `interrupted`: the server canceled a
- * watch.
+ * watch. Statuses 7 to 9 belong to `config`, which etcdctl does not have.
  */
 export const exitStatus = {
   error: 1,
@@ -11,6 +11,9 @@ export const exitStatus = {
   unsupported: 4,
   interrupted: 5,
   io: 6,
+  conflict: 7,
+  rolledBack: 8,
+  unfinished: 9,
   badArguments: 128,
 } as const;
 

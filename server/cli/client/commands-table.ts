@@ -29,6 +29,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["doctor", () => import("../commands/doctor.ts")],
   ["explain", () => import("../commands/explain.ts")],
   ["service", () => import("../commands/service.ts")],
+  ["config", () => import("../commands/config.ts")],
   ["console", () => import("../commands/console.ts")],
   ["discovery", () => import("../commands/discovery.ts")],
   ["gateway", () => import("../commands/gateway.ts")],

@@ -12,7 +12,7 @@ import { aborted, onStop } from "../client/until-signal.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
-import { probeFlags, readCheck } from "../service/checks.ts";
+import { checkFlags, readCheck } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
 import { startProgram } from "../service/program.ts";
 import { SignalForwarder } from "../service/signals.ts";
@@ -20,8 +20,7 @@ import { SignalForwarder } from "../service/signals.ts";
 const registerFlags = [
   ...instanceFlags,
   flag.integer("ttl", "Lease TTL in seconds; the instance expires if keepalives stop for this long", "15"),
-  ...probeFlags,
-  flag.string("check-command", "Health check: shell command that must exit with status 0"),
+  ...checkFlags,
 ];
 
 const list: Command = {

@@ -68,7 +68,7 @@ export const tableViews: Views = {
     drawTable(["Hash", "Hash Revision", "Compact Revision"], [[hash, revision, compactRevision].map(String)]),
 };
 
-function drawTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
+export function drawTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = headings.map((heading, column) =>
     Math.max(...[heading, ...rows.map((row) => row[column]!)].map((cell) => stringWidth(cell))),
   );

@@ -15,6 +15,12 @@ export const probeFlags = [
   flag.duration("check-timeout", "Timeout of each health check", "2s"),
 ];
 
+/** The flags that {@link readCheck} reads. */
+export const checkFlags = [
+  ...probeFlags,
+  flag.string("check-command", "Health check: shell command that must exit with status 0"),
+];
+
 const probeTypes = ["http", "tcp", "grpc"] as const;
 
 const timingOf = (flags: FlagValues) => ({

@@ -6,7 +6,7 @@ import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { maxYamlLength } from "../keys/yaml-value.ts";
 import { isDenied } from "../live/denied.ts";
-import { readablePrefixes } from "../rbac/readable-prefixes.ts";
+import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { ConfigDetail, ConfigDiff, ConfigList, ReleaseValues } from "../shared/configs.ts";
 
 const timeout = "10s";

@@ -1,0 +1,89 @@
+// Arguments, flags and errors that the `config` commands share.
+import { readFile } from "node:fs/promises";
+import { ConfigError, RecipeError } from "../../../recipes/index.ts";
+import { ClientError, InvalidArgumentError } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { escapeControls, isJsonOutput } from "./output.ts";
+
+export const keysVariable = "QUORATE_CONFIG_KEYS";
+
+/** There is no flag for the keys themselves, because other users can read a command line. */
+export const keysFlag = flag.string(
+  "keys-file",
+  `File with the encryption keys, one per line, newest first; overrides ${keysVariable}`,
+);
+
+export async function readKeys({ flags, io }: CommandContext): Promise<readonly string[] | undefined> {
+  const path = flags.string("keys-file");
+  const text = path === "" ? (io.environment[keysVariable] ?? "") : await readTextFile(path);
+  const keys = text.split(/[\s,]+/).filter((key) => key !== "");
+  if (keys.length === 0 && path !== "") throw badArguments(`invalid --keys-file: ${path} is empty`);
+  return keys.length === 0 ? undefined : keys;
+}
+
+export async function readTextFile(path: string): Promise<string> {
+  try {
+    return await readFile(path, "utf8");
+  } catch (error) {
+    throw badArguments(`failed to read ${path}: ${(error as Error).message}`);
+  }
+}
+
+/** Returns an integer flag, or `undefined` if it is not set. */
+export function readCount({ flags }: CommandContext, name: string): number | undefined {
+  if (!flags.isSet(name)) return undefined;
+  const value = Number(flags.integer(name));
+  if (value < 0 || !Number.isSafeInteger(value)) {
+    throw badArguments(`invalid --${name}: expected a non-negative integer, got ${flags.string(name)}`);
+  }
+  return value;
+}
+
+/** Parses a list flag of `name=value` pairs. */
+export function readLabels({ flags }: CommandContext, name: string): Record<string, string> {
+  const pairs = flags.list(name).map((pair) => {
+    const at = pair.indexOf("=");
+    if (at < 1) throw badArguments(`invalid --${name}: expected name=value, such as zone=eu-1, got ${pair}`);
+    return [pair.slice(0, at), pair.slice(at + 1)];
+  });
+  return Object.fromEntries(pairs);
+}
+
+export interface ConfigCommand extends Omit<Command, "run"> {
+  /** Maximum number of arguments, including the name. Default: 1. */
+  readonly maxArguments?: number;
+  run(context: CommandContext, name: string): Promise<void>;
+}
+
+/** Declares a command whose first argument is the name of a configuration. */
+export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigCommand): Command => ({
+  ...description,
+  async run(context) {
+    const [name] = context.args;
+    if (!name) throw badArguments(`${description.name} requires a name: run quorate config list to see all names`);
+    context.expectAtMost(maxArguments, `${description.name} takes ${description.usage}`);
+    // Reject an unsupported format before anything is changed.
+    isJsonOutput(context);
+    await run(context, name).catch((error: unknown) => {
+      throw toCommandError(error);
+    });
+  },
+});
+
+/** Maps an error of the recipes to an exit status. */
+export function toCommandError(error: unknown): unknown {
+  if (error instanceof InvalidArgumentError) return badArguments(error.message);
+  // Unlike the server's message, which other commands print, the SDK's names the key ranges.
+  if (error instanceof ClientError && error.code === "PERMISSION_DENIED") return new CommandError(error.message);
+  if (!(error instanceof RecipeError)) return error;
+  return new CommandError(escapeControls(error.message), statusOf(error), { cause: error });
+}
+
+function statusOf(error: RecipeError): number {
+  if (error instanceof ConfigError) return error.code === "CONFIG_INVALID" ? exitStatus.invalidInput : exitStatus.error;
+  if (error.code === "CONFLICT") return exitStatus.conflict;
+  return error.code === "WAIT_TIMEOUT" || error.code === "UNCONFIRMED" ? exitStatus.unfinished : exitStatus.error;
+}

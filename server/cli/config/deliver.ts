@@ -1,0 +1,245 @@
+// `config render|exec`: delivers a configuration to a program that does not use the SDK, as a file or as variables.
+import {
+  type Config,
+  type ConfigSource,
+  type ConfigTree,
+  cluster,
+  type HealthCheck,
+  loadConfig,
+  releases,
+} from "../../../recipes/index.ts";
+import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { aborted, onStop } from "../client/until-signal.ts";
+import { checkFlags, readCheck } from "../service/checks.ts";
+import { SignalForwarder } from "../service/signals.ts";
+import { configCommand, keysFlag, keysVariable, readKeys, readLabels, readTextFile } from "./arguments.ts";
+import { toVariables } from "./environment.ts";
+import { escapeControls } from "./output.ts";
+import { updateFile } from "./rendered-file.ts";
+import { Supervisor } from "./supervisor.ts";
+import { parseTemplate } from "./template.ts";
+
+const sourceFlag = flag.string(
+  "source",
+  "What <name> is: release (published by config publish), prefix (one key per value) or key (one document)",
+  "release",
+);
+
+const instanceFlags = [
+  flag.string("instance", "Instance ID in config status and --canary-instances; by default host-pid"),
+  flag.list("labels", "Labels for --canary-labels, as name=value"),
+  ...checkFlags,
+];
+
+interface Delivery {
+  /** The flag that makes the command apply later changes. Only then does it take part in rollouts. */
+  readonly watchFlag: "watch" | "restart";
+  readonly check: HealthCheck | undefined;
+  readonly cacheFile?: string;
+  readonly signal: AbortSignal;
+  /** Puts the values into effect, or throws to reject them. The error's message must not contain values. */
+  apply(values: ConfigTree): Promise<void>;
+}
+
+/** Validates the source flags, and returns a function that creates the source. */
+async function readSource(
+  context: CommandContext,
+  name: string,
+  { watchFlag, check }: Delivery,
+): Promise<(client: Client) => ConfigSource> {
+  const { flags } = context;
+  const [kind, report] = [flags.string("source"), flags.boolean(watchFlag)];
+  if (!["release", "prefix", "key"].includes(kind)) {
+    throw badArguments(`invalid --source: expected release, prefix or key, got ${kind}`);
+  }
+  const unused = instanceFlags.find((candidate) => flags.isSet(candidate.name));
+  if (unused !== undefined && !(report && kind === "release")) {
+    throw badArguments(`--${unused.name} requires --${watchFlag} and --source release`);
+  }
+  if (kind !== "release") return (client) => cluster(client, kind === "key" ? { key: name } : { prefix: name });
+  const instance = flags.string("instance") || undefined;
+  const options = { report, instance, check, labels: readLabels(context, "labels"), keys: await readKeys(context) };
+  return (client) => releases(client, name, options);
+}
+
+/** Applies the current values and then each change, until the result is closed. */
+async function subscribe(
+  context: CommandContext,
+  name: string,
+  delivery: Delivery,
+): Promise<{ readonly config: Config<unknown>; readonly client: Client }> {
+  const { watchFlag, cacheFile = "", signal } = delivery;
+  const createSource = await readSource(context, name, delivery);
+  // A long-running command outlasts an outage. Any other one fails fast, unless it has a cache.
+  const isLongRunning = context.flags.boolean(watchFlag);
+  const client = await context.connect(await context.endpoints(), { lazy: isLongRunning || cacheFile !== "" });
+  const warn = (_: object, message: string): void => context.warn(escapeControls(message));
+  const logger: Logger = { debug() {}, info() {}, warn, error: warn };
+  let failure: unknown;
+  const config = await loadConfig({
+    schema: nonEmpty,
+    sources: [createSource(client)],
+    apply: (values) =>
+      delivery.apply(values as ConfigTree).catch((error: unknown) => {
+        failure = error;
+        throw error;
+      }),
+    logger,
+    signal,
+    ...(cacheFile === "" ? {} : { lastGood: cacheFile }),
+    ...(isLongRunning ? {} : context.callOptions),
+  }).catch((error: unknown) => {
+    // Keep the exit status of a failure that is not caused by the values.
+    throw failure instanceof CommandError ? failure : error;
+  });
+  config.on("warning", (error) => warn({}, error instanceof Error ? error.message : String(error)));
+  return { config, client };
+}
+
+/** Rejects an empty source, so that a mistyped name or a deleted prefix does not produce an empty configuration. */
+const nonEmpty: StandardSchema = {
+  "~standard": {
+    version: 1,
+    vendor: "quorate",
+    validate: (value) =>
+      Object.keys(value as ConfigTree).length > 0
+        ? { value }
+        : { issues: [{ message: "the configuration has no values; check the name and --source" }] },
+  },
+};
+
+const render = configCommand({
+  name: "config render",
+  usage: "<name>",
+  summary: "Renders a template to a file, and runs a reload command if the file changed",
+  details:
+    "The template is Mustache without HTML escaping, and a missing value is an error. The file is replaced " +
+    "atomically, and restored if the reload command fails. With --watch, the command reports each release as applied " +
+    "or rejected, and can be a canary.\n\nExample: quorate config render releases/proxy --template haproxy.cfg.mustache " +
+    "--output /etc/haproxy/haproxy.cfg --reload-command 'systemctl reload haproxy' --watch",
+  flags: [
+    flag.string("template", "Mustache template file"),
+    flag.string("output", "File to write", "", "o"),
+    flag.string("mode", "File mode, in octal", "0600"),
+    flag.string("reload-command", "Shell command to run after the file has changed; a failure rejects the values"),
+    flag.duration("reload-timeout", "Timeout of the reload command", "30s"),
+    flag.boolean("watch", "Keep running, and render every change"),
+    sourceFlag,
+    keysFlag,
+    ...instanceFlags,
+  ],
+  async run(context, name) {
+    const { flags } = context;
+    const [templatePath, path, mode] = [flags.string("template"), flags.string("output"), flags.string("mode")];
+    if (templatePath === "" || path === "") throw badArguments("config render requires --template and --output");
+    if (!/^0?[0-7]{3}$/.test(mode)) throw badArguments(`invalid --mode: expected octal, such as 0640, got ${mode}`);
+    const templateText = await readTextFile(templatePath);
+    const template = orInvalid(`parse ${templatePath}`, () => parseTemplate(templateText));
+    const file = {
+      path,
+      mode: Number.parseInt(mode, 8),
+      reloadCommand: flags.string("reload-command"),
+      reloadTimeoutMs: flags.durationMs("reload-timeout"),
+      warn: (message: string) => context.warn(message),
+    };
+    using stop = onStop();
+    const apply = async (values: ConfigTree): Promise<void> => {
+      const text = orInvalid(`render ${templatePath}`, () => template(values));
+      context.warn((await updateFile(text, file)) ? `updated ${path}` : `${path} is up to date`);
+    };
+    const delivery = { watchFlag: "watch", check: readCheck(flags), signal: stop.signal, apply } as const;
+    const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
+      if (!stop.signal.aborted) throw error;
+      throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
+    });
+    if (flags.boolean("watch")) {
+      context.warn(`watching ${name}`);
+      await aborted(stop.signal);
+    }
+    await config.close();
+  },
+});
+
+function orInvalid<T>(action: string, work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw new CommandError(`failed to ${action}: ${(error as Error).message}`, exitStatus.invalidInput);
+  }
+}
+
+const exec = configCommand({
+  name: "config exec",
+  usage: "<name> -- <program> [args...]",
+  summary: "Runs a program with the configuration in its environment",
+  details:
+    "The value at http.timeoutMs becomes APP_HTTP__TIMEOUT_MS. Forwards signals, and exits with the status of the " +
+    "program. With --restart, the command reports each release as applied or rejected, and can be a canary.\n\n" +
+    "Example: quorate config exec releases/billing --restart -- python app.py",
+  maxArguments: Number.POSITIVE_INFINITY,
+  flags: [
+    flag.string(
+      "env-prefix",
+      "Prefix of the variables; if empty, a publisher can set any variable, such as PATH",
+      "APP_",
+    ),
+    flag.boolean("restart", "Restart the program when its variables change"),
+    flag.duration(
+      "start-period",
+      "A restarted program that exits within this time rejects the values; failed health checks are ignored during it",
+      "5s",
+    ),
+    flag.duration("stop-timeout", "Time between SIGTERM and SIGKILL in a restart", "30s"),
+    flag.string("cache-file", "File that keeps the last values, to start from while the cluster is unavailable"),
+    sourceFlag,
+    keysFlag,
+    ...instanceFlags,
+  ],
+  async run(context, name) {
+    const { args, dashAt, flags, io } = context;
+    if (dashAt !== 1 || args.length < 2) {
+      throw badArguments("config exec requires a name and a program after --: run quorate config exec NAME -- PROGRAM");
+    }
+    const prefix = flags.string("env-prefix");
+    if (!/^\w*$/.test(prefix)) throw badArguments(`invalid --env-prefix: expected letters, digits or _, got ${prefix}`);
+    // The program gets the secrets of this configuration, but not the keys, which may decrypt others too.
+    const { [keysVariable]: _keys, ...inherited } = io.environment;
+    const supervisor = new Supervisor({
+      command: args.slice(1),
+      startPeriodMs: flags.durationMs("start-period"),
+      stopTimeoutMs: flags.durationMs("stop-timeout"),
+      warn: (message) => context.warn(message),
+    });
+    const check = readCheck(flags);
+    using signals = new SignalForwarder();
+    signals.forwardOthersTo(supervisor);
+    const { config, client } = await subscribe(context, name, {
+      watchFlag: "restart",
+      check: check && { ...check, run: (options) => supervisor.isStarting || check.run(options) },
+      cacheFile: flags.string("cache-file"),
+      signal: signals.stop,
+      async apply(values) {
+        if (supervisor.hasStarted && !flags.boolean("restart")) return;
+        await supervisor.apply({ ...inherited, ...toVariables(values, prefix) });
+      },
+    }).catch((error: unknown) => {
+      throw signals.stop.aborted ? new CommandError("interrupted") : error;
+    });
+    // Leave the rollout at once, so that a restart that the signal interrupts is not held against the release.
+    let closing: Promise<void> | undefined;
+    const close = (): Promise<void> => (closing ??= config.close());
+    supervisor.stopping.addEventListener("abort", () => void close());
+    signals.forwardAllTo(supervisor);
+    if (!flags.boolean("restart")) await close().then(() => client.close());
+    const status = await supervisor.ended;
+    // After a crash, the report is left to expire: a canary that disappears fails the rollout, and one that leaves does not.
+    if (status === 0 || supervisor.stopping.aborted) await close();
+    if (status !== 0) throw new SilentExit(status);
+  },
+});
+
+export const deliveryCommands: readonly Command[] = [render, exec];

@@ -1,0 +1,39 @@
+// Converts configuration values to environment variables for `config exec`. The names are those that `env()` reads.
+import { isTree } from "../../../recipes/config/config-tree.ts";
+import type { ConfigTree } from "../../../recipes/index.ts";
+
+/** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */
+const maxVariableBytes = 128 * 1024;
+
+/**
+ * With the prefix `APP_`, `http.timeoutMs` becomes `APP_HTTP__TIMEOUT_MS`. Arrays are JSON, and null is omitted.
+ *
+ * @throws Error if two paths have the same name, or a value cannot be passed to a program. It contains no values.
+ */
+export function toVariables(values: ConfigTree, prefix: string): Record<string, string> {
+  const variables = new Map<string, { readonly path: string; readonly text: string }>();
+  const visit = (value: unknown, segments: readonly string[]): void => {
+    if (isTree(value)) {
+      for (const [segment, child] of Object.entries(value)) visit(child, [...segments, segment]);
+      return;
+    }
+    if (value === null) return;
+    const [name, path] = [prefix + segments.map(toSnakeCase).join("__"), segments.join(".")];
+    const text = typeof value === "string" ? value : JSON.stringify(value);
+    const other = variables.get(name);
+    if (other !== undefined) throw new Error(`${other.path} and ${path} both map to the variable ${name}`);
+    if (text.includes("\0")) throw new Error(`${path} contains a NUL character, which a variable cannot hold`);
+    if (Buffer.byteLength(`${name}=${text}`) >= maxVariableBytes) {
+      throw new Error(`${path} exceeds the size limit of a variable, ${maxVariableBytes} bytes`);
+    }
+    variables.set(name, { path, text });
+  };
+  visit(values, []);
+  return Object.fromEntries([...variables].map(([name, { text }]) => [name, text]));
+}
+
+const toSnakeCase = (segment: string): string =>
+  segment
+    .replace(/([a-z\d])([A-Z])/g, "$1_$2")
+    .replace(/\W/g, "_")
+    .toUpperCase();

@@ -1,0 +1,150 @@
+// `config list|get|diff|history|status`: the commands that only read releases.
+import { text as readText } from "node:stream/consumers";
+import { stringify } from "yaml";
+import { valueAt } from "../../../recipes/config/config-tree.ts";
+import { ConfigReleases, type ConfigTree, listConfigs, parseConfigDocument } from "../../../recipes/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { configCommand, keysFlag, readCount, readKeys, readTextFile, toCommandError } from "./arguments.ts";
+import {
+  diffText,
+  escapeControls,
+  historyText,
+  print,
+  shortTime,
+  statusText,
+  suggestCommand,
+  table,
+} from "./output.ts";
+
+export const secretFlag = flag.list(
+  "secret",
+  "Paths to encrypt, such as db.password or services.*.token; paths that are already encrypted stay encrypted",
+);
+
+/** Reads a JSON or YAML document from a file, or from stdin if `path` is `-`. */
+export async function readDocument({ io }: CommandContext, path: string): Promise<ConfigTree> {
+  const text = path === "-" ? await readText(io.input) : await readTextFile(path);
+  const source = path === "-" ? "stdin" : path;
+  // An empty input usually means that the command before the pipe failed.
+  if (text.trim() === "") throw new CommandError(`failed to parse ${source}: it is empty`, exitStatus.invalidInput);
+  return parseConfigDocument(text).catch((error: Error) => {
+    throw new CommandError(`failed to parse ${source}: ${error.message}`, exitStatus.invalidInput);
+  });
+}
+
+const notFound = (name: string): CommandError =>
+  new CommandError(`${name} has no release: run quorate config list to see all names`);
+
+const list: Command = {
+  name: "config list",
+  usage: "[prefix]",
+  summary: "Lists the configurations that have releases",
+  details:
+    "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data.",
+  flags: [],
+  async run(context) {
+    context.expectAtMost(1, "config list takes at most a prefix");
+    const [prefix = ""] = context.args;
+    const configs = await listConfigs(await context.client(), { prefix, ...context.callOptions }).catch((error) => {
+      throw toCommandError(error);
+    });
+    const rows = configs.map(({ name, stable, canary }) => {
+      const latest = canary ?? stable;
+      return [name, stable?.version ?? "", canary?.version ?? "", shortTime(latest?.time ?? ""), latest?.author ?? ""];
+    });
+    await print(context, configs, () => table(["Name", "Stable", "Canary", "Published", "Author"], rows));
+  },
+};
+
+const get = configCommand({
+  name: "config get",
+  usage: "<name> [path]",
+  summary: "Prints the values of a release, or the value at a path",
+  details:
+    "Prints YAML on a terminal and JSON otherwise. Secrets are printed as ***, which config publish replaces with the " +
+    "stored secret, so the output can be edited and published again.",
+  maxArguments: 2,
+  flags: [
+    flag.integer("version", "Version to print; by default the stable release"),
+    flag.boolean("reveal", "Decrypt secrets and print them"),
+    keysFlag,
+  ],
+  async run(context, name) {
+    const [, path] = context.args;
+    const version = readCount(context, "version");
+    const releases = new ConfigReleases(await context.client(), name, { keys: await readKeys(context) });
+    const secrets = context.flags.boolean("reveal") ? "decrypted" : "masked";
+    const release = await releases.get({ version, secrets, ...context.callOptions });
+    if (release === undefined) {
+      const missing = version === undefined ? "stable release" : `version ${version}`;
+      throw new CommandError(`${name} has no ${missing}: run ${suggestCommand(context, "history", name)}`);
+    }
+    const value = path === undefined ? release.values : valueAt(release.values, path.split("."));
+    if (value === undefined) throw new CommandError(`version ${release.version} of ${name} has no value at ${path}`);
+    const heading = path === undefined ? `# version ${release.version}\n` : "";
+    await print(context, value, () => (typeof value === "string" ? `${value}\n` : heading + stringify(value)));
+  },
+});
+
+const diff = configCommand({
+  name: "config diff",
+  usage: "<name> [file]",
+  summary: "Compares a file or a version with the stable release",
+  details:
+    "[file] is JSON or YAML; - reads stdin. A file is also validated as config publish would, and the exit status is 3 " +
+    "if it would be rejected. Secrets are masked.",
+  maxArguments: 2,
+  flags: [
+    flag.integer("from", "Version to compare with; by default the stable release"),
+    flag.integer("to", "Version to compare, instead of a file"),
+    secretFlag,
+    keysFlag,
+  ],
+  async run(context, name) {
+    const [, path] = context.args;
+    const [from, to] = [readCount(context, "from"), readCount(context, "to")];
+    if ((path === undefined) === (to === undefined)) throw badArguments("config diff requires either a file or --to");
+    const target = to ?? (await readDocument(context, path!));
+    const releases = new ConfigReleases(await context.client(), name, { keys: await readKeys(context) });
+    const result = await releases.diff(target, { from, secrets: context.flags.list("secret"), ...context.callOptions });
+    await print(context, result, () => diffText(result));
+    if (to !== undefined || result.issues.length === 0) return;
+    const issues = result.issues.map(({ path, message, source }) =>
+      escapeControls(`${path || "(root)"}: ${message}${source === undefined ? "" : ` (${source})`}`),
+    );
+    throw new CommandError(`the release would be rejected:\n  ${issues.join("\n  ")}`, exitStatus.invalidInput);
+  },
+});
+
+const history = configCommand({
+  name: "config history",
+  usage: "<name>",
+  summary: "Lists the releases of a configuration, newest first",
+  flags: [flag.integer("limit", "Maximum number of releases; 0 for all", "20")],
+  async run(context, name) {
+    const limit = readCount(context, "limit") ?? Number(context.flags.integer("limit"));
+    const releases = new ConfigReleases(await context.client(), name);
+    const entries = await releases.history({ ...(limit === 0 ? {} : { limit }), ...context.callOptions });
+    if (entries.length === 0) throw notFound(name);
+    await print(context, entries, () => historyText(entries));
+  },
+});
+
+const status = configCommand({
+  name: "config status",
+  usage: "<name>",
+  summary: "Shows the rollout of a configuration and the state of each instance",
+  details: "If a rollout is unfinished, prints the command that finishes it. In JSON, that is the field next.",
+  flags: [],
+  async run(context, name) {
+    const state = await new ConfigReleases(await context.client(), name).status(context.callOptions);
+    if (state.stable === undefined && state.rollout === undefined && state.instances.length === 0) throw notFound(name);
+    const next = state.rollout === undefined ? undefined : suggestCommand(context, "finish", name);
+    await print(context, { ...state, next }, () => statusText(state, next));
+  },
+});
+
+export const inspectCommands: readonly Command[] = [list, get, diff, history, status];

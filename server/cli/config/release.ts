@@ -1,0 +1,261 @@
+// `config publish|promote|rollback|finish|keygen|rotate-keys`: the commands that change releases, and their progress.
+import {
+  type CanarySelector,
+  ConfigReleases,
+  type FinishOptions,
+  generateConfigKey,
+  type PublishResult,
+  RecipeError,
+  type ReleaseStatus,
+} from "../../../recipes/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { ProgressBar } from "../client/progress-bar.ts";
+import { onStop } from "../client/until-signal.ts";
+import { configCommand, keysFlag, keysVariable, readCount, readKeys, readLabels } from "./arguments.ts";
+import { readDocument, secretFlag } from "./inspect.ts";
+import { escapeControls, lines, print, resultText, suggestCommand } from "./output.ts";
+
+const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
+const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");
+const timeoutFlag = flag.duration(
+  "timeout",
+  "Time limit for the wait, after which a canary that has not passed is rolled back; 0s for none",
+);
+const waitFlags = [
+  flag.boolean("wait", "Wait until all instances have applied the release, and roll it back if one fails"),
+  timeoutFlag,
+];
+
+const exitStatuses =
+  "Exit status: 3 if the values are invalid, 7 after a conflict, 8 if the release was rolled back, and 9 if the " +
+  "command timed out or was interrupted.";
+
+async function openReleases(context: CommandContext, name: string): Promise<ConfigReleases> {
+  const { flags } = context;
+  const author = flags.string("author") || flags.string("user").split(":")[0] || undefined;
+  return new ConfigReleases(await context.client(), name, { author, keys: await readKeys(context) });
+}
+
+/** Shows each stage of a rollout on its own line, and the instances' progress within it as a bar. */
+function progressReporter(bar: ProgressBar, isTerminal: boolean): (status: ReleaseStatus) => void {
+  let shownStage = "";
+  return ({ rollout, instances }) => {
+    const isCanary = rollout?.stage === "canary";
+    const stage =
+      rollout && `Rolling out version ${rollout.release.version} to ${isCanary ? "the canaries" : "all instances"}`;
+    if (stage !== undefined && stage !== shownStage)
+      bar.log(instances.length > 0 ? stage : `${stage}; none is running`);
+    shownStage = stage ?? shownStage;
+    const targets = instances.filter((instance) => instance.isCanary || !isCanary);
+    const count = (wanted: string): number => targets.filter(({ state }) => state === wanted).length;
+    const baking = count("baking") === 0 ? "" : `, ${count("baking")} baking`;
+    // A throttled update would stay invisible until the next change, which can take the whole bake time.
+    if (isTerminal) bar.clear();
+    if (targets.length === 0) return;
+    bar.update(count("applied") / targets.length, `${count("applied")} of ${targets.length} applied${baking}`);
+  };
+}
+
+interface ChangeOptions {
+  readonly isWaiting: boolean;
+  /** Whether the user requested a rollback, which makes that outcome a success. */
+  readonly isRollback?: boolean;
+}
+
+/** Runs a call that changes releases, prints its result, and maps the outcome to an exit status. */
+async function change(
+  context: CommandContext,
+  name: string,
+  { isWaiting, isRollback = false }: ChangeOptions,
+  call: (options: FinishOptions) => Promise<PublishResult>,
+): Promise<void> {
+  const { flags, io } = context;
+  if (!isWaiting && flags.isSet("timeout")) throw badArguments("--timeout requires --wait");
+  using stop = onStop();
+  const bar = new ProgressBar("Instances", { stream: io.errors });
+  const onProgress = progressReporter(bar, (io.errors as Partial<NodeJS.WriteStream>).isTTY === true);
+  const options = isWaiting ? { timeout: flags.durationMs("timeout") || undefined, onProgress } : context.callOptions;
+  const result = await call({ ...options, signal: stop.signal })
+    .catch((error: unknown) => {
+      const isUnknown = error instanceof RecipeError && ["WAIT_TIMEOUT", "UNCONFIRMED"].includes(error.code);
+      if (!isUnknown && !stop.signal.aborted) throw error;
+      const reason = isUnknown ? escapeControls(error.message) : "interrupted";
+      const advice = `To see whether a rollout is unfinished, run ${suggestCommand(context, "status", name)}`;
+      throw new CommandError(`${reason}\n${advice}`, exitStatus.unfinished);
+    })
+    .finally(() => bar.clear());
+  const next = result.outcome === "canary" ? suggestCommand(context, "finish", name) : undefined;
+  await print(context, { ...result, next }, () =>
+    lines([resultText(name, result), ...(next === undefined ? [] : [`Finish the rollout with: ${next}`])]),
+  );
+  if (result.outcome === "rolledBack" && !isRollback) {
+    const reason = escapeControls(result.reason ?? "no reason was given");
+    throw new CommandError(`version ${result.version} was rolled back: ${reason}`, exitStatus.rolledBack);
+  }
+}
+
+function readCanary(context: CommandContext): CanarySelector | undefined {
+  const { flags } = context;
+  const given = ["canary-instances", "canary-labels", "canary-percent"].filter((name) => flags.isSet(name));
+  if (given.length > 1) throw badArguments(`${given.map((name) => `--${name}`).join(" and ")} are mutually exclusive`);
+  const [name] = given;
+  if (name === undefined) return undefined;
+  // An unset shell variable must not turn a canary into a release to all instances.
+  if (flags.list(name).length === 0) throw badArguments(`invalid --${name}: the value is empty`);
+  if (name === "canary-instances") return { instances: flags.list(name) };
+  if (name === "canary-labels") return { labels: readLabels(context, name) };
+  const percent = Number(flags.string(name));
+  if (percent > 0 && percent <= 100) return { percent };
+  throw badArguments(`invalid --${name}: expected a number above 0 and at most 100, got ${flags.string(name)}`);
+}
+
+const publish = configCommand({
+  name: "config publish",
+  usage: "<name> <file>",
+  summary: "Validates a file and publishes it as a new release",
+  details:
+    "<file> is JSON or YAML and replaces all values; - reads stdin. With a canary and --wait, the release goes to all " +
+    `instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
+    "Example: quorate config publish releases/shop shop.yaml -m 'Raise the timeout' --canary-percent 10 --wait",
+  maxArguments: 2,
+  flags: [
+    flag.string("message", "Description of the change", "", "m"),
+    authorFlag,
+    baseVersionFlag,
+    flag.list("canary-instances", "Release to the instances with these IDs first"),
+    flag.list("canary-labels", "Release to the instances with all of these name=value labels first"),
+    flag.string("canary-percent", "Release to this percentage of the running instances first"),
+    flag.duration("bake-time", "How long each instance must run the release; without a canary, 0s unless set", "15s"),
+    ...waitFlags,
+    secretFlag,
+    keysFlag,
+    flag.boolean("force", "Skip validation against the applications' schemas and keys"),
+    flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
+  ],
+  async run(context, name) {
+    const { flags, args } = context;
+    if (args[1] === undefined) throw badArguments("config publish requires a JSON or YAML file, or - for stdin");
+    const options = {
+      message: flags.string("message"),
+      baseVersion: readCount(context, "base-version"),
+      canary: readCanary(context),
+      bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
+      wait: flags.boolean("wait"),
+      secrets: flags.list("secret"),
+      force: flags.boolean("force"),
+      maxHistory: readCount(context, "max-history"),
+    };
+    const values = await readDocument(context, args[1]);
+    const releases = await openReleases(context, name);
+    await change(context, name, { isWaiting: options.wait }, (more) =>
+      releases.publish(values, { ...options, ...more }),
+    );
+  },
+});
+
+const promote = configCommand({
+  name: "config promote",
+  usage: "<name>",
+  summary: "Releases the canary to all instances",
+  details: exitStatuses,
+  flags: [
+    flag.integer("version", "Fail unless the canary has this version"),
+    flag.boolean("force", "Promote even if canaries have failed or have not applied it yet"),
+    ...waitFlags,
+    authorFlag,
+    keysFlag,
+  ],
+  async run(context, name) {
+    const { flags } = context;
+    const options = {
+      version: readCount(context, "version"),
+      force: flags.boolean("force"),
+      wait: flags.boolean("wait"),
+    };
+    const releases = await openReleases(context, name);
+    await change(context, name, { isWaiting: options.wait }, (more) => releases.promote({ ...options, ...more }));
+  },
+});
+
+const rollback = configCommand({
+  name: "config rollback",
+  usage: "<name>",
+  summary: "Withdraws the canary, or restores the values of an earlier release",
+  details: "Restored values are published as a new version, so the history is never rewritten.",
+  flags: [
+    flag.integer("to", "Version to restore; by default the previous stable release"),
+    flag.string("message", "Reason for the rollback", "", "m"),
+    authorFlag,
+    baseVersionFlag,
+    flag.boolean("force", "Skip validation, and allow a version that was rolled back"),
+    flag.boolean("wait", "Wait until all instances have reported on the restored values"),
+    flag.duration("timeout", "Time limit for the wait; 0s for none"),
+    keysFlag,
+  ],
+  async run(context, name) {
+    const { flags } = context;
+    const options = {
+      to: readCount(context, "to"),
+      message: flags.string("message") || undefined,
+      baseVersion: readCount(context, "base-version"),
+      force: flags.boolean("force"),
+      wait: flags.boolean("wait"),
+    };
+    const releases = await openReleases(context, name);
+    await change(context, name, { isWaiting: options.wait, isRollback: true }, (more) =>
+      releases.rollback({ ...options, ...more }),
+    );
+  },
+});
+
+const finish = configCommand({
+  name: "config finish",
+  usage: "<name>",
+  summary: "Waits for an unfinished rollout, and promotes it or rolls it back",
+  details: `Continues where config publish --wait stopped. It is safe to run while the publisher still waits.\n\n${exitStatuses}`,
+  flags: [timeoutFlag, authorFlag, keysFlag],
+  async run(context, name) {
+    const releases = await openReleases(context, name);
+    await change(context, name, { isWaiting: true }, (options) => releases.finish(options));
+  },
+});
+
+const keygen: Command = {
+  name: "config keygen",
+  usage: "",
+  summary: "Prints a new key for encrypting secrets",
+  details: `Give the key to publishers and applications, in ${keysVariable} or --keys-file. The cluster never receives it.`,
+  flags: [],
+  isStandalone: true,
+  async run(context) {
+    context.expectAtMost(0, "config keygen takes no arguments");
+    await context.out.write(`${generateConfigKey()}\n`);
+  },
+};
+
+const rotateKeys = configCommand({
+  name: "config rotate-keys",
+  usage: "<name>",
+  summary: "Publishes the stable values again, with their secrets encrypted by the first key",
+  details:
+    "Give all applications the new and the old key first, then run this command with the same keys. Earlier " +
+    "releases still need the old key.",
+  flags: [...waitFlags, authorFlag, keysFlag],
+  async run(context, name) {
+    if ((await readKeys(context)) === undefined) {
+      throw badArguments(`config rotate-keys requires keys: set ${keysVariable}=NEW,OLD or --keys-file`);
+    }
+    const releases = await openReleases(context, name);
+    const stable = await releases.get(context.callOptions);
+    if (stable === undefined) throw new CommandError(`${name} has no stable release`);
+    const wait = context.flags.boolean("wait");
+    await change(context, name, { isWaiting: wait }, (more) =>
+      releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
+    );
+  },
+});
+
+export const releaseCommands: readonly Command[] = [publish, promote, rollback, finish, keygen, rotateKeys];

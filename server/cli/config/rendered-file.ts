@@ -1,0 +1,88 @@
+// The output file of `config render`, and the command that makes a program load it.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { chmod, realpath, rm, stat } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { readFileIfExists, writeFileAtomic } from "../../../recipes/internal/atomic-file.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { CommandError, exitStatus } from "../client/command-error.ts";
+
+export interface RenderedFileOptions {
+  readonly path: string;
+  readonly mode: number;
+  /** Shell command to run after a change; empty for none. */
+  readonly reloadCommand: string;
+  readonly reloadTimeoutMs: number;
+  readonly warn: (message: string) => void;
+}
+
+/**
+ * Replaces the file and runs the reload command. If that fails, restores and reloads the previous content, so that the
+ * program does not load a rejected release at its next start. Resolves with whether anything changed.
+ *
+ * @throws CommandError if the file cannot be written or the command fails.
+ */
+export async function updateFile(text: string, options: RenderedFileOptions): Promise<boolean> {
+  try {
+    return await replaceAndReload(text, options);
+  } catch (error) {
+    if (error instanceof CommandError) throw error;
+    throw new CommandError(`failed to write ${options.path}: ${(error as Error).message}`, exitStatus.io);
+  }
+}
+
+async function replaceAndReload(text: string, options: RenderedFileOptions): Promise<boolean> {
+  const { mode, reloadCommand, warn } = options;
+  const previous = await readFileIfExists(options.path);
+  // Replace the target of a symbolic link, not the link.
+  const path = previous === undefined ? options.path : await realpath(options.path);
+  const owner = previous === undefined ? undefined : await stat(path);
+  // Exists from before the write until the reload has succeeded. Otherwise, after a crash between the two, the next run
+  // would find the file up to date and never reload it.
+  const marker = join(dirname(path), `.${basename(path)}.reload-pending`);
+  if (text === previous && (reloadCommand === "" || !existsSync(marker))) {
+    if ((owner!.mode & 0o777) !== mode) await chmod(path, mode);
+    return false;
+  }
+  if (reloadCommand !== "") await writeFileAtomic(marker, "");
+  await writeFileAtomic(path, text, { mode, owner });
+  if (reloadCommand === "") return true;
+  const failure = await reload(options);
+  if (failure === undefined) {
+    await rm(marker, { force: true });
+    return true;
+  }
+  if (previous !== undefined && previous !== text) {
+    await writeFileAtomic(path, previous, { mode, owner });
+    const secondFailure = await reload(options);
+    if (secondFailure === undefined) await rm(marker, { force: true });
+    else warn(`failed to reload the previous ${options.path}: the command ${secondFailure}`);
+  }
+  throw new CommandError(`failed to reload ${options.path}: the command ${failure}`);
+}
+
+/**
+ * Runs the reload command and returns why it failed, if it did. Its output goes to stderr only: it may quote a secret,
+ * and the reason is stored in the cluster.
+ */
+async function reload({ reloadCommand, reloadTimeoutMs }: RenderedFileOptions): Promise<string | undefined> {
+  // Use a new process group, so that a timeout also kills the command's children.
+  const child = spawn("/bin/sh", ["-c", reloadCommand], { stdio: ["ignore", 2, 2], detached: true });
+  const exited = once(child, "exit");
+  const timer = new AbortController();
+  try {
+    const exit = await Promise.race([exited, sleep(reloadTimeoutMs, timer.signal)]);
+    if (exit !== undefined) {
+      const [code, signal] = exit;
+      return code === 0 ? undefined : signal === null ? `exited with status ${code}` : `was killed by ${signal}`;
+    }
+    process.kill(-child.pid!, "SIGKILL");
+    await exited;
+    return `timed out after ${reloadTimeoutMs} ms`;
+  } catch (error) {
+    return `could not be run: ${(error as Error).message}`;
+  } finally {
+    timer.abort();
+  }
+}

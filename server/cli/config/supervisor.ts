@@ -1,0 +1,129 @@
+// Runs the program of `config exec`, and restarts it when its variables change.
+import { isDeepStrictEqual } from "node:util";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import type { Environment } from "../client/flag-values.ts";
+import { type Program, startProgram } from "../service/program.ts";
+
+export interface SupervisorOptions {
+  readonly command: readonly string[];
+  /** A restarted program that exits within this time has rejected its variables. */
+  readonly startPeriodMs: number;
+  /** Time between SIGTERM and SIGKILL in a restart. */
+  readonly stopTimeoutMs: number;
+  readonly warn: (message: string) => void;
+}
+
+const terminating: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGQUIT"];
+
+/** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
+export class Supervisor implements Program {
+  readonly ended: Promise<number>;
+  readonly #options: SupervisorOptions;
+  #resolveEnded!: (status: number) => void;
+  #run: { readonly program: Program; readonly environment: Environment; readonly startedAtMs: number } | undefined;
+  #isRestarting = false;
+  /** Set once a termination signal was forwarded. No program is started after that. */
+  #stopSignal: NodeJS.Signals | undefined;
+  readonly #stopping = new AbortController();
+  #hasEnded = false;
+
+  constructor(options: SupervisorOptions) {
+    this.#options = options;
+    this.ended = new Promise((resolve) => {
+      this.#resolveEnded = resolve;
+    });
+  }
+
+  /** Aborts when a termination signal is forwarded. */
+  get stopping(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  /** Whether a program has been started. */
+  get hasStarted(): boolean {
+    return this.#run !== undefined;
+  }
+
+  /** Whether the program may still be starting, in which case a failed health check means nothing. */
+  get isStarting(): boolean {
+    if (this.#run === undefined || this.#isRestarting) return true;
+    return performance.now() - this.#run.startedAtMs < this.#options.startPeriodMs;
+  }
+
+  signal(name: NodeJS.Signals): void {
+    if (terminating.includes(name)) {
+      this.#stopSignal = name;
+      this.#stopping.abort();
+    }
+    this.#run?.program.signal(name);
+  }
+
+  /**
+   * Starts the program, or restarts it if `environment` has changed. Calls must not overlap.
+   *
+   * @throws Error if the program did not start or exited within the start period. The previous environment is then in
+   *   effect again.
+   */
+  async apply(environment: Environment): Promise<void> {
+    const previous = this.#run;
+    if (previous === undefined) return this.#endWith(await this.#start(environment));
+    if (isDeepStrictEqual(environment, previous.environment)) return;
+    if (this.#hasEnded || this.#stopSignal !== undefined) throw new Error("the program is shutting down");
+    this.#isRestarting = true;
+    try {
+      await this.#restart(previous.program, environment);
+    } catch (error) {
+      if (this.#stopSignal === undefined) await this.#restore(previous.environment);
+      throw error;
+    } finally {
+      this.#isRestarting = false;
+      this.#endWith(this.#run!.program);
+    }
+  }
+
+  async #restart(previous: Program, environment: Environment): Promise<void> {
+    const { startPeriodMs, stopTimeoutMs, warn } = this.#options;
+    warn("the configuration has changed; restarting the program");
+    previous.signal("SIGTERM");
+    if ((await exitWithin(previous, stopTimeoutMs)) === undefined) previous.signal("SIGKILL");
+    await previous.ended;
+    if (this.#stopSignal !== undefined) throw new Error("the program is shutting down");
+    const status = await exitWithin(await this.#start(environment), startPeriodMs);
+    if (status !== undefined && this.#stopSignal === undefined) {
+      throw new Error(`the program exited with status ${status} within the start period`);
+    }
+  }
+
+  async #restore(environment: Environment): Promise<void> {
+    this.#options.warn("starting the program with the previous configuration");
+    await this.#start(environment).catch((error: Error) => {
+      this.#options.warn(error.message);
+      // The last exit status may be 0, from the program that was stopped for the restart.
+      this.#resolveEnded(1);
+    });
+  }
+
+  async #start(environment: Environment): Promise<Program> {
+    const program = await startProgram(this.#options.command, environment, this.#options.warn);
+    this.#run = { program, environment, startedAtMs: performance.now() };
+    // A signal that arrived during the spawn went to the previous program.
+    if (this.#stopSignal !== undefined) program.signal(this.#stopSignal);
+    return program;
+  }
+
+  #endWith(program: Program): void {
+    void program.ended.then((status) => {
+      if (this.#isRestarting || program !== this.#run?.program) return;
+      this.#hasEnded = true;
+      this.#resolveEnded(status);
+    });
+  }
+}
+
+/** Resolves with the program's exit status, or with `undefined` if it is still running after `timeoutMs`. */
+async function exitWithin(program: Program, timeoutMs: number): Promise<number | undefined> {
+  const timer = new AbortController();
+  const status = await Promise.race([program.ended, sleep(timeoutMs, timer.signal)]);
+  timer.abort();
+  return status ?? undefined;
+}

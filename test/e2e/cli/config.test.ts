@@ -1,0 +1,203 @@
+// `quorate config`: publishing, inspecting and rolling back releases, with auth enabled.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { z } from "zod";
+import { loadConfig, type ReleaseInfo, type ReleaseStatus, releases } from "../../../recipes/index.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { type ConfigCluster, startConfigCluster } from "./config-cluster.ts";
+import { runInProcess } from "./run-program.ts";
+
+/** JSON Schema cannot express the refinement, so only a running instance rejects 13. */
+const schema = z.object({ limit: z.number().refine((limit) => limit !== 13, "unlucky") });
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+const keygen = async (): Promise<string> => (await runInProcess(["config", "keygen"])).stdout.toString().trim();
+
+for (const target of targets()) {
+  describe(target.name, () => {
+    let cluster: ConfigCluster;
+    before(async () => {
+      cluster = await startConfigCluster(target, ["canary", "killed", "manual"]);
+    });
+    after(() => cluster.close());
+
+    const startInstance = (name: string, instance: string) =>
+      loadConfig({ schema, logger, sources: [releases(cluster.app, name, { instance, labels: { id: instance } })] });
+
+    test("publishes YAML and JSON, shows differences and history, and rolls back", async (t) => {
+      const { json, run, publish } = cluster;
+      const name = "config/basic";
+      const file = join(tempDir(t), "values.yaml");
+      writeFileSync(file, "http:\n  port: 8080\nhosts: [a, b]\n");
+      assert.deepEqual(await json(["publish", name, file, "-m", "first \u001b[2J"]), {
+        outcome: "released",
+        version: 1,
+        stableVersion: 1,
+      });
+      assert.equal((await json(["publish", name, file]))["outcome"], "unchanged");
+      const diff = await run("deploy", ["diff", name, "-", "-w", "simple"], { input: '{"http":{"port":81}}' });
+      assert.equal(diff.stdout, '- http.port: 8080\n+ http.port: 81\n- hosts: ["a","b"]\n');
+      assert.equal((await publish(name, { http: { port: 81 } }, ["--base-version=1"])).status, 0);
+      assert.equal((await publish(name, { http: { port: 82 } }, ["--base-version=1"])).status, 7);
+      assert.equal((await publish(name, { http: { port: 82 } }, ["--base-version=0"])).status, 7);
+      assert.equal(await json(["get", name, "http.port"]), 81);
+      assert.equal((await run("deploy", ["get", name, "-w=simple"])).stdout, "# version 2\nhttp:\n  port: 81\n");
+      assert.match((await run("deploy", ["diff", name, "--to=1", "-w=simple"])).stdout, /^\+ http.port: 8080$/m);
+
+      assert.equal((await json(["rollback", name, "-m", "wrong port"]))["stableVersion"], 3);
+      assert.deepEqual(await json(["get", name]), await json(["get", name, "--version=1"]));
+      const history = await json<ReleaseInfo[]>(["history", name]);
+      assert.deepEqual(
+        history.map(({ version, state, author }) => `${version} ${state} ${author}`),
+        ["3 released deploy", "2 rolledBack deploy", "1 released deploy"],
+      );
+      const { stdout: table } = await run("deploy", ["history", name, "-w=table"]);
+      assert(table.includes("first \\x1b[2J") && table.includes("Version 2 was rolled back: wrong port"), table);
+      assert.match((await run("deploy", ["list", "config/", "-w=table"])).stdout, /│ config\/basic │ +3 │/);
+    });
+
+    test("invalid arguments and missing permissions publish nothing", async () => {
+      const name = "config/never";
+      const cases: readonly (readonly [args: readonly string[], input: string, status: number, message: RegExp])[] = [
+        [[], "", 3, /stdin: it is empty/],
+        [[], "a: [hunter2", 3, /^(?!.*hunter2).*failed to parse stdin/s],
+        [[], "[1]", 3, /failed to parse stdin/],
+        [["--canary-instances="], "a: 1", 128, /--canary-instances: the value is empty/],
+        [["--canary-percent=0"], "a: 1", 128, /above 0 and at most 100/],
+        [["--canary-labels=eu"], "a: 1", 128, /expected name=value/],
+        [["--canary-labels=a=b", "--canary-percent=1"], "a: 1", 128, /mutually exclusive/],
+        [["--canary-percent=10"], "a: 1", 7, /instance/],
+        [["--timeout=1s"], "a: 1", 128, /--timeout requires --wait/],
+        [["--secret=a"], "a: 1", 3, /key/],
+        [["-w=fields"], "a: 1", 4, /fields not supported/],
+      ];
+      for (const [args, input, status, message] of cases) {
+        const result = await cluster.run("deploy", ["publish", name, "-", ...args], { input });
+        assert.match(result.stderr, message);
+        assert.equal(result.status, status, result.stderr);
+      }
+      const denied = await cluster.run("app", ["publish", name, "-"], { input: "a: 1" });
+      assert.equal(denied.status, 1);
+      assert.match(denied.stderr, /permission denied.*config\/never\//);
+      for (const command of ["get", "history", "status"]) {
+        const { status, stderr } = await cluster.run("deploy", [command, name]);
+        assert.equal(status, 1);
+        assert.match(stderr, /config\/never has no (stable )?release/);
+      }
+    });
+
+    test("secrets are encrypted, masked unless revealed, and survive an edit and a key rotation", async (t) => {
+      const { json, run, publish } = cluster;
+      const name = "config/secrets";
+      const [oldKey, newKey] = [await keygen(), await keygen()];
+      const env = { QUORATE_CONFIG_KEYS: oldKey };
+      const values = { db: { user: "shop", password: "hunter2" } };
+      assert.equal((await publish(name, values, ["--secret=db.password"], env)).status, 0);
+      const masked = await json(["get", name], { env });
+      assert.deepEqual(masked, { db: { user: "shop", password: "***" } });
+      const diff = await run("deploy", ["diff", name, "-", "-w=simple"], { input: "db: {password: hunter3}", env });
+      assert(diff.stdout.includes('+ db.password: "***"') && !diff.stdout.includes("hunter"), diff.stdout);
+      assert.equal((await run("deploy", ["get", name, "--reveal"])).status, 3);
+
+      assert.equal((await publish(name, { ...masked, pool: 5 })).status, 0);
+      const keysFile = join(tempDir(t), "keys");
+      writeFileSync(keysFile, `${newKey}\n${oldKey}\n`);
+      assert.equal((await json(["rotate-keys", name, "--keys-file", keysFile]))["version"], 3);
+      const revealed = await json(["get", name, "--reveal"], { env: { QUORATE_CONFIG_KEYS: newKey } });
+      assert.deepEqual(revealed, { ...values, pool: 5 });
+      assert.equal((await run("deploy", ["get", name, "--reveal"], { env })).status, 3);
+      const stored = await runInProcess([
+        "get",
+        "--prefix",
+        name,
+        `--endpoints=${cluster.endpoint}`,
+        "--user=root:password",
+      ]);
+      assert(stored.stdout.includes("shop") && !stored.stdout.includes("hunter2"));
+    });
+
+    test("publish --wait validates, rolls back a rejected canary, and promotes one that passes", async () => {
+      const { publish, run, waitForInstances } = cluster;
+      const name = "config/canary";
+      await publish(name, { limit: 1 });
+      await using _a = await startInstance(name, "a");
+      await using b = await startInstance(name, "b");
+      await waitForInstances(name, "a 1 applied", "b 1 applied");
+      const events: unknown[] = [];
+      b.on("rejected", (rejection) => events.push(rejection)).on("change", (next) => events.push(next));
+
+      for (const command of ["diff", "publish"]) {
+        const invalid = await run("deploy", [command, name, "-"], { input: "limit: many" });
+        assert.equal(invalid.status, 3);
+        assert.match(invalid.stderr, /limit: .*number/);
+      }
+      const rejected = await publish(name, { limit: 13 }, ["--canary-instances=a", "--wait"]);
+      assert.equal(rejected.status, 8);
+      assert.match(rejected.stderr, /version 2 was rolled back: .*\ba\b.*unlucky/);
+      assert.equal(JSON.parse(rejected.stdout).outcome, "rolledBack");
+
+      const passed = await publish(name, { limit: 2 }, ["--canary-labels=id=a", "--bake-time=0s", "--wait"]);
+      assert.equal(passed.status, 0, passed.stderr);
+      assert.match(passed.stderr, /Rolling out version 3 to the canaries\nInstances: \d+ % [01] of 1 applied/);
+      assert.deepEqual(events, [{ limit: 2 }]);
+    });
+
+    test("an interrupted wait leaves the canary, which promote then releases", async (t) => {
+      const { json, run, publish, start, waitForInstances } = cluster;
+      const name = "config/manual";
+      await publish(name, { limit: 1 });
+      await using a = await startInstance(name, "a");
+      await waitForInstances(name, "a 1 applied");
+      const canary = await publish(name, { limit: 2 }, ["--canary-percent=50", "--bake-time=1h"]);
+      assert.match(JSON.parse(canary.stdout).next, / config finish config\/manual$/);
+      const waiter = start(t, "deploy", ["finish", name]);
+      await waiter.waitForOutput("Rolling out version 2 to the canaries");
+      waiter.signal("SIGINT");
+      assert.deepEqual(await waiter.closed, [9, null]);
+      assert.match(waiter.stderr, /interrupted\n.* config status config\/manual\n$/);
+      await waitForInstances(name, "a 2 baking");
+      assert.equal((await run("deploy", ["promote", name, "--force", "--version=1"])).status, 7);
+      assert.equal((await json(["promote", name, "--version=2"]))["stableVersion"], 2);
+      assert.equal(a.current.limit, 2);
+    });
+
+    test("after SIGKILL during publish --wait, status names the command that finishes the rollout", async (t) => {
+      const { json, run, publish, start, waitForInstances } = cluster;
+      const name = "config/killed";
+      await publish(name, { limit: 1 });
+      // The canary does not apply version 2 until the publisher is dead.
+      let resume!: () => void;
+      const resumed = new Promise<void>((resolve) => {
+        resume = resolve;
+      });
+      await using _a = await loadConfig({
+        schema,
+        apply: ({ limit }) => (limit === 2 ? resumed : undefined),
+        sources: [releases(cluster.app, name, { instance: "a" })],
+      });
+      await using b = await startInstance(name, "b");
+      await waitForInstances(name, "a 1 applied", "b 1 applied");
+      const flags = ["--canary-instances=a", "--bake-time=0s", "--wait"];
+      const publisher = start(t, "deploy", ["publish", name, "-", ...flags], { input: "limit: 2" });
+      await publisher.waitForOutput("Rolling out version 2 to the canaries").finally(() => publisher.kill("SIGKILL"));
+      resume();
+
+      await waitForInstances(name, "a 2 applied", "b 1 applied");
+      assert.equal((await publish(name, { limit: 3 })).status, 7);
+      const { rollout, summary, next } = await json<ReleaseStatus & { next: string }>(["status", name]);
+      assert.deepEqual([rollout?.stage, rollout?.verdict], ["canary", "passed"]);
+      assert.match(summary, /canary of version 2 has passed/);
+      const { stdout: text } = await run("deploy", ["status", name, "-w=simple"]);
+      assert(text.startsWith(summary) && text.endsWith(`finish the rollout with: ${next}\n`), text);
+
+      const [program, ...args] = next.split(" ");
+      const finished = await runInProcess(args, { env: cluster.login });
+      assert.deepEqual([program, finished.status], ["quorate", 0], finished.stderr);
+      assert.equal(b.current.limit, 2);
+      assert.equal((await json(["status", name]))["next"], undefined);
+    });
+  });
+}
