@@ -62,6 +62,10 @@ export class Reporter {
   #outcome: SourceOutcome | undefined;
   #rejected: Report["rejected"];
   #isHealthy: boolean;
+  /** Whether the instance was healthy when the latest state arrived. */
+  #wasHealthy = false;
+  /** The bake during which the latest check started. */
+  #checkedBake: object | undefined;
   #hasChecked = false;
   /** The bake of the version in effect: first its time elapses, then a health check must pass. */
   #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: NodeJS.Timeout } | undefined;
@@ -88,6 +92,7 @@ export class Reporter {
 
   receive(current: Current): void {
     this.#received = current;
+    this.#wasHealthy = this.#hasChecked && this.#isHealthy;
   }
 
   /** Records the outcome of a validation. Resolves once the instance has registered, or has failed to. */
@@ -101,6 +106,10 @@ export class Reporter {
     const isRejected = outcome.error !== undefined && version !== undefined && version !== this.#version;
     this.#rejected = isRejected ? { version, reason: this.#shorten(outcome.error.message) } : undefined;
     if (isRejected) this.#fail(version, `rejected it: ${this.#rejected?.reason}`);
+    // `apply` takes effect before the release counts as applied, so a check can fail while the old version is reported.
+    else if (version === this.#version && this.#wasHealthy && !this.#isHealthy) {
+      this.#fail(version, `turned unhealthy: ${this.#unhealthy}`);
+    }
     // An application that fails to start is not a running instance.
     if (outcome.applied === undefined && this.#running === undefined) return undefined;
     this.#startBake();
@@ -201,6 +210,7 @@ export class Reporter {
 
   async #runCheck(context: { readonly signal: AbortSignal }): Promise<unknown> {
     const bake = this.#bake;
+    this.#checkedBake = bake;
     const result = await this.#identity.check?.run(context);
     if (result !== false && !context.signal.aborted && bake?.phase === "checking") {
       bake.phase = "done";
@@ -210,6 +220,11 @@ export class Reporter {
   }
 
   #onHealth(isHealthy: boolean): void {
+    // An unhealthy instance has no passing check to wait for, but the release gets one check: it may be the fix.
+    if (!isHealthy && this.#bake?.phase === "checking" && this.#checkedBake === this.#bake) {
+      this.#bake.phase = "done";
+      this.#touch();
+    }
     if (this.#hasChecked && isHealthy === this.#isHealthy) return;
     this.#hasChecked = true;
     // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
@@ -310,9 +325,7 @@ export class Reporter {
 
   #encode(schema: string, hasSchema: boolean): string {
     const { id, labels } = this.#identity;
-    const phase = this.#bake?.phase;
-    // An unhealthy instance has no passing check to wait for.
-    const isBaked = phase === "done" || (phase === "checking" && !this.#isHealthy && this.#hasChecked);
+    const isBaked = this.#bake?.phase === "done";
     const state = { version: this.#version, isBaked, rejected: this.#rejected, unhealthy: this.#unhealthy };
     return JSON.stringify({ id, labels, schema, hasSchema, ...state } satisfies Report);
   }

@@ -67,6 +67,25 @@ eachTarget((world) => {
     ]);
   });
 
+  test("an instance that turns unhealthy while apply is running fails the release", async () => {
+    const { client, name, shop } = await setUp();
+    let isHealthy = true;
+    let failures = 0;
+    const run = (): boolean => {
+      if (!isHealthy) failures++;
+      return isHealthy;
+    };
+    const check = { run, interval: 5, failureThreshold: 1 };
+    const apply = async ({ n }: { readonly n: number }): Promise<void> => {
+      isHealthy = n === 0;
+      if (!isHealthy) await waitFor("a failed check has been handled", () => failures > 1);
+    };
+    await using _config = await startWith(schemaFor("a"), client, name, { instance: "a", check }, { apply });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "applied");
+    const { outcome, reason } = await shop.publish({ n: 1 }, { wait: true });
+    assert.deepEqual([outcome, reason], ["rolledBack", "a turned unhealthy: health check returned false"]);
+  });
+
   test("a release replaces all values and is recorded in the history", async () => {
     const { client, name, shop } = await setUp();
     await using config = await startInstance(client, name, "a");
@@ -219,7 +238,14 @@ eachTarget((world) => {
     const { client, name, shop } = await setUp();
     await shop.publish({ n: 1 });
     let n = 1;
-    const check = { run: () => n !== 2, interval: 5, timeout: "1m" } as const;
+    let isReported = false;
+    const run = async (): Promise<boolean> => {
+      // The instance reports the fix before its first check with it has passed.
+      if (n === 5 && !isReported)
+        isReported = Boolean(await waitForStatus(shop, ({ instances: [a] }) => a?.version === 5));
+      return n !== 2;
+    };
+    const check = { run, interval: 5, timeout: "1m" } as const;
     await using config = await startInstance(client, name, "a", { check });
     config.on("change", (next) => {
       n = next.n;
