@@ -1,10 +1,10 @@
 // Components and URLs that the configuration pages share.
 import type { JSX } from "preact";
 import type { ConfigDiff, ReleaseValues } from "../../../shared/configs.ts";
-import { texts } from "../../lib/language.ts";
+import { language, texts } from "../../lib/language.ts";
 import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { duration, moment, now } from "../../lib/time.ts";
+import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
@@ -47,7 +47,7 @@ export function Age({ time }: { readonly time: string }): JSX.Element {
   const atMs = Date.parse(time);
   if (Number.isNaN(atMs)) return <>—</>;
   return (
-    <time dateTime={time} title={moment(atMs)}>
+    <time dateTime={time} title={new Date(atMs).toLocaleString(language.value)}>
       {text().ago(duration(Math.max(0, now.value - atMs)))}
     </time>
   );
