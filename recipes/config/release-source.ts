@@ -47,6 +47,7 @@ export interface ReleaseSourceOptions {
  * @throws {InvalidArgumentError} The name or an option is invalid.
  *
  * @example
+ * const schema = z.object({ port: z.number() });
  * const config = await loadConfig({ schema, sources: [defaults({ port: 8080 }), releases(client, "releases/shop")] });
  */
 export function releases(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveSource {
