@@ -172,7 +172,11 @@ class FetchClient {
   #route(url: URL, isSent: boolean): string | undefined {
     if (this.#isClosed && !isSent) throw new ServiceFetchError("CLOSED", url, "this fetch function is closed", false);
     const { protocol, hostname, port } = url;
-    if (protocol !== "http:" && protocol !== "https:") return undefined;
+    if (protocol === "data:" || protocol === "blob:") return undefined;
+    // The global fetch of Bun and Deno also reads `file:` URLs.
+    if (protocol !== "http:" && protocol !== "https:") {
+      throw new ServiceFetchError("HOST_NOT_ALLOWED", url, `the scheme ${protocol} is not supported`, isSent);
+    }
     const mapped = this.#services.get(hostname);
     if (mapped === undefined && this.#isExternal(url)) return undefined;
     const isService = mapped !== undefined || (!/[.:]/.test(hostname) && hostname !== "localhost");

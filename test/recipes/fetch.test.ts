@@ -143,6 +143,8 @@ eachTarget((world) => {
     for (const host of ["billing.v2", "billing.", "billing:8080", "localhost", "[::1]", external.address]) {
       assert.equal(await failureOf(fetch(`http://${host}/`)), "HOST_NOT_ALLOWED notApplied");
     }
+    // The global fetch of Bun and Deno reads local files.
+    assert.equal(await failureOf(fetch("file:///etc/hostname")), "HOST_NOT_ALLOWED notApplied");
     await using mapped = registry.createFetch({
       services: { "Shop.v2": `${prefix}Shop/v2` },
       externalHosts: ["127.0.0.1"],
