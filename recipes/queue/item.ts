@@ -12,6 +12,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
+import { lenientText } from "../internal/ownership/contenders.ts";
 import {
   anySignal,
   noResponseError,
@@ -228,9 +229,9 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
     const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
     const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
-    const txn = this.#context.client
-      .txn()
-      .then(...layout.store(key, record, value), op.put(layout.reasonKey(record), text.slice(0, maxReason)));
+    // The default codec rejects lone surrogates, which a truncated text may contain.
+    const putReason = op.put(layout.reasonKey(record), text.slice(0, maxReason), { codec: lenientText });
+    const txn = this.#context.client.txn().then(...layout.store(key, record, value), putReason);
     await this.#settle("fail", options, (deadline) => this.#commit("fail", txn, deadline));
   }
 

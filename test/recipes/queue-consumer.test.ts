@@ -106,6 +106,14 @@ eachTarget((world) => {
     await waitFor("the item is redelivered", () => attempts.length === 2);
   });
 
+  test("an item can fail with a reason that is truncated within a surrogate pair", async () => {
+    await using queue = new Queue(await world.connect(), `${world.prefix()}mails`, { maxAttempts: 1 });
+    await queue.add("a");
+    const start = "x".repeat(999);
+    await (await queue.take()).fail(`${start}\u{1f600}`);
+    assert.equal((await queue.deadLetters.list())[0]?.reason, `${start}\ufffd`);
+  });
+
   test("a suspect runs alone in its consumer, and one at a time across queues", async () => {
     const client = await world.connect();
     const [name, otherName] = [`${world.prefix()}mails`, `${world.prefix()}sms`];
