@@ -32,10 +32,11 @@ await runSeeds({
     const { name: mutation, favourite } = mutantRun.mutant;
     return { seed: mutantRun.seed, mutation, favourite };
   },
-  onReport: ({ mutation, failure }) => {
+  onReport: ({ mutation, failure }, isWorkerLost) => {
     const mutantRun = mutantRuns.find(({ mutant }) => mutant.name === mutation) as MutantRun;
     mutantRun.isRunning = false;
-    mutantRun.found = failure;
+    // On an overloaded machine any run can time out, so only a checker's verdict kills a mutant.
+    mutantRun.found = isWorkerLost ? undefined : failure;
     if (isOpen(mutantRun)) return;
     bar.clear();
     print(mutantRun);

@@ -10,11 +10,12 @@ export interface PoolOptions {
   readonly mutations?: readonly string[];
   /** The next run, or undefined when there is none. */
   readonly next: () => Task | undefined;
-  readonly onReport: (report: Report) => void;
+  /** `isWorkerLost` means that the run timed out or its worker crashed. */
+  readonly onReport: (report: Report, isWorkerLost: boolean) => void;
 }
 
 /** A run that takes longer than this, even on a busy machine, is considered hung. */
-const runMsMax = 180_000;
+const maxRunMs = 180_000;
 
 const noCounts: RunCounts = {
   operations: 0,
@@ -48,7 +49,7 @@ async function runThread(options: PoolOptions, builds: ReadonlyMap<string, URL>)
       const build = mutation === undefined ? mutate([]) : (builds.get(mutation) as URL);
       worker ??= new Worker(new URL("test/robustness/sim/sim-worker.js", build));
       const { report, isWorkerLost } = await runTask(worker, task);
-      options.onReport(report);
+      options.onReport(report, isWorkerLost);
       if (isWorkerLost) {
         await worker.terminate();
         worker = undefined;
@@ -69,8 +70,8 @@ function runTask(worker: Worker, task: Task): Promise<{ readonly report: Report;
     };
     const lose = (failure: string): void => settle({ ...task, failure, counts: noCounts }, true);
     const onMessage = (report: Report): void => settle(report, false);
-    const onError = (error: Error): void => lose(`the simulator itself broke: ${error.stack ?? error.message}`);
-    const timer = setTimeout(() => lose(`the run does not end within ${runMsMax / 1000} s`), runMsMax);
+    const onError = (error: Error): void => lose(`the simulator crashed: ${error.stack ?? error.message}`);
+    const timer = setTimeout(() => lose(`the run timed out after ${maxRunMs / 1000} s`), maxRunMs);
     worker.on("message", onMessage);
     worker.on("error", onError);
     worker.postMessage(task);
