@@ -67,6 +67,9 @@ function adviceFor(error: unknown): string {
   if (error instanceof AuthError && messageOf(error).endsWith("user name is empty")) {
     return "Authentication is enabled: log in with --user NAME.\n";
   }
+  // The first line is etcdctl's. The SDK appends the required permissions to the server's message.
+  const required = error instanceof AuthError ? error.message.split(": the request needs ")[1] : undefined;
+  if (required !== undefined) return `The request needs ${required}.\n`;
   if (error instanceof CommandError || !isUnreached(error)) return "";
   // A certificate error means that a member was reached.
   if (messageOf(error).includes("certificate")) return "";

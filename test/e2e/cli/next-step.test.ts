@@ -33,11 +33,17 @@ test("hints use npx when the program runs under npx", async () => {
   assert.equal(withNpxPrefix(others, fromNpx), others);
 });
 
-test("a missing user suggests --user when auth is enabled", async () => {
+test("with auth enabled, errors name the missing permission or suggest --user", async () => {
   await using server = await startTestServer();
   const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
   assert.equal((await run("user", "add", "root:secret")).status, 0);
+  assert.equal((await run("user", "add", "guest:secret")).status, 0);
   assert.equal((await run("auth", "enable")).status, 0);
+  const denied = await run("--user=guest:secret", "get", "a/", "--prefix");
+  assert.equal(
+    denied.stderr,
+    'Error: etcdserver: permission denied\nThe request needs read permission on prefix "a/".\n',
+  );
   const { stderr } = await run("get", "a");
   assert.match(stderr, /^Error: .*user name is empty\nAuthentication is enabled: .* --user NAME\.\n$/);
 });

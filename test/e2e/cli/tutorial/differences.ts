@@ -29,6 +29,11 @@ const differences: readonly Difference[] = [
     reason: "prints a hint when auth is enabled and no user is given",
     normalize: (ours) => ({ ...ours, error: ours.error.replace(/\nAuthentication is enabled: .*/, "") }),
   },
+  {
+    step: /./,
+    reason: "names the permissions that a denied request needs",
+    normalize: (ours) => ({ ...ours, error: ours.error.replace(/\nThe request needs .*/, "") }),
+  },
 ];
 
 /** Removes all intended differences from Quorate's result. */
