@@ -12,6 +12,9 @@ export const defaultDrainDelay = "2s";
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
 
+/** The shutdowns in progress. A process can have several handlers, such as the Fastify plugin's and its own. */
+const shutdowns = { running: 0, exitCode: 0 };
+
 /** Options of {@link gracefulShutdown}. */
 export interface ShutdownOptions {
   /** Registrations to drain first. */
@@ -32,7 +35,10 @@ export interface ShutdownOptions {
   readonly gracePeriod?: Duration;
   /** Signals that start the shutdown. Default: `SIGTERM` and `SIGINT`. */
   readonly signals?: readonly NodeJS.Signals[];
-  /** Called at the end with the exit code: 0 on success, otherwise 1. Default: `process.exit`. */
+  /**
+   * Called at the end with the exit code: 0 on success, otherwise 1. Default: `process.exit`, which is left to the last
+   * shutdown if several are in progress.
+   */
   readonly exit?: (code: number) => void;
 }
 
@@ -76,6 +82,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   const started = new AbortController();
   let result: Promise<number> | undefined;
   const run = async (): Promise<number> => {
+    if (shutdowns.running++ === 0) shutdowns.exitCode = 0;
     started.abort();
     const finished = new AbortController();
     const code = await Promise.race([
@@ -85,7 +92,11 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     finished.abort();
     // Node.js prints warnings on a later tick, so exiting now would discard them.
     await setImmediate();
-    exit(code);
+    shutdowns.running -= 1;
+    // A custom `exit` reports its own code.
+    if (options.exit === undefined) shutdowns.exitCode ||= code;
+    if (shutdowns.running === 0) exit(code || shutdowns.exitCode);
+    else options.exit?.(code);
     return code;
   };
   const shutdown = (): Promise<number> => (result ??= run());

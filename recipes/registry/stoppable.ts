@@ -3,7 +3,7 @@
 
 import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
-import { Server as NetServer } from "node:net";
+import { Server as NetServer, type Socket } from "node:net";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { reasonOf } from "../errors.ts";
 
@@ -28,6 +28,8 @@ export type Stoppable =
 
 /** Interval at which idle connections are closed once their server has stopped. */
 const idleSweepMs = 100;
+/** How long after that a new connection may still start its first request. */
+const firstRequestWaitMs = 500;
 const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", Symbol.dispose] as const;
 
 /** The steps in progress. Shared by the process, because a step can run inside a framework that another step closes. */
@@ -88,6 +90,7 @@ export class ShutdownStep {
 export class Connections {
   readonly #server: NetServer & Partial<Pick<HttpServer, "closeIdleConnections">>;
   readonly #sessions = new Set<Http2Session>();
+  readonly #sockets = new Set<Socket>();
 
   constructor(server: NetServer) {
     this.#server = server;
@@ -96,6 +99,14 @@ export class Connections {
       this.#sessions.add(session);
       session.once("close", () => this.#sessions.delete(session));
     });
+    // Other protocols may use a connection on which the client sends nothing.
+    if (this.#server.closeIdleConnections === undefined) return;
+    for (const event of ["connection", "secureConnection"]) {
+      server.on(event, (socket: Socket) => {
+        this.#sockets.add(socket);
+        socket.once("close", () => this.#sockets.delete(socket));
+      });
+    }
   }
 
   /** Sets `Connection: close` on HTTP/1 responses. Otherwise callers would keep sending requests after `close()`. */
@@ -109,11 +120,15 @@ export class Connections {
   closeWhenIdle(): void {
     const server = this.#server;
     if (!server.listening) return;
+    let sweeps = 0;
     const sweep = setInterval(() => {
       // A framework may run its own hooks first. Until then, callers could not tell a closed connection from a crash.
       if (server.listening) return;
       server.closeIdleConnections?.();
       for (const session of this.#sessions) session.close();
+      if (++sweeps * idleSweepMs < firstRequestWaitMs) return;
+      // Browsers and proxies connect in advance. Node.js neither counts such a connection as idle nor times it out now.
+      for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy();
     }, idleSweepMs).unref();
     server.once("close", () => clearInterval(sweep));
   }

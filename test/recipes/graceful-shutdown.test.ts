@@ -3,13 +3,17 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
+import { createServer as createTlsServer } from "node:https";
+import { type AddressInfo, connect, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { connect as connectTls } from "node:tls";
 import { pathToFileURL } from "node:url";
 import express from "express";
 import { createChannel, createClient } from "nice-grpc";
 import { gracefulShutdown, Queue } from "../../recipes/index.ts";
+import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { launchNode, run } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
@@ -136,4 +140,40 @@ test("a timeout prints what is pending before the process exits", async () => {
 test("an object that cannot be stopped is rejected at once, not at shutdown", () => {
   assert.throws(() => gracefulShutdown({ resources: [{} as never] }), /invalid resources\[0\]: expected a function/);
   assert.throws(() => gracefulShutdown({ servers: [express() as never] }), /pass the server that app.listen\(\)/);
+});
+
+test("a connection that never sent a request does not delay the shutdown, with or without TLS", async (t) => {
+  const { keyPem, certificatePem } = await createSelfSigned({ hosts: ["localhost"], validYears: 1, nowMs: Date.now() });
+  const plain = createServer((_, response) => response.end("ok"));
+  const secure = createTlsServer({ key: keyPem, cert: certificatePem });
+  using handle = gracefulShutdown({ servers: [plain, secure], exit: () => undefined });
+  const open = async (server: Server, event: "connection" | "secureConnection") => {
+    if (!server.listening) await once(server.listen(0, "127.0.0.1"), "listening");
+    const options = { host: "127.0.0.1", port: (server.address() as AddressInfo).port, rejectUnauthorized: false };
+    const socket = event === "connection" ? connect(options) : connectTls(options);
+    t.after(() => socket.destroy());
+    const [accepted] = (await once(server, event)) as [Socket];
+    return { socket: socket.on("error", () => undefined), accepted };
+  };
+  await open(secure, "connection");
+  await open(secure, "secureConnection");
+  const [unused, started] = [await open(plain, "connection"), await open(plain, "connection")];
+  started.socket.write("GET / HTTP/1.1\r\n");
+  await waitFor("the request has started", () => started.accepted.bytesRead > 0);
+  const code = handle.shutdown();
+  await waitFor("the unused connection is closed", () => unused.accepted.destroyed);
+  started.socket.write("Host: a\r\n\r\n");
+  assert.match(await text(started.socket), /ok$/);
+  assert.equal(await code, 0);
+});
+
+test("with several handlers, the process exits after the last shutdown and reports any failure", async () => {
+  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "registry", "graceful-shutdown.js"));
+  const script = `
+    const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
+    const first = gracefulShutdown({ servers: [() => Promise.reject(new Error("stuck"))] });
+    gracefulShutdown({ servers: [() => first.shutdown()], resources: [() => console.log("closed")] });
+    process.emit("SIGTERM");`;
+  const { status, stdout } = await run(process.execPath, ["--input-type=module", "-e", script]);
+  assert.deepEqual([status, stdout], [1, "closed\n"]);
 });
