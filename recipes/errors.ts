@@ -45,8 +45,11 @@ export type RecipeErrorCode =
   | "WAIT_TIMEOUT";
 
 /** Returns the message of any thrown value, including values that are not errors. */
-export const reasonOf = (error: unknown): string =>
-  error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
+export function reasonOf(error: unknown): string {
+  // Node.js reports a failure to connect to a host with several addresses in this form.
+  if (error instanceof AggregateError && error.message === "") return error.errors.map(reasonOf).join("; ");
+  return error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
+}
 
 export interface RecipeErrorDetails {
   readonly outcome?: Outcome;

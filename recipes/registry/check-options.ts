@@ -81,9 +81,12 @@ const optionNames = [
 export const typeOfCheck = (check: CheckOptions): (typeof types)[number] =>
   types.find((type) => check[type] !== undefined)!;
 
-/** Returns the target of a probe for display, without the credentials of its URL. */
-export const describeTarget = (check: CheckOptions): string | undefined =>
-  check.http?.replace(/^(https?:\/\/)[^/?#]*@/i, "$1") ?? check.tcp ?? check.grpc;
+/** Returns the target of a valid probe for display, without the credentials and query of its URL. */
+export function describeTarget({ http, tcp, grpc }: CheckOptions): string | undefined {
+  if (http === undefined) return tcp ?? grpc;
+  const { origin, pathname } = new URL(http);
+  return origin + pathname;
+}
 
 /** Validates the checks of an instance and assigns the missing IDs. */
 export function checkedChecks(checks: readonly CheckOptions[]): readonly Check[] {
@@ -148,8 +151,8 @@ export function targetOf({ http, tcp, grpc }: CheckOptions): ProbeTarget {
   if (http !== undefined) {
     const url = URL.canParse(http) ? new URL(http) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol) || url.port === "0") {
-      const example = "http://127.0.0.1:8080/health";
-      throw new InvalidArgumentError(`invalid check.http: expected a URL, such as ${example}, got ${http}`);
+      // The value is omitted, because it may contain credentials.
+      throw new InvalidArgumentError("invalid check.http: expected a URL, such as http://127.0.0.1:8080/health");
     }
     const isTls = url.protocol === "https:";
     const { host, port = isTls ? 443 : 80 } = splitAddress(url.host);

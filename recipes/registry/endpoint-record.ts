@@ -192,9 +192,25 @@ export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, ne
   };
 }
 
-export function parseEndpoint(text: string): EndpointRecord {
+const maxDepth = 100;
+
+const exceedsDepth = (value: unknown, depth: number): boolean =>
+  typeof value === "object" &&
+  value !== null &&
+  (depth === 0 || Object.values(value).some((member) => exceedsDepth(member, depth - 1)));
+
+/**
+ * Parses stored JSON. `JSON.parse` accepts any depth, but `JSON.stringify` overflows the stack, so one record could
+ * otherwise break a reader of all services.
+ */
+export function parseRecord(text: string): unknown {
   const parsed: unknown = JSON.parse(text);
-  const { Addr, Metadata, Instance } = fieldsOf(parsed, "endpoint record");
+  if (exceedsDepth(parsed, maxDepth)) throw new TypeError(`invalid record: nested more than ${maxDepth} levels deep`);
+  return parsed;
+}
+
+export function parseEndpoint(text: string): EndpointRecord {
+  const { Addr, Metadata, Instance } = fieldsOf(parseRecord(text), "endpoint record");
   if (typeof Addr !== "string" || Addr === "") throw new TypeError("invalid Addr: expected a non-empty string");
   const instance = parseInstance(Instance);
   return {

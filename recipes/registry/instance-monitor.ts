@@ -4,7 +4,6 @@ import type { Client } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
-import { reasonOf } from "../errors.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 import type { Check } from "./check-options.ts";
@@ -12,13 +11,7 @@ import { HealthProbe } from "./health-probe.ts";
 import { changeState, type PersistentRef, type PersistentState, type StoredState } from "./persistent-store.ts";
 import { createProbe, ProbeDeniedError } from "./probes.ts";
 import type { ServiceInstance } from "./service-instance.ts";
-import {
-  type CheckResult,
-  outputIntervalMs,
-  type PersistentRecord,
-  resultsOf,
-  truncateOutput,
-} from "./state-record.ts";
+import { type CheckResult, failureOutput, outputIntervalMs, type PersistentRecord, resultsOf } from "./state-record.ts";
 
 /** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */
 export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
@@ -116,7 +109,7 @@ export class InstanceMonitor {
     const onResult = (isHealthy: boolean): void => {
       const { failure } = running.probe;
       if (failure === undefined) running.result = { status: "passing", output: "" };
-      else if (!isHealthy) running.result = { status: "critical", output: truncateOutput(reasonOf(failure)) };
+      else if (!isHealthy) running.result = { status: "critical", output: failureOutput(failure) };
       void this.#sync();
     };
     // Start from the stored status, so that a change of checker does not bypass `failureThreshold`.

@@ -7,7 +7,7 @@ import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { registrationChannel } from "../diagnostics.ts";
-import { reasonOf, WaitTimeoutError } from "../errors.ts";
+import { WaitTimeoutError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { defaultTimeoutMs, raceAbort, type WaitOptions, waitForOthers } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
@@ -27,7 +27,7 @@ import {
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import type { Authorship, LeasedKeyReconciler } from "./leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "./presence.ts";
-import { outputIntervalMs, statusKey, truncateOutput } from "./state-record.ts";
+import { failureOutput, outputIntervalMs, statusKey } from "./state-record.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 
 /** Options of {@link Registry.register}. */
@@ -368,7 +368,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   #onHealth(isHealthy: boolean): void {
-    const failure = isHealthy ? undefined : truncateOutput(reasonOf(this.#probe?.failure));
+    const failure = isHealthy ? undefined : failureOutput(this.#probe?.failure);
     const isTransition = isHealthy !== this.#isHealthy || (failure === undefined) !== (this.#failure === undefined);
     const isNewReason = failure !== this.#failure && monotonicMs() - this.#statusAtMs >= outputIntervalMs;
     if (!isTransition && !isNewReason) return;

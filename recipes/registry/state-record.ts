@@ -8,6 +8,7 @@
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers
 // which do not know them treat them as data of another service.
 
+import { reasonOf } from "../errors.ts";
 import {
   type Check,
   type CheckOptions,
@@ -16,7 +17,7 @@ import {
   checkStatuses,
   maxChecks,
 } from "./check-options.ts";
-import { type DrainRequest, isDrainRequest, servicePrefix, stateSegment } from "./endpoint-record.ts";
+import { type DrainRequest, isDrainRequest, parseRecord, servicePrefix, stateSegment } from "./endpoint-record.ts";
 
 export interface CheckResult {
   readonly status: CheckStatus;
@@ -75,6 +76,13 @@ const maxOutputLength = 500;
 export const truncateOutput = (output: string): string =>
   output.length <= maxOutputLength ? output : `${output.slice(0, maxOutputLength)}…`;
 
+/**
+ * Returns the output of a check that failed with `error`. The Consul API shows it without authentication, and drivers
+ * put connection strings into their messages, so URLs lose their credentials and queries.
+ */
+export const failureOutput = (error: unknown): string =>
+  truncateOutput(reasonOf(error).replace(/:\/\/\S+/g, (url) => url.replace(/^:\/\/.*@/, "://").replace(/\?.*/, "")));
+
 /** Minimum interval between writes that change only the reason of a failure, which may contain a timestamp. */
 export const outputIntervalMs = 30_000;
 
@@ -89,7 +97,7 @@ const parser =
   <T>(parse: (fields: Fields) => T) =>
   (stored: Uint8Array): T | undefined => {
     try {
-      const [marker, fields] = JSON.parse(decoder.decode(stored)) as [unknown, Fields];
+      const [marker, fields] = parseRecord(decoder.decode(stored)) as [unknown, Fields];
       return marker === stateMarker ? parse(fields) : undefined;
     } catch {
       return undefined;

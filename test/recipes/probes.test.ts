@@ -73,7 +73,7 @@ test("an HTTP probe follows no redirect, reads no body, limits the headers and h
   await assert.rejects(probe(at("/headers")), { code: "HPE_HEADER_OVERFLOW" });
   await assert.rejects(probe(at("/silent"), undefined, AbortSignal.timeout(20)), /abort/);
   await assert.rejects(probe({ http: `http://u:p@${target.address}/?a`, method: "HEAD", headers: { Host: "db" } }), {
-    message: `http://${target.address}/?a returned HTTP status 500`,
+    message: `http://${target.address}/ returned HTTP status 500`,
   });
   assert.deepEqual(seen, ["/?a", "HEAD", "db", `Basic ${btoa("u:p")}`]);
 });

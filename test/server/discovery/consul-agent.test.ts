@@ -1,6 +1,7 @@
 // Registration, heartbeats and health through the Consul API.
 import assert from "node:assert/strict";
 import { Registry } from "../../../recipes/index.ts";
+import { startHttpTarget } from "../../recipes/health-support.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type ConsulWorld, putFrom, startConsul } from "./consul-support.ts";
@@ -186,3 +187,77 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
   const ID = (await world.health("web"))[0]!.Service["ID"];
   assert.equal((await world.put(register, { ID, Name: "web", Port: 81 })).status, 200);
 });
+
+testEachStore("the unauthenticated API and the log show no credentials of checks", async (store) => {
+  const logged: unknown[] = [];
+  const logger = { log: (...entry: unknown[]) => void logged.push(entry), child: () => logger };
+  await using world = await startConsul(store, {}, { logger });
+  await using target = await startHttpTarget();
+  target.status = 500;
+  const registry = new Registry(world.client);
+  await using _ = await registry.checker({ allow: [target.address] });
+  const toCheck = (HTTP: string) => ({ HTTP, Interval: "1h", Header: { Authorization: ["secret"] } });
+  const urls = [`${target.url}?token=secret`, ` http://u:secret@${target.address}`, `http:u:secret@${target.address}`];
+  assert.equal((await world.put(register, { Name: "web", Checks: urls.map(toCheck) })).status, 200);
+  assert.equal((await world.put(register, { Name: "web", Check: toCheck("http://u:secret@a:port") })).status, 400);
+  const errors = [
+    new Error("failed to connect to postgres://u:secret@db/shop?password=secret in time"),
+    // What Node.js throws if no address of a host accepts the connection. Its own message is empty.
+    new AggregateError([new Error("connect ECONNREFUSED ::1:5432"), new Error("connect ECONNREFUSED 127.0.0.1:5432")]),
+  ];
+  const stop = new AbortController();
+  const registering = errors.map((error, index) => {
+    const check = { run: () => Promise.reject(error) };
+    return assert.rejects(registry.register({ service: "web", address: `a:${index + 1}`, check, signal: stop.signal }));
+  });
+  const outputs = async () => (await world.health("web")).flatMap(({ Checks }) => Checks.map(({ Output }) => Output));
+  try {
+    await waitFor(
+      "all have failed",
+      async () => (await outputs()).filter((one) => !/not probed/.test(one)).length === 5,
+    );
+    assert.doesNotMatch(JSON.stringify([await world.health("web"), logged]), /secret/);
+    assert.deepEqual((await outputs()).slice(0, 3), [
+      "failed to connect to postgres://db/shop in time",
+      "connect ECONNREFUSED ::1:5432; connect ECONNREFUSED 127.0.0.1:5432",
+      `${target.url} returned HTTP status 500`,
+    ]);
+  } finally {
+    stop.abort();
+    await Promise.all(registering);
+  }
+});
+
+testEachStore(
+  "malformed records of one service do not affect the server, the checker or other services",
+  async (store) => {
+    await using world = await startConsul(store);
+    const { client } = world;
+    const registry = new Registry(client);
+    await using _ = await registry.checker({ allow: [] });
+    const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+    const instance = { instanceId: "x", address: "a:1", since: "2030-01-01", annotations: {}, checks: [] };
+    const status = { ...instance, name: "a:1", place: "a:1", write: "" };
+    const state = (record: object) => ["quorate.registry/1", record];
+    // `JSON.parse` accepts this depth, but `JSON.stringify` overflows the stack.
+    const nested = "[".repeat(20_000) + "]".repeat(20_000);
+    const metadata = { a: "NESTED" };
+    const checks = [{ check: { id: "a", tcp: "a:1", tlsSkipVerify: "NESTED" } }];
+    for (const [key, record, options] of [
+      ["a:2", { Addr: "a:2", Metadata: metadata }, {}],
+      [".registry/instances/a", state({ ...instance, metadata }), {}],
+      [".registry/instances/b", state({ ...instance, checks }), {}],
+      [".registry/instances/c", state({ ...instance, address: "" }), {}],
+      [".registry/status/a", state({ ...status, metadata }), { leaseId }],
+      [".registry/status/b", state({ ...status, name: "b/c", place: "d" }), { leaseId }],
+      [".registry/status/c", state({ ...status, name: "", place: "" }), { leaseId }],
+    ] as const) {
+      await client.kv.put(`bad/${key}`, JSON.stringify(record).replace('"NESTED"', nested), options);
+    }
+    await world.put(register, { Name: "web", Port: 80, Check: { TCP: "127.0.0.1:1", Interval: "1h" } });
+    await waitFor("web is checked", async () => /allow list/.test((await world.health("web"))[0]!.Checks[0]!.Output));
+    for (const path of ["/prometheus/targets", "/v1/health/state/any", "/v1/health/service/bad", "/v1/catalog/nodes"]) {
+      assert.equal((await world.discovery.get(path)).status, 200, path);
+    }
+  },
+);
