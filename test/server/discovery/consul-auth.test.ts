@@ -116,3 +116,12 @@ test("no caller is authenticated by the discovery server's client certificate", 
   assert.equal((await send(url, "", color)).status, 403, "a new anonymous client");
   assert.equal((await send(url, "web:web", color)).text, "blue");
 });
+
+testEachStore("many users behind one address can register at the same time", async (store) => {
+  await using world = await startConsul(store);
+  // Each token has its own client, even while auth is disabled.
+  const replies = await Promise.all(
+    [..."abcdefgh"].map((Name) => send(world.discovery.url, `${Name}:${Name}`, "/v1/agent/service/register", { Name })),
+  );
+  for (const { status, text } of replies) assert.equal(status, 200, text);
+});

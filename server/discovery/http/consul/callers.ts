@@ -29,6 +29,9 @@ const idleTimeoutMs = 600_000;
 /** Concurrent logins are limited per address, so that one attacker cannot lock out other users. */
 const maxLoginsPerAddress = 5;
 const maxLogins = 50;
+/** A login waits for its turn, because many services can share an address and clients do not retry a registration. */
+const loginWaitMs = 10_000;
+const loginPollMs = 100;
 /** Delay before a failed login is reported, to slow down password guessing. */
 const failedLoginDelayMs = 1_000;
 const maxReceiveBytes = 16 * 1024 * 1024;
@@ -62,10 +65,15 @@ export class Callers {
    * @throws {HttpError} 403 if the cluster rejects the token or denies access, and 503 at a limit.
    */
   async run<T>(request: HttpRequest, work: (client: Client) => Promise<T>): Promise<T> {
-    if (this.#isClosed) throw unavailable("server is shutting down");
+    const { remoteAddress, signal } = request;
     const token = tokenOf(request);
     const key = createHash("sha256").update(token).digest("base64");
-    const caller = this.#callers.get(key) ?? this.#startLogin(key, token, request.remoteAddress);
+    for (let waitedMs = 0; !this.#callers.has(key) && !this.#mayLogIn(remoteAddress); waitedMs += loginPollMs) {
+      if (waitedMs >= loginWaitMs || signal.aborted) throw unavailable("too many concurrent logins; retry later");
+      await sleep(this.#options.clock, loginPollMs);
+    }
+    if (this.#isClosed) throw unavailable("server is shutting down");
+    const caller = this.#callers.get(key) ?? this.#startLogin(key, token, remoteAddress);
     this.#callers.delete(key);
     this.#callers.set(key, caller);
     caller.idleTimer?.cancel();
@@ -92,11 +100,13 @@ export class Callers {
     await Promise.all(callers.map(closeCaller));
   }
 
+  #mayLogIn(address: string): boolean {
+    const pending = this.#pendingLogins;
+    return pending.length < maxLogins && pending.filter((other) => other === address).length < maxLoginsPerAddress;
+  }
+
   #startLogin(key: string, token: string, address: string): Caller {
     const pending = this.#pendingLogins;
-    if (pending.length >= maxLogins || pending.filter((other) => other === address).length >= maxLoginsPerAddress) {
-      throw unavailable("too many concurrent logins; retry later");
-    }
     pending.push(address);
     const client = this.#logIn(token).finally(() => pending.splice(pending.indexOf(address), 1));
     const caller: Caller = { client, activeRequests: 0 };
