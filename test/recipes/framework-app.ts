@@ -39,6 +39,7 @@ if (kind === "express") {
   await app.register(fastifyQuorate, isClosedByApp ? { ...options, signals: [] } : options);
   if (isClosedByApp) process.once("SIGTERM", () => app.close().then(() => process.disconnect()));
   attach(app.quorate);
+  if (kind === "fastify with gracefulShutdown") gracefulShutdown({ servers: [app] });
   app.get("/*", (request) => respond(request.url));
   await app.listen({ port: 0, host: "127.0.0.1" });
 } else {

@@ -20,6 +20,7 @@ const program = join(repositoryRoot, "dist", "test", "recipes", "framework-app.j
 const kinds: readonly (readonly [kind: string, exit: Exit, runsHooks: boolean])[] = [
   ["express", [0, null], false],
   ["fastify", [0, null], false],
+  ["fastify with gracefulShutdown", [0, null], false],
   ["fastify with app.close()", [0, null], false],
   ["nest with gracefulShutdown", [0, null], true],
   ["nest with enableShutdownHooks", [null, "SIGTERM"], true],
