@@ -226,8 +226,12 @@ const exec = configCommand({
         if (supervisor.hasStarted && !flags.boolean("restart")) return;
         await supervisor.apply({ ...inherited, ...toVariables(values, prefix) });
       },
-    }).catch((error: unknown) => {
-      throw signals.stop.aborted ? new CommandError("interrupted") : error;
+    }).catch(async (error: unknown) => {
+      if (!signals.stop.aborted) throw error;
+      if (!supervisor.hasStarted) throw new CommandError("interrupted");
+      // The program starts before the instance has registered.
+      signals.forwardAllTo(supervisor);
+      throw new SilentExit(await supervisor.ended);
     });
     // Leave the rollout at once, so that a restart that the signal interrupts is not held against the release.
     let closing: Promise<void> | undefined;

@@ -249,7 +249,8 @@ const rotateKeys = configCommand({
       throw badArguments(`config rotate-keys requires keys: set ${keysVariable}=NEW,OLD or --keys-file`);
     }
     const releases = await openReleases(context, name);
-    const stable = await releases.get(context.callOptions);
+    // Decrypting fails if the old key is missing. A masked secret would silently keep it.
+    const stable = await releases.get({ secrets: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
     await change(context, name, { isWaiting: wait }, (more) =>

@@ -38,7 +38,15 @@ for (const target of targets()) {
   describe(target.name, () => {
     let cluster: ConfigCluster;
     before(async () => {
-      cluster = await startConfigCluster(target, ["once", "watched", "env", "restarted", "crashed", "missing"]);
+      cluster = await startConfigCluster(target, [
+        "once",
+        "watched",
+        "env",
+        "restarted",
+        "crashed",
+        "signalled",
+        "missing",
+      ]);
     });
     after(() => cluster.close());
 
@@ -152,6 +160,14 @@ for (const target of targets()) {
       child.signal("SIGTERM");
       assert.deepEqual(await child.closed, [42, null]);
       assert.equal(child.stdout, "started stuck\nstarted stuck\nHUP\nstarted two\n");
+    });
+
+    test("exec forwards a signal that arrives between the program's start and the first report", async (t) => {
+      const name = "config/signalled";
+      await cluster.publish(name, { mode: "one" });
+      const script = "trap 'exit 42' TERM; kill -TERM $PPID; while :; do sleep 0.05; done";
+      const child = cluster.start(t, "app", ["exec", name, "--restart", "--", "/bin/sh", "-c", script]);
+      assert.deepEqual(await child.closed, [42, null], child.stderr);
     });
 
     test("a program that crashes later does not deregister, so a rollout sees its instance disappear", async (t) => {

@@ -105,6 +105,8 @@ for (const target of targets()) {
       assert.equal((await publish(name, { ...masked, pool: 5 })).status, 0);
       const keysFile = join(tempDir(t), "keys");
       writeFileSync(keysFile, `${newKey}\n${oldKey}\n`);
+      const incomplete = await run("deploy", ["rotate-keys", name], { env: { QUORATE_CONFIG_KEYS: newKey } });
+      assert.equal(incomplete.status, 3, incomplete.stdout);
       assert.equal((await json(["rotate-keys", name, "--keys-file", keysFile]))["version"], 3);
       const revealed = await json(["get", name, "--reveal"], { env: { QUORATE_CONFIG_KEYS: newKey } });
       assert.deepEqual(revealed, { ...values, pool: 5 });
