@@ -244,7 +244,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
         source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
       ),
     );
-    const failure = await this.#apply(states, undefined);
+    const failure = await this.#apply(states, undefined, { isRestored: true });
     if (failure !== undefined) {
       const text = `${reason.message}; the last good configuration is also invalid: ${failure.message}`;
       return new ConfigError("CONFIG_INVALID", text, failure.issues, { cause: reason });
@@ -378,6 +378,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   async #apply(
     states: readonly (SourceState | undefined)[],
     cause: Slot | undefined,
+    { isRestored = false } = {},
   ): Promise<ConfigError | undefined> {
     for (const state of states) for (const path of state?.secrets ?? []) this.#secrets.add(path);
     const outcome = await this.#validator.validate(this.#slots, states);
@@ -400,12 +401,13 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       const revision = states[index]?.revision ?? 0n;
       if (revision > this.#revision) this.#revision = revision;
       const clusterId = source.kind === "live" ? (source.clusterId() ?? applied?.clusterId ?? 0n) : 0n;
-      this.#slots[index]!.applied = { name: source.name, clusterId, revision };
+      // A restored revision belongs to the cluster that it was saved from, which may not be this one.
+      if (!isRestored) this.#slots[index]!.applied = { name: source.name, clusterId, revision };
       this.#slots[index]!.inEffect = states[index];
     }
     if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
     // Do not save a state that lacks the cluster's values.
-    if (!states.includes(silence)) await this.#save(states);
+    if (!isRestored && !states.includes(silence)) await this.#save(states);
     return undefined;
   }
 

@@ -392,6 +392,28 @@ eachTarget((world) => {
     assert.equal(other.current.http.port, 8);
   });
 
+  test("a start from the lastGood file of another cluster keeps the file and follows the new cluster", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const lastGood = fresh();
+    const source = { name: `cluster ${prefix}*`, clusterId: "12345", revision: "1000000000", tree: { port: 1 } };
+    const text = JSON.stringify({ version: 1, savedAt: "2020-01-01T00:00:00.000Z", sources: [source] });
+    writeFileSync(lastGood, text);
+    await using config = await loadConfig({
+      schema: z.object({ port: z.number() }),
+      sources: [cluster(client, { prefix })],
+      lastGood,
+      logger: memoryLogger(),
+      timeout: "1m",
+    });
+    assert.equal(config.origin.kind, "lastGood");
+    const kept = readFileSync(lastGood, "utf8");
+    await client.kv.put(`${prefix}port`, "2");
+    await waitFor("the update is handled", () => config.current.port === 2 || Boolean(config.rejected?.revision));
+    assert.deepEqual([config.rejected?.error.message, config.current.port], [undefined, 2]);
+    assert.equal(kept, text);
+  });
+
   test("reload() reads files and environment again", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
