@@ -151,11 +151,14 @@ export class ConfigReleases {
       const draft = await draftValues(this.#keyring, snapshot, copy, options.secrets);
       this.#throwIfAny("publish", [...draft.problems, ...(options.force ? [] : draft.objections)]);
       const maxHistory = options.maxHistory ?? current.maxHistory;
-      const isSame = isDeepStrictEqual(draft.values, stable?.values) && maxHistory === current.maxHistory;
+      const content = { values: draft.values, secretPatterns: draft.secretPatterns };
+      const isSame =
+        isDeepStrictEqual(content, { values: stable?.values, secretPatterns: stable?.secretPatterns ?? [] }) &&
+        maxHistory === current.maxHistory;
       // A repeated call finds its values already stable, but their rollout may be unfinished.
       isUnfinished = !isSame || current.rollout !== undefined;
       if (isSame) return resultOf("unchanged", stable!.version, stable!.version);
-      const release = this.#newRelease(snapshot, { values: draft.values, message, previous: stable?.version ?? 0 });
+      const release = this.#newRelease(snapshot, { ...content, message, previous: stable?.version ?? 0 });
       const { version } = release;
       const rollout = wait || selector !== undefined ? { version, bakeTimeMs } : undefined;
       const isForced = options.force ?? false;
@@ -257,7 +260,7 @@ export class ConfigReleases {
    * Runs the unfinished rollout to its end, whichever process started it. A canary is promoted once every canary
    * instance has run it for the bake time. It is rolled back if one rejects it, turns unhealthy or disappears without
    * shutting down. The call then waits for the other instances, and rolls back if one rejects the release or turns
-   * unhealthy. Concurrent calls are safe.
+   * unhealthy, or if all of them crash. Concurrent calls are safe.
    *
    * There is no default timeout. A canary that has not passed within `timeout` is rolled back; after promotion, the
    * call rejects with {@link WaitTimeoutError} instead. Aborting `signal` leaves the rollout unfinished.
@@ -321,10 +324,15 @@ export class ConfigReleases {
   async #restore(
     store: ReleaseStore,
     snapshot: Snapshot,
-    { version: restores, values, previous }: Pick<StoredRelease, "version" | "values" | "previous">,
+    {
+      version: restores,
+      values,
+      secretPatterns,
+      previous,
+    }: Pick<StoredRelease, "version" | "values" | "secretPatterns" | "previous">,
     reason: string,
   ): Promise<PublishResult | undefined> {
-    const stable = this.#newRelease(snapshot, { values, previous, restores, message: reason });
+    const stable = this.#newRelease(snapshot, { values, secretPatterns, previous, restores, message: reason });
     const isDone = await store.add(snapshot, { ...snapshot.current, stable, rollout: undefined }, stable, reason);
     return isDone ? resultOf("rolledBack", snapshot.current.stable?.version ?? 0, stable.version, reason) : undefined;
   }

@@ -113,6 +113,7 @@ export const pathId = (path: Path): string => JSON.stringify(path);
 
 /**
  * Matches paths against patterns such as `db.password` or `services.*.token`. A pattern also matches all descendants.
+ * A name with dots, such as the key `"db.password"`, matches as it is displayed too.
  */
 export class PathPatterns {
   readonly #patterns: Path[];
@@ -127,16 +128,20 @@ export class PathPatterns {
 
   /** Returns whether a pattern matches the path or one of its ancestors. */
   has(path: Path): boolean {
-    return this.#patterns.some(
-      (pattern) =>
-        pattern.length <= path.length && pattern.every((name, index) => name === "*" || name === path[index]),
-    );
+    return this.#matches(path, false);
   }
 
   /** Returns whether a pattern matches the path, one of its ancestors or one of its descendants. */
   touches(path: Path): boolean {
-    return this.#patterns.some((pattern) =>
-      pattern.every((name, index) => index >= path.length || name === "*" || name === path[index]),
+    return this.#matches(path, true);
+  }
+
+  #matches(path: Path, mayBeLonger: boolean): boolean {
+    const isMatch = this.#patterns.some((pattern) =>
+      pattern.every((name, index) => (index < path.length ? name === "*" || name === path[index] : mayBeLonger)),
+    );
+    return (
+      isMatch || (path.some((name) => name.includes(".")) && this.#matches(pathText(path).split("."), mayBeLonger))
     );
   }
 }

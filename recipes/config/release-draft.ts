@@ -8,8 +8,10 @@ import {
   differingPaths,
   findPaths,
   isTree,
+  masked,
   maskSecrets,
   mergeTrees,
+  type Path,
   PathPatterns,
   pathText,
   valueAt,
@@ -51,12 +53,24 @@ export function copyValues(values: ConfigTree): ConfigTree {
 
 /** Returns the paths to mask: those that are encrypted in `trees`, and those that an application or `extra` declares. */
 export function secretsOf(
-  { schemas }: Snapshot,
+  { current, schemas }: Snapshot,
   trees: readonly ConfigTree[],
   extra: readonly string[] = [],
 ): PathPatterns {
   const declared = [...schemas.values()].flatMap(({ value }) => value?.secrets ?? []);
-  return new PathPatterns([...trees.flatMap(encryptedPaths), ...declared, ...extra]);
+  return new PathPatterns([
+    ...trees.flatMap(encryptedPaths),
+    ...declared,
+    ...(current.stable?.secretPatterns ?? []),
+    ...extra,
+  ]);
+}
+
+/** Returns whether `pattern` matches a value, or may match part of an encrypted one. */
+function isUsed(pattern: string, values: ConfigTree): boolean {
+  const patterns = new PathPatterns([pattern]);
+  if (encryptedPaths(values).some((path) => patterns.touches(path))) return true;
+  return findPaths(values, (_, path) => patterns.has(path)).length > 0;
 }
 
 /** Drafts new values on top of the stable release. */
@@ -65,17 +79,32 @@ export async function draftValues(
   snapshot: Snapshot,
   values: ConfigTree,
   secrets: readonly string[] = [],
-): Promise<Draft> {
-  const base = snapshot.current.stable?.values ?? {};
+): Promise<Draft & { readonly secretPatterns: readonly string[] }> {
+  const { values: base = {}, secretPatterns: inherited = [] } = snapshot.current.stable ?? {};
   const hidden = secretsOf(snapshot, [base, values], secrets);
   const unmasked = unmask(values, hidden, base);
   // An application without keys could not read an encrypted value, so its secrets are only masked.
   const declared = [...schemasInUse(snapshot).keys()]
     .map((hash) => snapshot.schemas.get(hash)?.value)
     .flatMap((requirements) => (requirements?.keyIds.length ? requirements.secrets : []));
-  const encrypted = new PathPatterns([...encryptedPaths(base), ...declared, ...secrets]);
+  const encrypted = new PathPatterns([...encryptedPaths(base), ...declared, ...inherited, ...secrets]);
   const draft = await draftOf(keyring, snapshot, unmasked.tree, encrypted, hidden);
-  return { ...draft, problems: [...unmasked.problems.map(issueOf), ...draft.problems] };
+  // A mistyped path would leave its secret in plain text.
+  const unused = secrets
+    .filter((path) => !isUsed(path, unmasked.tree))
+    .map((path) => ({ path, message: "the secret path matches no value" }));
+  // A secret that was renamed, or copied from another configuration, would be replaced by its placeholder.
+  const isStray = (value: unknown, at: Path): boolean =>
+    value === masked && !hidden.has(at) && valueAt(base, at) !== masked;
+  const message = `"${masked}" does not identify a stored secret; give the value, or use force to publish this text`;
+  return {
+    values: draft.values,
+    problems: [...unmasked.problems.map(issueOf), ...unused, ...draft.problems],
+    objections: [...findPaths(values, isStray).map((path) => issueOf({ path, message })), ...draft.objections],
+    secretPatterns: [...new Set([...inherited, ...secrets])].filter(
+      (pattern) => pattern.includes("*") && isUsed(pattern, draft.values),
+    ),
+  };
 }
 
 /** Drafts the values of an existing release. Its secrets move to the first key, if they can be decrypted. */

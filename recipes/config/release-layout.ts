@@ -44,11 +44,17 @@ export class ReleaseKeys {
     return versionKey(this.verdicts, version);
   }
 
-  /** Prefix of the IDs of canaries that shut down gracefully. Any other canary that disappears has failed. */
+  /**
+   * Prefix of the IDs of canaries that shut down gracefully. Any other canary that disappears has failed. In a rollout
+   * to all instances they share the ID {@link anyInstance}, so that an abandoned rollout does not accumulate keys.
+   */
   departures(version: number): string {
     return `${this.failure(version)}/left/`;
   }
 }
+
+/** No instance has the empty ID. */
+export const anyInstance = "";
 
 /** Pads the version, so that keys sort by it. */
 export const versionKey = (prefix: string, version: number): string => prefix + String(version).padStart(10, "0");
@@ -60,6 +66,8 @@ export interface StoredRelease extends Omit<ReleaseInfo, "state" | "reason"> {
   readonly previous: number;
   /** Secrets are encrypted. */
   readonly values: ConfigTree;
+  /** Secret paths with a wildcard. The next release inherits them, so that a new array item is encrypted too. */
+  readonly secretPatterns?: readonly string[] | undefined;
 }
 
 export interface Canary {
@@ -132,7 +140,8 @@ const isString = (value: unknown): boolean => typeof value === "string";
 const isStrings = (value: unknown): boolean => Array.isArray(value) && value.every(isString);
 const isPaths = (value: unknown): boolean => Array.isArray(value) && value.every(isStrings);
 const isVersioned = (value: unknown): value is ConfigTree => isTree(value) && Number.isSafeInteger(value["version"]);
-const isRelease = (value: unknown): boolean => isVersioned(value) && isTree(value["values"]);
+const isRelease = (value: unknown): boolean =>
+  isVersioned(value) && isTree(value["values"]) && isStrings(value["secretPatterns"] ?? []);
 
 export const codecs = {
   current: record<Current>(

@@ -20,6 +20,7 @@ import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import type { SourceOutcome } from "./config-sources.ts";
 import {
+  anyInstance,
   type Current,
   emptyCurrent,
   type ReleaseKeys,
@@ -136,10 +137,10 @@ export class Reporter {
     this.stop();
     await this.#running;
     const { id } = this.#identity;
-    const { canary } = this.#received;
+    const { canary, rollout } = this.#received;
     const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
-    if (this.#running !== undefined && canary?.instances.includes(id)) {
-      ops.push(op.put(this.#keys.departures(canary.release.version) + id, ""));
+    if (this.#running !== undefined && rollout !== undefined && (canary?.instances.includes(id) ?? true)) {
+      ops.push(op.put(this.#keys.departures(rollout.version) + (canary === undefined ? anyInstance : id), ""));
     }
     if (ops.length === 0) return;
     const limit = timeoutSignal(cleanupTimeoutMs);

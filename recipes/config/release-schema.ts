@@ -29,9 +29,25 @@ export function exportJsonSchema(schema: StandardSchema): object | undefined {
   // Zod and Valibot then accept anything for types that JSON Schema cannot express, instead of throwing.
   const libraryOptions = { unrepresentable: "any", errorMode: "ignore", override: dropFlaggedPatterns };
   const { jsonSchema } = schema["~standard"] as JsonSchemaExport;
-  const result = exported.get(schema) ?? jsonSchema?.input({ target: "draft-2020-12", libraryOptions });
+  const result =
+    exported.get(schema) ?? withoutDefaults(jsonSchema?.input({ target: "draft-2020-12", libraryOptions }));
   if (result !== undefined) exported.set(schema, result);
   return result;
+}
+
+/** Keywords whose members are names, not keywords. */
+const schemaMaps = /^(properties|patternProperties|dependentSchemas|dependentRequired|\$defs|definitions)$/;
+
+/** Validation ignores default values, and one may be a secret from the environment. */
+function withoutDefaults<T>(schema: T, isMap = false): T {
+  if (Array.isArray(schema)) return schema.map((item) => withoutDefaults(item)) as T;
+  if (!isTree(schema)) return schema;
+  const entries = Object.entries(schema).flatMap(([name, value]) => {
+    if (isMap) return [[name, withoutDefaults(value)]];
+    if (name === "default") return [];
+    return [[name, name === "const" || name === "enum" ? value : withoutDefaults(value, schemaMaps.test(name))]];
+  });
+  return Object.fromEntries(entries) as T;
 }
 
 /** Zod exports a pattern without its flags, so `/^eu-/i` would reject "EU-west". Only the instances check these. */

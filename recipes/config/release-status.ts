@@ -5,7 +5,7 @@ import { InvalidArgumentError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { isTree } from "./config-tree.ts";
-import { infoOf, type Report, releaseFor } from "./release-layout.ts";
+import { anyInstance, infoOf, type Report, releaseFor } from "./release-layout.ts";
 import type { Snapshot } from "./release-store.ts";
 import type { CanarySelector, ReleaseInstance, ReleaseStatus, Rollout } from "./release-types.ts";
 
@@ -47,7 +47,7 @@ function rolloutOf(snapshot: Snapshot, instances: readonly ReleaseInstance[]): R
 
 /** `required` lists the instances that must not disappear. */
 function verdictOf(
-  { failure, departed }: Snapshot,
+  { current, failure, departed }: Snapshot,
   instances: readonly ReleaseInstance[],
   required: readonly string[],
 ): Pick<Rollout, "verdict" | "reason"> {
@@ -56,6 +56,9 @@ function verdictOf(
   const present = new Set([...instances.map(({ id }) => id), ...departed]);
   const lost = required.filter((id) => !present.has(id));
   if (lost.length > 0) return failed(`${listIds(lost)} disappeared without shutting down`);
+  // Instances come and go, so one that disappears proves nothing. A release that stops all of them must not pass.
+  const isDeserted = required.length === 0 && instances.length === 0 && current.instanceCount > 0;
+  if (isDeserted && !departed.includes(anyInstance)) return failed("all instances disappeared without shutting down");
   // The failure key may have been deleted by hand.
   const rejecting = instances.find(({ state }) => state === "rejected");
   if (rejecting !== undefined) return failed(`${rejecting.id} rejected it: ${rejecting.reason}`);

@@ -115,6 +115,7 @@ export interface PublishOptions extends FinishOptions {
   /**
    * Paths to encrypt, such as `db.password` or `services.*.token`. Paths that are encrypted in the stable release, and
    * the `secrets` of applications that have keys, are always encrypted. The value `"***"` keeps the stored secret.
+   * Each path must match a value. One with `*` also applies to later releases, for as long as it matches a value.
    */
   readonly secrets?: readonly string[] | undefined;
   /** Releases to these instances only, until the release is promoted. Default: all instances at once. */

@@ -27,6 +27,43 @@ eachServer(
       return { client, name, shop: new ConfigReleases(client, name, { keys }) };
     }
 
+    test("a secret pattern must match, covers names with dots, and applies to later releases", async () => {
+      const { client, name, shop } = await setUp(generateConfigKey());
+      const values = { "smtp.password": "hunter2", dbs: [{ password: "hunter3" }] };
+      const typo = shop.publish(values, { secrets: ["smtp.pasword"], force: true });
+      await assertFails(typo, "CONFIG_INVALID", /smtp\.pasword: the secret path matches no value/);
+      await shop.publish(values, { secrets: ["smtp.password", "dbs.*.password"] });
+      await shop.publish({ ...values, n: 1 });
+      await shop.rollback();
+      const grown = { ...values, dbs: [{ password: "hunter4" }, ...values.dbs] };
+      assert.doesNotMatch(JSON.stringify(await shop.diff(grown)), /hunter/);
+      await shop.publish(grown);
+      assert.deepEqual((await shop.get())?.secrets, ["smtp.password", "dbs.0.password", "dbs.1.password"]);
+      assert.doesNotMatch(String((await client.kv.get(`${name}/current`))?.value), /hunter/);
+      assert.equal((await shop.publish(grown)).outcome, "unchanged");
+    });
+
+    test("a placeholder that stands for no secret is published only by force", async () => {
+      const { shop } = await setUp(generateConfigKey());
+      await shop.publish({ db: { password: "hunter2" } }, { secrets: ["db.password"] });
+      const renamed = { database: (await shop.get())?.values["db"] };
+      await assertFails(shop.publish(renamed), "CONFIG_INVALID", /database\.password: "\*\*\*" does not identify/);
+      await shop.publish({ mask: "***" }, { force: true });
+      assert.equal((await shop.publish({ mask: "***", n: 1 })).outcome, "released");
+    });
+
+    test("a registered schema does not disclose its default values", async () => {
+      const { client, name, shop } = await setUp();
+      const schema = z.object({
+        properties: z.object({ token: z.string().default("hunter2") }).prefault({ token: "hunter3" }),
+        default: z.number().catch(48_392_017),
+      });
+      await using _instance = await startWith(schema, client, name);
+      const [key] = await client.kv.keys({ prefix: `${name}/reports/schemas/` });
+      assert.doesNotMatch(String((await client.kv.get(key!.key))?.value), /hunter|48392017/);
+      assert.deepEqual(await issuesOf(shop, { default: "x" }), ["default: expected number, got string"]);
+    });
+
     test("a release must satisfy every running version, or else the one that ran last", async () => {
       const { client, name, shop } = await setUp();
       await shop.publish({ port: 80, mode: "fast" });

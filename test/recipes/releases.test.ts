@@ -281,6 +281,23 @@ eachTarget((world) => {
     }
   });
 
+  test("a release fails if all instances crash during its rollout, but not if they shut down", async () => {
+    const { client, name, shop } = await setUp();
+    const rollOut = async (n: number, end: () => Promise<unknown>) => {
+      const publishing = shop.publish({ n }, { wait: true, bakeTime: "1h" });
+      await waitForStatus(shop, ({ instances }) => instances[0]?.state === "baking");
+      await end();
+      return publishing;
+    };
+    const leaving = await startInstance(client, name, "a");
+    assert.equal((await rollOut(1, () => leaving.close())).outcome, "released");
+    const session = await openSession(client);
+    await using _crashing = await startInstance(client, name, "b", { session });
+    const { outcome, reason } = await rollOut(2, () => session.close());
+    assert.deepEqual([outcome, reason], ["rolledBack", "all instances disappeared without shutting down"]);
+    assert.deepEqual((await shop.get())?.values, { n: 1 });
+  });
+
   test("a canary that does not report is neither promoted nor kept after the timeout", async () => {
     const { client, name, shop } = await setUp();
     await using proxied = await connectThroughProxy(world, lenientLiveness);
