@@ -27,7 +27,7 @@ const exported = new WeakMap<StandardSchema, object>();
 /** Returns the JSON Schema of the schema's input, or `undefined` if its library has no export. The library may throw. */
 export function exportJsonSchema(schema: StandardSchema): object | undefined {
   // Zod and Valibot then accept anything for types that JSON Schema cannot express, instead of throwing.
-  const libraryOptions = { unrepresentable: "any", errorMode: "ignore", override: dropFlaggedPatterns };
+  const libraryOptions = { unrepresentable: "any", errorMode: "ignore", override: loosenZodExport };
   const { jsonSchema } = schema["~standard"] as JsonSchemaExport;
   const result =
     exported.get(schema) ?? withoutDefaults(jsonSchema?.input({ target: "draft-2020-12", libraryOptions }));
@@ -50,13 +50,36 @@ function withoutDefaults<T>(schema: T, isMap = false): T {
   return Object.fromEntries(entries) as T;
 }
 
-/** Zod exports a pattern without its flags, so `/^eu-/i` would reject "EU-west". Only the instances check these. */
-function dropFlaggedPatterns({ zodSchema, jsonSchema }: { readonly zodSchema: unknown; jsonSchema: Schema }): void {
-  type Internals = { readonly _zod?: { readonly def?: { readonly checks?: Internals[]; readonly pattern?: RegExp } } };
-  const parts = [zodSchema as Internals, ...((zodSchema as Internals)._zod?.def?.checks ?? [])];
-  if (!parts.some((part) => /[ims]/.test(part._zod?.def?.pattern?.flags ?? ""))) return;
-  delete jsonSchema.pattern;
-  delete jsonSchema.allOf;
+interface ZodInternals {
+  readonly _zod?: {
+    readonly def?: {
+      readonly type?: string;
+      readonly check?: string;
+      readonly checks?: readonly ZodInternals[];
+      readonly pattern?: RegExp;
+      readonly in?: ZodInternals;
+    };
+  };
+}
+
+/** Removes the rules by which zod's export rejects values that zod accepts. Only the instances check these. */
+function loosenZodExport({ zodSchema, jsonSchema }: { readonly zodSchema: unknown; jsonSchema: Schema }): void {
+  const def = (zodSchema as ZodInternals)._zod?.def;
+  if (def === undefined) return;
+  const parts = [def, ...(def.checks ?? []).map((check) => check._zod?.def)];
+  const drop = (...keywords: readonly string[]): void => {
+    for (const keyword of keywords) delete jsonSchema[keyword];
+  };
+  // The rules of `preprocess`, `trim` and `toLowerCase` apply to the converted value.
+  if (def.in?._zod?.def?.type === "transform") drop(...Object.keys(jsonSchema));
+  if (parts.some((part) => part?.check === "overwrite")) drop("pattern", "allOf", "format", "minLength", "maxLength");
+  // A pattern loses its flags, so `/^eu-/i` would reject "EU-west".
+  if (parts.some((part) => /[ims]/.test(part?.pattern?.flags ?? ""))) drop("pattern", "allOf");
+  // Zod checks these two with `new URL`, which accepts more than RFC 3986 and the exported pattern do.
+  if (jsonSchema.format === "ipv6") drop("pattern");
+  if (jsonSchema.format === "uri") jsonSchema.pattern ??= "^\\s*[A-Za-z][A-Za-z0-9+.-]*:";
+  // The pattern is what zod checks; the validator's definition of the format may differ.
+  if (jsonSchema.pattern !== undefined) drop("format");
 }
 
 /** Returns the paths that the trees set. An array counts as one value, because merging replaces it. */

@@ -52,6 +52,25 @@ eachServer(
       assert.equal((await shop.publish({ mask: "***", n: 1 })).outcome, "released");
     });
 
+    test("values that zod accepts are not rejected by its stricter export", async () => {
+      const { client, name, shop } = await setUp();
+      const list = z.preprocess((text) => String(text).split(","), z.array(z.string()));
+      const lower = z
+        .string()
+        .toLowerCase()
+        .regex(/^[a-z]+$/);
+      const schema = z.object({ url: z.url(), time: z.iso.duration(), ip: z.ipv6(), list, lower }).partial();
+      await using _instance = await startWith(schema, client, name);
+      const values = { url: "https://host/{id}?a[]=1", time: "PT0.5S", ip: "::ffff:10.0.0.1", list: "a,b", lower: "A" };
+      schema.parse(values);
+      assert.deepEqual(await issuesOf(shop, values), []);
+      const { issues } = await shop.diff({ url: "host/path", time: "5s", ip: "10.0.0.1", lower: 1 });
+      assert.deepEqual(
+        issues.map(({ path }) => path),
+        ["url", "time", "ip", "lower"],
+      );
+    });
+
     test("a registered schema does not disclose its default values", async () => {
       const { client, name, shop } = await setUp();
       const schema = z.object({
