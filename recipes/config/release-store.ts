@@ -39,6 +39,8 @@ export interface Snapshot {
 
 /** Keeps the transaction under etcd's limit of 128 operations. */
 const maxSchemaDeletes = 50;
+/** Keeps a forged report from using up the versions. */
+const maxOrphanedVersion = 2 ** 31;
 /** As many as a message names. */
 const sampledReports = 3;
 
@@ -70,7 +72,7 @@ export class ReleaseStore {
       op.list({ prefix: keys.verdicts }, { codec: lenientText }),
       op.list(withSchemas ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
     );
-    if (instances.more && schemas.count !== 1) return this.read({ withSchemas });
+    if (instances.more && (schemas.count !== 1 || stored === undefined)) return this.read({ withSchemas });
     const current = stored === undefined ? emptyCurrent : stored.value;
     const listed = last === undefined ? 0 : Number(last.key.slice(keys.history.length));
     if (current === undefined || !Number.isSafeInteger(listed)) {
@@ -80,11 +82,15 @@ export class ReleaseStore {
     }
     const version = current.rollout?.version ?? 0;
     const left = keys.departures(version);
+    const reports = instances.items.flatMap(({ value }) => value ?? []);
+    // An instance may still run a release whose keys were deleted. Its report would pass for a reused version.
+    const orphaned =
+      stored === undefined ? reports.map((report) => report.version).filter((v) => v < maxOrphanedVersion) : [];
     return {
       current,
       revision: stored?.modRevision ?? 0n,
-      latest: Math.max(listed, current.stable?.version ?? 0, version),
-      reports: instances.items.flatMap(({ value }) => value ?? []),
+      latest: orphaned.reduce((a, b) => Math.max(a, b), Math.max(listed, current.stable?.version ?? 0, version)),
+      reports,
       instanceCount: instances.count,
       failure: verdicts.items.find(({ key }) => key === keys.failure(version))?.value,
       departed: verdicts.items.filter(({ key }) => key.startsWith(left)).map(({ key }) => key.slice(left.length)),

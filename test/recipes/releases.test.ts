@@ -298,6 +298,16 @@ eachTarget((world) => {
     assert.deepEqual((await shop.get())?.values, { n: 1 });
   });
 
+  test("after the keys are deleted, an instance's old release does not pass for a new one", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    await using _instance = await startWith(schemaFor("a").extend({ n: z.number() }), client, name);
+    await client.kv.delete({ prefix: `${name}/` });
+    await waitForStatus(shop, ({ instances }) => instances[0]?.state === "rejected");
+    const result = await shop.publish({ n: 2, breaks: "a" }, { canary: { percent: 100 }, wait: true });
+    assert.deepEqual([result.outcome, result.version], ["rolledBack", 2]);
+  });
+
   test("a canary that does not report is neither promoted nor kept after the timeout", async () => {
     const { client, name, shop } = await setUp();
     await using proxied = await connectThroughProxy(world, lenientLiveness);
