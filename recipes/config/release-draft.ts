@@ -150,7 +150,8 @@ export async function objectionsTo(
       const keyId = keyIdAt(stored, path);
       if (requirements.keyIds.includes(keyId)) continue;
       const holder = ids.length === 0 ? "the last instance that ran" : listIds(ids);
-      issues.push({ path: pathText(path), message: `key ${keyId} is not in the \`keys\` of ${holder}` });
+      const message = `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releases(client, name, { keys })`;
+      issues.push({ path: pathText(path), message });
     }
     const problems = await checkJsonSchema(requirements, plain, encryptedPaths(plain), hidden);
     issues.push(...problems.map((problem) => ({ ...issueOf(problem), source })));

@@ -21,6 +21,8 @@ import type { ConfigKeys } from "./release-types.ts";
 
 const keyBytes = 32;
 
+const keysRemedy = "pass the `keys` option, or set QUORATE_CONFIG_KEYS or --keys-file in the CLI";
+
 /** Returns a new random key for the `keys` option: 32 bytes in base64url. */
 export const generateConfigKey = (): string => randomBytes(keyBytes).toString("base64url");
 
@@ -89,7 +91,10 @@ export class Keyring {
       if (header["config"] !== this.#name || !isDeepStrictEqual(header["path"], path)) {
         problems.push({ path, message: "the secret was encrypted for another path or configuration" });
       } else if (key === undefined) {
-        locked.push({ path, message: `the secret is encrypted with key ${header["kid"]}, which is not in \`keys\`` });
+        locked.push({
+          path,
+          message: `the secret is encrypted with key ${header["kid"]}, which is not in \`keys\`; ${keysRemedy}`,
+        });
       } else {
         const { compactDecrypt } = await import("jose/jwe/compact/decrypt");
         const allowed = { keyManagementAlgorithms: ["dir"], contentEncryptionAlgorithms: ["A256GCM"] };
@@ -123,7 +128,7 @@ export class Keyring {
       const [value, old] = [valueAt(tree, path), valueAt(base, path)];
       if (isEncrypted(value)) continue;
       if (kid === undefined || locked.some((secret) => isWithin(secret.path, path))) {
-        problems.push({ path, message: "failed to encrypt the secret: its key is missing; pass `keys`" });
+        problems.push({ path, message: `failed to encrypt the secret: its key is missing; ${keysRemedy}` });
         continue;
       }
       const isKept =

@@ -303,7 +303,8 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     }
     registration.on("warning", (error) => warn(`failed to update the registration of ${service}: ${reasonOf(error)}`));
     registration.on("state", (state) => {
-      const message = `the registration of ${service} is now ${state}`;
+      const failure = state === "unhealthy" ? registration.checkFailure : undefined;
+      const message = `the registration of ${service} is now ${state}${failure === undefined ? "" : `: ${reasonOf(failure)}`}`;
       if (["unhealthy", "replaced", "failed"].includes(state)) warn(message);
       else logger?.info({ service, address }, message);
     });

@@ -143,7 +143,8 @@ export function toClientError(
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
   if (/user name is empty/.test(message)) {
-    const advice = "pass `credentials: { username, password }` to `connect`";
+    const advice =
+      "pass `credentials: { username, password }` to `connect`, or set QUORATECTL_USER for `connectService`, NestJS and Fastify";
     return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
   }
   const required = code === "PERMISSION_DENIED" ? requiredPermissions?.() : undefined;

@@ -47,6 +47,9 @@ export async function explain(
   try {
     const found = await explainers[kind](context);
     if (found !== undefined) return found;
+    // The election of a singleton or schedule has the keys and values of a lock, and its leader is the holder.
+    const lock = kind === "election" ? await explainLock(context) : undefined;
+    if (lock?.parties.some(({ role }) => role === "present")) return lock;
     return { ...nothing, findings: [absence(kind, name), ...(await findNear(context, kind))] };
   } catch (error) {
     if (!isDenied(error)) throw error;

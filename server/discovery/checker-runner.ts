@@ -42,7 +42,7 @@ export class CheckerRunner {
     while (!signal.aborted) {
       try {
         const checker = await new Registry(client).checker({ prefix, allow, maxConcurrency, minInterval, signal });
-        checker.on("warning", (error) => logger.log("warn", "failed to run health checks", { error }));
+        checker.on("warning", (error) => logger.log("warn", "failed to run health checks", { error: String(error) }));
         checker.on("change", ({ service, id, check: { status, output } }) =>
           logger.log("info", "health check changed", { service, id, status, output }),
         );

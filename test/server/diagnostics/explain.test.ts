@@ -1,7 +1,17 @@
 // Tests every explainer with real holders, waiters and instances, including missing names and missing permissions.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
-import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore } from "../../../recipes/index.ts";
+import {
+  Election,
+  Mutex,
+  openSession,
+  Queue,
+  ReadWriteLock,
+  Registry,
+  Semaphore,
+  singleton,
+} from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { type Explanation, explain } from "../../../server/diagnostics/index.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
@@ -71,6 +81,15 @@ eachServer((world) => {
     const semaphore = await explain(client, "lock", `${prefix}exports`);
     assert.deepEqual(semaphore.findings[0]?.values, { name: `${prefix}exports`, taken: 1, permits: 2, waiters: 0 });
     await permit.release();
+  });
+
+  test("names the active instance of a singleton, whose election has the values of a lock", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}job`;
+    await using job = singleton(client, name, async ({ signal }) => void (await once(signal, "abort")));
+    while (job.state !== "running") await once(job, "state");
+    const { isThere, parties } = await explain(client, "election", name);
+    assert.deepEqual([isThere, parties.map(({ role }) => role)], [true, ["present"]]);
   });
 
   test("explains an election's current and previous leader, and distinguishes it from a lock", async () => {

@@ -57,6 +57,7 @@ test("the sidecar runs checks as its own user, and Consul requests as the caller
       for (const { status, text } of await Promise.all(replies)) assert.equal(status, 403, `${token}: ${text}`);
     }),
   );
+  assert.match((await send(url, "", color)).text, /^Permission denied: etcdserver: user name is empty; set the token/);
   assert.equal((await ask(`${url}${color}&token=web:web`)).text, "blue");
   assert.equal((await ask(url + color, { headers: { Authorization: "Bearer web:web" } })).text, "blue");
   assert.equal((await send(url, "web:web", "/v1/kv/config/?recurse")).status, 403);

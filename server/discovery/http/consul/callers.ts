@@ -83,7 +83,9 @@ export class Callers {
     } catch (error) {
       if (isRejectedToken(error)) {
         this.#forget(key, caller);
-        const cause = (error as Error).message;
+        // Use the server's message: the SDK's remedy refers to client options.
+        const { message, cause: original } = error as Error;
+        const cause = original instanceof Error ? original.message : message;
         throw new HttpError(403, `Permission denied: ${cause}; set the token to USER:PASSWORD of a cluster user`);
       }
       if (isDenied(error)) throw new HttpError(403, `Permission denied: ${(error as Error).message}`);
