@@ -1,7 +1,7 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
 import {
-  ClientError,
+  ClientError, formatLeaseId,
   type Compare,
   compare,
   createDeadlineSignal,
@@ -264,7 +264,13 @@ export class QueueItem<T = string> implements AsyncDisposable {
       session.throwIfLost();
       if ((await settling.commit({ signal })).succeeded) return "settled";
       const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal });
-      return claim?.createRevision === this.token ? "held" : "gone";
+      if (claim?.createRevision === this.token) return "held";
+      // The claim also disappears with its lease, which the session may not have noticed yet.
+      if (this.#unconfirmed.size > 0 && (await this.#context.client.lease.timeToLive(session.id, { signal })) === undefined) {
+        session.disown(`lease ${formatLeaseId(session.id)} not found`, undefined);
+        session.throwIfLost();
+      }
+      return "gone";
     };
     const onFailure = (error: unknown): void => {
       if (error instanceof ClientError && error.outcome === "unknown") this.#unconfirmed.add(kind);

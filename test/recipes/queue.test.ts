@@ -26,6 +26,20 @@ import {
 } from "./support.ts";
 
 eachTarget((world) => {
+  test("done() is unconfirmed if its request is lost and the lease is then revoked", async () => {
+    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    const session = await openSession(proxied.client, { ttl: "300s" });
+    const queue = new Queue(proxied.client, `${world.prefix()}jobs`, { session });
+    await queue.add("a");
+    const item = await queue.take();
+    proxied.proxy.blackhole("toServer");
+    const error = rejection(item.done());
+    await (await world.connect()).lease.revoke(session.id);
+    proxied.proxy.cut();
+    proxied.proxy.heal();
+    assert.match(String(await error), /UnconfirmedError.*session lost/);
+  });
+
   test("items come in the order in which they were added, lower priorities first, delayed ones when they are due", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
