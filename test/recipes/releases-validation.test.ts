@@ -172,6 +172,15 @@ eachServer(
       peers: z.array(z.object({ host: z.string(), token: z.string() })).optional(),
     });
 
+    test("a path stays secret after a rollback to a release that did not encrypt it", async () => {
+      const { shop } = await setUp(generateConfigKey());
+      await shop.publish({ n: 1 });
+      await shop.publish({ n: 2, db: { password: "second" } }, { secrets: ["db.password"] });
+      await shop.rollback();
+      await shop.publish({ n: 3, db: { password: "third" } });
+      assert.deepEqual((await shop.get())?.secrets, ["db.password"]);
+    });
+
     test("secrets appear in plain text only in `current`", async () => {
       const keys = generateConfigKey();
       const { client, name, shop } = await setUp(keys);
