@@ -33,11 +33,11 @@ const { nuisances, stoppedAtOnce, bounded } = attacksOn({
 function openLink(limits: Partial<TransportLimits>): {
   link: MemoryLink;
   started: () => number;
-  atOnceMax: () => number;
+  maxConcurrent: () => number;
 } {
   let started = 0;
   let running = 0;
-  let atOnceMax = 0;
+  let maxConcurrent = 0;
   const link = MemoryLink.open(
     {
       limits,
@@ -53,7 +53,7 @@ function openLink(limits: Partial<TransportLimits>): {
         ...service,
         async unary(request, context) {
           running += 1;
-          atOnceMax = Math.max(atOnceMax, running);
+          maxConcurrent = Math.max(maxConcurrent, running);
           try {
             // Simulate a handler that is slow to notice cancellation.
             if (request.waitForAbort === true) await sleep(20);
@@ -65,7 +65,7 @@ function openLink(limits: Partial<TransportLimits>): {
       });
     },
   );
-  return { link, started: () => started, atOnceMax: () => atOnceMax };
+  return { link, started: () => started, maxConcurrent: () => maxConcurrent };
 }
 
 const burst = 300;
@@ -78,7 +78,7 @@ const small: Partial<TransportLimits> = {
 
 for (const [name, attack] of Object.entries(nuisances)) {
   test(`hostile: ${name} ends with ENHANCE_YOUR_CALM`, async () => {
-    const { link, started, atOnceMax } = openLink(small);
+    const { link, started, maxConcurrent } = openLink(small);
     let rounds = 0;
     while (link.goawayCode === undefined && rounds < 3_000) {
       link.send(attack(rounds));
@@ -89,7 +89,7 @@ for (const [name, attack] of Object.entries(nuisances)) {
     assert.equal(link.goawayText(), "too many control or invalid frames");
     assert(rounds <= 500 + 2 * burst, `stopped only after ${rounds} rounds`);
     assert(started() <= rounds);
-    assert(atOnceMax() <= 50, `${atOnceMax()} handlers ran at once`);
+    assert(maxConcurrent() <= 50, `${maxConcurrent()} handlers ran at once`);
     await link.settle();
     link.advance(2_000);
     assert.equal(link.socket.isDestroyed, true);
@@ -125,7 +125,7 @@ for (const [name, attack] of Object.entries(bounded)) {
       abuseBurst: 1_000,
       maxReceiveBufferBytes: mebibyte,
       maxSendBufferBytes: mebibyte,
-      streamsMax: 200,
+      maxStreams: 200,
     };
     const { link } = openLink(limits);
     const before = memoryBytes();
