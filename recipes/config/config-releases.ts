@@ -335,7 +335,9 @@ export class ConfigReleases {
     // The restored release may predate a secret. The next release must encrypt that path again.
     const replaced = snapshot.current.stable;
     const encrypted = encryptedPaths(values).map(pathText);
-    const dropped = encryptedPaths(replaced?.values ?? {}).map(pathText).filter((path) => !encrypted.includes(path));
+    const dropped = encryptedPaths(replaced?.values ?? {})
+      .map(pathText)
+      .filter((path) => !encrypted.includes(path));
     const secretPatterns = [...new Set([...restoredPatterns, ...(replaced?.secretPatterns ?? []), ...dropped])];
     const stable = this.#newRelease(snapshot, { values, secretPatterns, previous, restores, message: reason });
     const isDone = await store.add(snapshot, { ...snapshot.current, stable, rollout: undefined }, stable, reason);

@@ -66,7 +66,7 @@ export interface StoredRelease extends Omit<ReleaseInfo, "state" | "reason"> {
   readonly previous: number;
   /** Secrets are encrypted. */
   readonly values: ConfigTree;
-  /** Secret paths with a wildcard. The next release inherits them, so that a new array item is encrypted too. */
+  /** Secret paths that the next release inherits: those with a wildcard, and those that a rollback dropped. */
   readonly secretPatterns?: readonly string[] | undefined;
 }
 

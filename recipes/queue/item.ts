@@ -1,11 +1,12 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
 import {
-  ClientError, formatLeaseId,
+  ClientError,
   type Compare,
   compare,
   createDeadlineSignal,
   type DeadlineSignal,
+  formatLeaseId,
   type Op,
   op,
   type Txn,
@@ -266,7 +267,10 @@ export class QueueItem<T = string> implements AsyncDisposable {
       const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal });
       if (claim?.createRevision === this.token) return "held";
       // The claim also disappears with its lease, which the session may not have noticed yet.
-      if (this.#unconfirmed.size > 0 && (await this.#context.client.lease.timeToLive(session.id, { signal })) === undefined) {
+      if (
+        this.#unconfirmed.size > 0 &&
+        (await this.#context.client.lease.timeToLive(session.id, { signal })) === undefined
+      ) {
         session.disown(`lease ${formatLeaseId(session.id)} not found`, undefined);
         session.throwIfLost();
       }
