@@ -221,7 +221,7 @@ export class ConfigReleases {
   async rollback(options: RollbackOptions = {}): Promise<PublishResult> {
     checkOptions(options, [...finishNames, "to", "version", "message", "baseVersion", "force", "wait"], "rollback");
     checkInteger(options.to, "to", 1);
-    const reason = checkMessage(options.message || `rolled back by ${this.#author ?? defaultAuthor()}`);
+    const reason = checkMessage(options.message || `requested by ${this.#author ?? defaultAuthor()}`);
     const remaining = countDown(options);
     /** The canary that this call is withdrawing. A retry must not go on to roll back the stable release. */
     let withdrawing: number | undefined;

@@ -9,6 +9,8 @@ import { emitOrWarn } from "../internal/safe-emit.ts";
 import { keepProcessAlive, raceAbort, retryDelayMs, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
+const maxTakeBackoffMs = 10_000;
+
 /** Options of {@link Queue.consume}. */
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
@@ -153,7 +155,8 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         emitOrWarn(this, "warning", [error], `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
         // The queue was given a fixed session, which cannot be replaced.
         if (error instanceof SessionLostError) return;
-        await sleep(retryDelayMs(attempt++ + 3), signal);
+        // `take` retries outages itself, so this error, such as a missing permission, lasts until an operator acts.
+        await sleep(retryDelayMs(attempt++ + 3, maxTakeBackoffMs), signal);
         continue;
       }
       if (signal.aborted) return item.abandon();
