@@ -196,7 +196,7 @@ async function buildMember(
 
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
-  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.bytesMax * 0.75));
+  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.maxBytes * 0.75));
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const ready = createDeferred<void>();

@@ -125,7 +125,7 @@ async function runSteps(
   return results.includes(false) ? 1 : 0;
 }
 
-/** Removes an instance for good, and gives its callers `drainDelayMs` to notice. Warns if that is not confirmed. */
+/** Deregisters an instance, and gives its callers `drainDelayMs` to notice. Warns if that is not confirmed. */
 export async function deregister(registration: Registration, drainDelayMs: number): Promise<void> {
   // Unlike a drain, closing cannot be undone by a resume request that arrives during the shutdown.
   const removal = await tracked(`the deregistration of ${registration.service}`, registration.close());

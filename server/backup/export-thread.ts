@@ -78,8 +78,8 @@ export class ExportThread {
    * Reads the next chunk of the file, which is valid until the next call. The last chunk includes the file's SHA-256.
    * @throws ExportError
    */
-  async read(bytesMax: number): Promise<{ readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }> {
-    const response = await this.#request<"chunk">({ kind: "read", buffer: this.#bufferOf(bytesMax) });
+  async read(maxBytes: number): Promise<{ readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }> {
+    const response = await this.#request<"chunk">({ kind: "read", buffer: this.#bufferOf(maxBytes) });
     this.#spare = response.buffer;
     return { bytes: new Uint8Array(response.buffer, 0, response.length), digest: response.digest };
   }

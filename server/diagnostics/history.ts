@@ -41,7 +41,7 @@ export interface HistoryOptions {
   /** Default 50. */
   readonly maxVersions?: number;
   /** Limit on the total size of the values. The newest version is always included. Default: 1 MiB. */
-  readonly bytesMax?: number;
+  readonly maxBytes?: number;
   /**
    * Stop at the key's most recent creation. Searching further makes the member scan the revisions of all keys. Default:
    * false.
@@ -51,14 +51,14 @@ export interface HistoryOptions {
 
 /** Reads the versions of a key, including deletions and the versions before them. */
 export async function readHistory(client: Client, key: Key, options: HistoryOptions = {}): Promise<KeyHistory> {
-  const { signal, maxVersions = 50, bytesMax = 1024 * 1024, onlySinceCreation = false } = options;
+  const { signal, maxVersions = 50, maxBytes = 1024 * 1024, onlySinceCreation = false } = options;
   const versions: KeyVersion[] = [];
   let size = 0;
   const result = (before: KeyHistory["before"]): KeyHistory => ({ key: textOf(key), versions, before });
   /** Appends a version if it is within the limits. */
   const add = (version: KeyVersion): boolean => {
     size += version.kind === "put" ? version.value.bytes : 0;
-    const fits = versions.length < maxVersions && (size <= bytesMax || versions.length === 0);
+    const fits = versions.length < maxVersions && (size <= maxBytes || versions.length === 0);
     if (fits) versions.push(version);
     return fits;
   };

@@ -39,7 +39,7 @@ export interface ConsulIdentity {
   readonly version: string | undefined;
 }
 
-const portMax = 65_535;
+const maxPort = 65_535;
 
 /**
  * Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach, and for a process that is
@@ -80,6 +80,6 @@ export function fieldsOf(value: unknown): { readonly [name: string]: unknown } {
 }
 
 export const isPort = (value: unknown): value is number =>
-  typeof value === "number" && Number.isInteger(value) && value > 0 && value <= portMax;
+  typeof value === "number" && Number.isInteger(value) && value > 0 && value <= maxPort;
 
 const isTag = (value: unknown): value is string => typeof value === "string" && value !== "";

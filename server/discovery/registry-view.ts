@@ -34,7 +34,7 @@ export type ViewListener = (changed: ReadonlySet<string>) => void;
 const stepsPerRevision = 1000;
 
 /** Maximum number of removed services whose index is retained. */
-const goneServicesMax = 10_000;
+const maxGoneServices = 10_000;
 
 /** Retry interval after a permanent error, which needs an operator to fix it. */
 const retryMs = 10_000;
@@ -296,7 +296,7 @@ export class RegistryView {
    * Bounds memory by dropping the indexes of removed services. Blocking queries for them may return once spuriously.
    */
   #forgetIndexes(): void {
-    if (this.#indexes.size - this.#all.size <= goneServicesMax) return;
+    if (this.#indexes.size - this.#all.size <= maxGoneServices) return;
     this.#firstIndex = this.#lastIndex;
     const listed = new Set([...this.#all.keys()].map(indexName));
     for (const name of this.#indexes.keys()) if (!listed.has(name)) this.#indexes.delete(name);

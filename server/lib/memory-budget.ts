@@ -3,7 +3,7 @@
 import { assert } from "./assert.ts";
 
 export class MemoryBudget {
-  readonly bytesMax: number;
+  readonly maxBytes: number;
   readonly #parent: MemoryBudget | undefined;
   readonly #guaranteedBytes: number;
   readonly #tracked: (() => number)[] = [];
@@ -14,9 +14,9 @@ export class MemoryBudget {
    * @param guaranteedBytes This much (at most 1/16 of the parent's limit) can be reserved even while `parent` is full,
    *   until the parent reaches twice its limit. This keeps small clients working while others exhaust the budget.
    */
-  constructor(bytesMax: number, parent?: MemoryBudget, guaranteedBytes = 0) {
+  constructor(maxBytes: number, parent?: MemoryBudget, guaranteedBytes = 0) {
     this.#guaranteedBytes = guaranteedBytes;
-    this.bytesMax = bytesMax;
+    this.maxBytes = maxBytes;
     this.#parent = parent;
   }
 
@@ -26,7 +26,7 @@ export class MemoryBudget {
 
   /** Bytes available in this budget and all its ancestors. Negative while one of them is over its limit. */
   get availableBytes(): number {
-    let available = this.bytesMax - this.#usedBytes;
+    let available = this.maxBytes - this.#usedBytes;
     for (const usedBytes of this.#tracked) available -= usedBytes();
     return this.#parent === undefined ? available : Math.min(available, this.#parent.availableBytes);
   }
@@ -35,7 +35,7 @@ export class MemoryBudget {
    * Available bytes minus a margin of 1/16 of the limit. Consumers that grow incrementally leave that margin to others.
    */
   get spareBytes(): number {
-    return this.availableBytes - this.bytesMax / 16;
+    return this.availableBytes - this.maxBytes / 16;
   }
 
   /** Reduces {@link availableBytes} by memory that its owner counts and limits itself. */
@@ -44,12 +44,12 @@ export class MemoryBudget {
   }
 
   get isFull(): boolean {
-    return this.#usedBytes >= this.bytesMax;
+    return this.#usedBytes >= this.maxBytes;
   }
 
   /** Whether at least half of the budget is in use. Callers should then delay work that may need much memory. */
   get isUnderPressure(): boolean {
-    return this.#usedBytes * 2 >= this.bytesMax;
+    return this.#usedBytes * 2 >= this.maxBytes;
   }
 
   /** Calls `callback` once, at the next release that leaves less than half of the budget in use. */
@@ -66,8 +66,8 @@ export class MemoryBudget {
 
   #isGuaranteed(bytes: number): boolean {
     const parent = this.#parent;
-    if (parent === undefined || parent.#usedBytes >= 2 * parent.bytesMax) return false;
-    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.bytesMax, parent.bytesMax / 16);
+    if (parent === undefined || parent.#usedBytes >= 2 * parent.maxBytes) return false;
+    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.maxBytes, parent.maxBytes / 16);
   }
 
   /** Reserves `bytes` even if that exceeds the limit, for example to admit one oversized item into an empty queue. */

@@ -59,7 +59,7 @@ export function createClientHttpHandler({
 }: ClientHttpHandlerOptions): HttpHandler {
   const { clock } = options;
   const calls = new LocalCalls(services, { observer, clock });
-  const messageBytesMax = config.maxRequestBytes + grpcOverheadBytes;
+  const maxMessageBytes = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
     completeLimits(memory.transportLimits),
     memory.transportPools.sendQuota,
@@ -69,7 +69,7 @@ export function createClientHttpHandler({
   const accounts = new BasicAuth(calls, clock);
   const mounts: { [name: string]: Mounts[string] } = {};
   if (config.enableGrpcGateway) {
-    const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
+    const gateway = createGateway({ calls, callers, maxMessageBytes, bodyPool, clock });
     for (const root of gatewayRoots) mounts[root] = gateway;
     mounts["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
   }

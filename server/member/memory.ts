@@ -40,14 +40,14 @@ export class MemberMemory {
   readonly #usage = new Map<string, () => number>();
 
   /**
-   * @param messageBytesMax The maximum request size. Pools hold a few such requests even if that exceeds their share.
+   * @param maxMessageBytes The maximum request size. Pools hold a few such requests even if that exceeds their share.
    */
-  constructor(budgetBytes: number, messageBytesMax: number) {
+  constructor(budgetBytes: number, maxMessageBytes: number) {
     const totalBytes = Math.floor(budgetBytes * (7 / 8)) - 64 * mebibyte;
     const share = (fraction: number, maxBytes: number, minBytes = 0): number =>
       Math.max(minBytes, Math.min(maxBytes, Math.floor(totalBytes * fraction)));
-    const pool = (name: string, bytesMax: number): MemoryBudget => {
-      const budget = new MemoryBudget(bytesMax, this.total);
+    const pool = (name: string, maxBytes: number): MemoryBudget => {
+      const budget = new MemoryBudget(maxBytes, this.total);
       this.#usage.set(name, () => budget.usedBytes);
       return budget;
     };
@@ -55,8 +55,8 @@ export class MemberMemory {
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte));
     this.transportPools = {
-      receive: pool("receive_buffers", share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * messageBytesMax)),
-      requests: pool("requests", share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * messageBytesMax)),
+      receive: pool("receive_buffers", share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * maxMessageBytes)),
+      requests: pool("requests", share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes)),
       headers: pool("streams", share(1 / 8, defaultLimits.maxServerHeadersHeldBytes)),
       sendQuota: new ServerSendQuota(
         pool("small_responses", share(1 / 4, defaultLimits.maxServerSendBufferBytes)),
@@ -67,8 +67,8 @@ export class MemberMemory {
       maxConnections: Math.floor(totalBytes / connectionBytes),
       maxReceiveBufferBytes: share(
         1 / 12,
-        Math.max(defaultLimits.maxReceiveBufferBytes, 4 * messageBytesMax),
-        2 * messageBytesMax,
+        Math.max(defaultLimits.maxReceiveBufferBytes, 4 * maxMessageBytes),
+        2 * maxMessageBytes,
       ),
       maxSendBufferBytes: share(1 / 8, defaultLimits.maxSendBufferBytes),
     };
@@ -77,7 +77,7 @@ export class MemberMemory {
       ...watchLimitsDefault,
       maxAllQueuesBytes: share(1 / 16, watchLimitsDefault.maxAllQueuesBytes),
       maxWatchersBytes: share(1 / 32, watchLimitsDefault.maxWatchersBytes),
-      maxRevisionBytes: share(1 / 4, watchLimitsDefault.maxRevisionBytes, 3 * messageBytesMax),
+      maxRevisionBytes: share(1 / 4, watchLimitsDefault.maxRevisionBytes, 3 * maxMessageBytes),
     };
     this.replica = {
       raft: {
@@ -87,7 +87,7 @@ export class MemberMemory {
       },
       maxWriteBufferBytes: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
       // A write's response is dropped if it does not fit, so always allow room for one value.
-      responseBytesMax: () => Math.max(messageBytesMax, largeResponses.spareBytes),
+      responseBytesMax: () => Math.max(maxMessageBytes, largeResponses.spareBytes),
     };
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);
     this.rangeCacheBytes = share(1 / 16, 32 * mebibyte);

@@ -15,7 +15,7 @@ import type { MemberMemory } from "./memory.ts";
 /** Exports the memory budget and the use of each pool. */
 export function describeMemory(metrics: PrometheusMetrics, memory: MemberMemory): void {
   metrics.gauge("quorate_memory_budget_bytes").set(memory.budgetBytes);
-  metrics.gauge("quorate_memory_pools_limit_bytes").set(memory.total.bytesMax);
+  metrics.gauge("quorate_memory_pools_limit_bytes").set(memory.total.maxBytes);
   metrics.beforeScrape(() => {
     for (const [pool, bytes] of memory.usage()) metrics.gauge("quorate_memory_pool_used_bytes", { pool }).set(bytes);
   });

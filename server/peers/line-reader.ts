@@ -10,10 +10,10 @@ export interface Line {
 }
 
 /**
- * @throws PeerProtocolError if no line of at most `bytesMax` bytes arrives within `timeoutMs`. The caller must close
+ * @throws PeerProtocolError if no line of at most `maxBytes` bytes arrives within `timeoutMs`. The caller must close
  *   the socket.
  */
-export function readLine(socket: Socket, clock: Clock, bytesMax: number, timeoutMs: number): Promise<Line> {
+export function readLine(socket: Socket, clock: Clock, maxBytes: number, timeoutMs: number): Promise<Line> {
   return new Promise((resolve, reject) => {
     let received: Buffer = Buffer.alloc(0);
     const finish = (settle: () => void): void => {
@@ -31,7 +31,7 @@ export function readLine(socket: Socket, clock: Clock, bytesMax: number, timeout
       const end = received.indexOf(0x0a);
       if (end !== -1) {
         finish(() => resolve({ text: received.toString("utf8", 0, end), rest: received.subarray(end + 1) }));
-      } else if (received.length > bytesMax) fail(`handshake exceeds ${bytesMax} bytes`);
+      } else if (received.length > maxBytes) fail(`handshake exceeds ${maxBytes} bytes`);
     };
     const onError = (error: Error): void => fail(`connection failed: ${error.message}`, error);
     const onClose = (): void => fail("connection closed during the handshake");

@@ -14,7 +14,7 @@ import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, writeMessage } from "./message-codec.ts";
 
 const chunkBytes = 128 * 1024;
-const messageBytesMax = 1024 * 1024;
+const maxMessageBytes = 1024 * 1024;
 /** A transfer that makes no progress for this long is aborted. */
 const stallMs = 30_000;
 /** Timeout for the response. The receiver verifies the whole file first. */
@@ -74,7 +74,7 @@ export async function receiveSnapshot(
   const reader = new StreamReader(socket, received, clock);
   let writer: SnapshotWriter | undefined;
   try {
-    const message = readMessage(new ByteReader(await reader.take(await reader.takeLength(messageBytesMax))));
+    const message = readMessage(new ByteReader(await reader.take(await reader.takeLength(maxMessageBytes))));
     if (message.type !== "snapshot") throw new PeerProtocolError(`expected a snapshot message, got ${message.type}`);
     writer = receiver.openSnapshot(message);
     if (writer === undefined) throw new PeerProtocolError("busy");

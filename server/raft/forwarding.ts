@@ -8,8 +8,8 @@ import { entrySizeBytes, type MemberId } from "./types.ts";
 /** A follower's queue of proposals to forward. */
 export class ForwardQueue {
   readonly session: number;
-  readonly #bytesMax: number;
-  readonly #messageBytesMax: number;
+  readonly #maxBytes: number;
+  readonly #maxMessageBytes: number;
   #proposals: Proposal[] = [];
   #bytes = 0;
   /** Sequence number of `#proposals[0]`. */
@@ -17,13 +17,13 @@ export class ForwardQueue {
   #rejections: ForwardRejection[] = [];
 
   /**
-   * @param bytesMax Maximum size of the queue.
-   * @param messageBytesMax Maximum size of one message. A larger proposal is sent on its own.
+   * @param maxBytes Maximum size of the queue.
+   * @param maxMessageBytes Maximum size of one message. A larger proposal is sent on its own.
    */
-  constructor(session: number, bytesMax: number, messageBytesMax: number) {
+  constructor(session: number, maxBytes: number, maxMessageBytes: number) {
     this.session = session;
-    this.#bytesMax = bytesMax;
-    this.#messageBytesMax = messageBytesMax;
+    this.#maxBytes = maxBytes;
+    this.#maxMessageBytes = maxMessageBytes;
   }
 
   get isEmpty(): boolean {
@@ -39,7 +39,7 @@ export class ForwardQueue {
    */
   add(proposal: Proposal): number | undefined {
     const sizeBytes = entrySizeBytes(proposal);
-    if (this.#bytes > 0 && this.#bytes + sizeBytes > this.#bytesMax) return undefined;
+    if (this.#bytes > 0 && this.#bytes + sizeBytes > this.#maxBytes) return undefined;
     this.#bytes += sizeBytes;
     this.#proposals.push(proposal);
     return this.#sequence + this.#proposals.length - 1;
@@ -47,11 +47,11 @@ export class ForwardQueue {
 
   /** Dequeues as many proposals as fit in one message, usually all. Their sequence numbers are never reused. */
   take(): { readonly sequence: number; readonly proposals: readonly Proposal[] } {
-    if (this.#bytes <= this.#messageBytesMax) return this.#takeAll();
+    if (this.#bytes <= this.#maxMessageBytes) return this.#takeAll();
     const bytesOf = (at: number): number => entrySizeBytes(this.#proposals[at] as Proposal);
     let count = 1;
     let bytes = bytesOf(0);
-    for (; count < this.#proposals.length && bytes + bytesOf(count) <= this.#messageBytesMax; count++)
+    for (; count < this.#proposals.length && bytes + bytesOf(count) <= this.#maxMessageBytes; count++)
       bytes += bytesOf(count);
     const rest = this.#proposals.splice(count);
     const taken = { sequence: this.#sequence, proposals: this.#proposals };

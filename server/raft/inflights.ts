@@ -3,7 +3,7 @@
 /** The unacknowledged appends to one follower, ordered by last index. Callers must check `full` before sending. */
 export class Inflights {
   readonly #maxMessages: number;
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   // Parallel ring buffers that grow on demand, because most followers never need the full window.
   #lastIndexes: number[] = [];
   #sizes: number[] = [];
@@ -11,9 +11,9 @@ export class Inflights {
   #count = 0;
   #bytes = 0;
 
-  constructor(maxMessages: number, bytesMax: number) {
+  constructor(maxMessages: number, maxBytes: number) {
     this.#maxMessages = maxMessages;
-    this.#bytesMax = bytesMax;
+    this.#maxBytes = maxBytes;
   }
 
   get count(): number {
@@ -26,7 +26,7 @@ export class Inflights {
 
   /** Whether the window is full. Only the last message that was added can exceed the byte limit. */
   get full(): boolean {
-    return this.#count >= this.#maxMessages || this.#bytes >= this.#bytesMax;
+    return this.#count >= this.#maxMessages || this.#bytes >= this.#maxBytes;
   }
 
   /** Records an append that ends at `lastIndex`. The window must not be full. */

@@ -23,10 +23,10 @@ export interface LogReader {
   /** Term of an entry. Available from `firstIndex() - 1` on; the term of index 0 is 0. */
   term(index: number): number | LogGap;
   /**
-   * Returns consecutive entries in [low, high), limited to `bytesMax` as measured by `entrySizeBytes`, but always at
+   * Returns consecutive entries in [low, high), limited to `maxBytes` as measured by `entrySizeBytes`, but always at
    * least one. All unapplied entries must be readable when the node is created.
    */
-  entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap;
+  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap;
   /**
    * Returns a snapshot that can be sent now, or undefined if there is none. Its index must be at least `firstIndex() -
    * 1`. It should reflect the latest applied state, because a snapshot that predates a member is not sent to that

@@ -258,18 +258,18 @@ export class RaftLog {
     this.#lastTerm = snapshot.term;
   }
 
-  /** Returns durable and unstable entries in [low, high), limited to `bytesMax`, but always at least one. */
-  entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap {
+  /** Returns durable and unstable entries in [low, high), limited to `maxBytes`, but always at least one. */
+  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap {
     assert(
       low < high && high <= this.lastIndex + 1,
       () => `range [${low}, ${high}) is out of bounds (last index ${this.lastIndex})`,
     );
     const offset = this.#unstable.offset;
-    if (low >= offset) return this.#unstable.slice(low, high, bytesMax);
+    if (low >= offset) return this.#unstable.slice(low, high, maxBytes);
     if (this.#unstable.snapshot !== undefined) return "compacted";
-    const durable = this.#reader.entries(low, Math.min(high, offset), bytesMax);
+    const durable = this.#reader.entries(low, Math.min(high, offset), maxBytes);
     if (typeof durable === "string" || high <= offset || low + durable.length < offset) return durable;
-    let room = bytesMax;
+    let room = maxBytes;
     for (const entry of durable) room -= entrySizeBytes(entry);
     const first = this.#unstable.entry(offset);
     return room < entrySizeBytes(first) ? durable : [...durable, ...this.#unstable.slice(offset, high, room)];
@@ -323,10 +323,10 @@ export class RaftLog {
     return Math.min(this.announcedCommit, this.durable);
   }
 
-  /** Returns the next entries to apply, limited to `bytesMax`. Empty if the durable log is temporarily unavailable. */
-  nextCommittedEntries(bytesMax: number): readonly Entry[] {
+  /** Returns the next entries to apply, limited to `maxBytes`. Empty if the durable log is temporarily unavailable. */
+  nextCommittedEntries(maxBytes: number): readonly Entry[] {
     if (!this.hasUnapplied) return [];
-    const found = this.entries(this.#applying + 1, this.#maxApply + 1, bytesMax);
+    const found = this.entries(this.#applying + 1, this.#maxApply + 1, maxBytes);
     assert(found !== "compacted", () => `entry ${this.#applying + 1} was compacted before it was applied`);
     if (typeof found === "string") return [];
     this.#applying += found.length;

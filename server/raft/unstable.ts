@@ -54,15 +54,15 @@ export class Unstable {
     return entry;
   }
 
-  /** Returns the entries in [low, high), limited to `bytesMax`, but always at least one. */
-  slice(low: number, high: number, bytesMax: number): Entry[] {
+  /** Returns the entries in [low, high), limited to `maxBytes`, but always at least one. */
+  slice(low: number, high: number, maxBytes: number): Entry[] {
     assert(low >= this.#offset && high <= this.lastIndex + 1, () => `[${low}, ${high}) is outside the unstable range`);
     const from = low - this.#offset + this.#start;
     const end = high - this.#offset + this.#start;
-    if (bytesMax === Number.POSITIVE_INFINITY) return this.#entries.slice(from, end);
+    if (maxBytes === Number.POSITIVE_INFINITY) return this.#entries.slice(from, end);
     let to = Math.min(from + 1, end);
     let bytes = to > from ? entrySizeBytes(this.#entries[from] as Entry) : 0;
-    while (to < end && (bytes += entrySizeBytes(this.#entries[to] as Entry)) <= bytesMax) to++;
+    while (to < end && (bytes += entrySizeBytes(this.#entries[to] as Entry)) <= maxBytes) to++;
     return this.#entries.slice(from, to);
   }
 

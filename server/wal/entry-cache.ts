@@ -3,15 +3,15 @@ import { assert } from "../lib/assert.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 
 export class EntryCache {
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   #entries: Entry[] = [];
   /** Array elements before this position have been evicted and are removed in batches. */
   #head = 0;
   #firstIndex: number;
   #bytes = 0;
 
-  constructor(bytesMax: number, firstIndex: number) {
-    this.#bytesMax = bytesMax;
+  constructor(maxBytes: number, firstIndex: number) {
+    this.#maxBytes = maxBytes;
     this.#firstIndex = firstIndex;
   }
 
@@ -33,7 +33,7 @@ export class EntryCache {
   }
 
   #trim(): void {
-    while (this.#bytes > this.#bytesMax && this.#entries.length - this.#head > 1) this.#dropFirst();
+    while (this.#bytes > this.#maxBytes && this.#entries.length - this.#head > 1) this.#dropFirst();
     this.#cut();
   }
 
@@ -64,14 +64,14 @@ export class EntryCache {
     return index >= this.#firstIndex && index < this.#firstIndex + this.#entries.length - this.#head;
   }
 
-  /** Returns entries in [low, high), limited to `bytesMax`, but always at least one. `low` must be cached. */
-  slice(low: number, high: number, bytesMax: number): readonly Entry[] {
+  /** Returns entries in [low, high), limited to `maxBytes`, but always at least one. `low` must be cached. */
+  slice(low: number, high: number, maxBytes: number): readonly Entry[] {
     const start = this.#head + low - this.#firstIndex;
     const end = Math.min(this.#head + high - this.#firstIndex, this.#entries.length);
     let bytes = 0;
     for (let at = start; at < end; at++) {
       bytes += entrySizeBytes(this.#entries[at] as Entry);
-      if (bytes > bytesMax && at > start) return this.#entries.slice(start, at);
+      if (bytes > maxBytes && at > start) return this.#entries.slice(start, at);
     }
     return this.#entries.slice(start, end);
   }

@@ -273,9 +273,9 @@ export class Wal implements LogReader {
     return this.#index.term(index) ?? (index < this.#index.base.index ? "compacted" : "unavailable");
   }
 
-  entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap {
+  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap {
     if (low <= this.#index.base.index) return "compacted";
-    if (this.#cache.holds(low)) return this.#cache.slice(low, high, bytesMax);
+    if (this.#cache.holds(low)) return this.#cache.slice(low, high, maxBytes);
     const found: Entry[] = [];
     let bytes = 0;
     for (let index = low; index < high; ) {
@@ -285,7 +285,7 @@ export class Wal implements LogReader {
       for (const entry of this.#entriesIn(frame)) {
         if (entry.index !== index || index >= high || index > frame.lastIndex) continue;
         bytes += entrySizeBytes(entry);
-        if (found.length > 0 && bytes > bytesMax) return found;
+        if (found.length > 0 && bytes > maxBytes) return found;
         found.push(entry);
         index++;
       }

@@ -50,7 +50,7 @@ export class QueuedFrame {
 }
 
 export class WriteQueue {
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   readonly #frames: QueuedFrame[] = [];
   /** The last frame, while it still accepts records. */
   #collecting: QueuedFrame | undefined;
@@ -60,11 +60,11 @@ export class WriteQueue {
   #end: EntryId;
 
   /**
-   * @param bytesMax Maximum size of a frame with more than one entry.
+   * @param maxBytes Maximum size of a frame with more than one entry.
    * @param end The current last log position.
    */
-  constructor(bytesMax: number, end: EntryId) {
-    this.#bytesMax = bytesMax;
+  constructor(maxBytes: number, end: EntryId) {
+    this.#maxBytes = maxBytes;
     this.#end = end;
   }
 
@@ -81,7 +81,7 @@ export class WriteQueue {
   /** Appends an entry, replacing any queued entries from its index on. */
   addEntry(entry: Entry): void {
     let frame = this.open();
-    if (frame.hasEntries && frame.encoder.length + entrySizeBytes(entry) > this.#bytesMax) {
+    if (frame.hasEntries && frame.encoder.length + entrySizeBytes(entry) > this.#maxBytes) {
       frame = this.#openNext();
       // Every frame needs a hard state, because earlier segments may be deleted.
       if (this.#hardState !== undefined) frame.encoder.addHardState(this.#hardState);
@@ -134,7 +134,7 @@ export class WriteQueue {
     const frame = this.#frames.shift() as QueuedFrame;
     this.#end = { index: frame.endIndex, term: frame.endTerm };
     // Do not keep a buffer that grew for a very large entry.
-    const isWorthKeeping = this.#spares.length < maxSpares && frame.encoder.capacityBytes <= 2 * this.#bytesMax;
+    const isWorthKeeping = this.#spares.length < maxSpares && frame.encoder.capacityBytes <= 2 * this.#maxBytes;
     if (isWorthKeeping) this.#spares.push(frame);
   }
 }

@@ -48,10 +48,10 @@ export class WatchedBatch {
   }
 
   /**
-   * Encodes the events at `indexes`, or returns undefined if they exceed `bytesMax`. The result may be shared between
+   * Encodes the events at `indexes`, or returns undefined if they exceed `maxBytes`. The result may be shared between
    * watchers and must not be modified.
    */
-  encode(indexes: readonly number[], wantsPrevious: boolean, bytesMax: number): EncodedEvents | undefined {
+  encode(indexes: readonly number[], wantsPrevious: boolean, maxBytes: number): EncodedEvents | undefined {
     if (this.#last !== undefined && this.#lastIndexes === indexes && this.#lastWantsPrevious === wantsPrevious) {
       return this.#last;
     }
@@ -61,7 +61,7 @@ export class WatchedBatch {
       const event = this.#encodeOne(indexes[i] as number, wantsPrevious);
       events[i] = event;
       bytes += event.length;
-      if (bytes > bytesMax) return undefined;
+      if (bytes > maxBytes) return undefined;
     }
     this.#lastIndexes = indexes;
     this.#lastWantsPrevious = wantsPrevious;

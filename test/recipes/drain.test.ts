@@ -89,25 +89,25 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
     const [instance] = await registry.inspect(service);
     const shown = async () => (await registry.inspect(service)).map(({ state, weight }) => `${state} ${weight}`).join();
-    const patient = { timeout: "1m" } as const;
-    assert.equal(await registry.setWeight(instance!, 0, patient), "done");
+    const longTimeout = { timeout: "1m" } as const;
+    assert.equal(await registry.setWeight(instance!, 0, longTimeout), "done");
     await registration.update({ metadata: "unrelated" });
     assert.deepEqual([registration.weight, await shown()], [0, "listed 0"]);
 
     isHealthy = false;
     await waitFor("it is unhealthy", async () => (await shown()) === "unhealthy 0");
-    assert.equal(await registry.setWeight(instance!, 2, patient), "done");
-    assert.equal(await registry.drain(instance!, patient), "done");
+    assert.equal(await registry.setWeight(instance!, 2, longTimeout), "done");
+    assert.equal(await registry.drain(instance!, longTimeout), "done");
     assert.equal(await shown(), "drained 2");
-    assert.equal(await registry.resume(instance!, patient), "done");
+    assert.equal(await registry.resume(instance!, longTimeout), "done");
     assert.equal(await shown(), "unhealthy 2", "resuming does not override the health check");
 
-    assert.equal(await registry.drain(instance!, patient), "done");
+    assert.equal(await registry.drain(instance!, longTimeout), "done");
     isHealthy = true;
     await waitFor("its check passes", async () => (await registry.inspect(service))[0]?.checks.length === 0);
-    assert.equal(await registry.setWeight(instance!, 3, patient), "done");
+    assert.equal(await registry.setWeight(instance!, 3, longTimeout), "done");
     assert.equal(await shown(), "drained 3", "recovering does not end the drain");
-    assert.equal(await registry.resume(instance!, patient), "done");
+    assert.equal(await registry.resume(instance!, longTimeout), "done");
     await waitFor("resolvers use the weight", () => resolver.endpoints[0]?.weight === 3);
     await assert.rejects(registry.setWeight(instance!, -1), RangeError);
   });

@@ -86,9 +86,9 @@ testEachStore("a service that starts during an outage registers afterwards, or c
   store.partition();
   const handlers = process.listenerCount("SIGTERM");
   const options = { name: "late", connection: { endpoints: store.endpoint, lazy: true }, drainDelay: 0 };
-  const [patient, abandoned] = [fastify(), fastify()];
+  const [kept, abandoned] = [fastify(), fastify()];
   try {
-    for (const app of [patient, abandoned]) {
+    for (const app of [kept, abandoned]) {
       // The plugin must also work inside an encapsulated context.
       await app.register(async (child) => void (await child.register(fastifyQuorate, { ...options, name: undefined })));
       await app.register(fastifyQuorate, options);
@@ -97,13 +97,13 @@ testEachStore("a service that starts during an outage registers afterwards, or c
     await abandoned.close();
     await assert.rejects(abandoned.quorate.waitForRegistration(), ClosedError);
     store.heal();
-    const { address } = await patient.quorate.waitForRegistration();
-    assert.equal(`http://${address}`, patient.listeningOrigin);
-    assert.equal((await patient.quorate.registry.inspect("late")).length, 1);
+    const { address } = await kept.quorate.waitForRegistration();
+    assert.equal(`http://${address}`, kept.listeningOrigin);
+    assert.equal((await kept.quorate.registry.inspect("late")).length, 1);
   } finally {
-    await Promise.all([patient.close(), abandoned.close()]);
+    await Promise.all([kept.close(), abandoned.close()]);
   }
-  assert.deepEqual([patient.quorate.client.status, process.listenerCount("SIGTERM")], ["closed", handlers]);
+  assert.deepEqual([kept.quorate.client.status, process.listenerCount("SIGTERM")], ["closed", handlers]);
 });
 
 testEachStore("a service is reachable by name, and a failed worker makes close() reject", async (store, t) => {

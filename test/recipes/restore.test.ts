@@ -232,7 +232,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         prefix,
         destinationPrefix: prefix,
         startRevision: 0n,
-        operationsMax: 128,
+        maxOperations: 128,
         deletesOthers: false,
         signal: stop.signal,
         log: () => undefined,

@@ -29,10 +29,10 @@ export interface Blockers {
 }
 
 /** Number of keys read to find the predecessor. More are read only if the range contains unrelated keys. */
-export const lookBackMax = 8;
+export const maxLookBack = 8;
 
 /** Returns how many preceding keys to read; 0 means all, which a semaphore needs to count its holders. */
-export const lookBack = ({ capacity }: WaiterSpec): number => (capacity === 1 ? lookBackMax : 0);
+export const lookBack = ({ capacity }: WaiterSpec): number => (capacity === 1 ? maxLookBack : 0);
 
 /**
  * Returns the keys that block the waiter created at revision `token`, or `undefined` if there are none. `keys` must be

@@ -18,7 +18,7 @@ import { runService } from "../client/service.ts";
 
 const dnsPort = 53;
 /** Resolvers treat larger TTLs as 0 (RFC 2181, section 8). */
-const ttlSecondsMax = 2 ** 31 - 1;
+const maxTtlSeconds = 2 ** 31 - 1;
 
 export const commands: readonly Command[] = [
   {
@@ -196,7 +196,7 @@ function readDns(flags: FlagValues): DnsOptions | undefined {
   return {
     address: parseHostPort(flags.string("dns-addr"), "--dns-addr"),
     domain,
-    ttlSeconds: Math.min(ttlSecondsMax, Math.round(flags.durationMs("ttl") / 1000)),
+    ttlSeconds: Math.min(maxTtlSeconds, Math.round(flags.durationMs("ttl") / 1000)),
     maxUdpPayloadBytes,
     skydns: prefix === "" ? undefined : { prefix, domains: flags.list("skydns-domain") },
     upstream: flags.list("upstream").map((server) => parseHostPort(server, "--upstream", dnsPort)),

@@ -20,7 +20,7 @@ import { runService } from "../client/service.ts";
 import { proxyFlags } from "./gateway.ts";
 
 const overheadBytes = 512 * 1024;
-const streamsMax = 10_000;
+const maxStreamsPerConnection = 10_000;
 /** Idle time before a keepalive probe when --dial-keepalive-time is 0. */
 const probeAfterMsDefault = 1_250;
 
@@ -123,7 +123,7 @@ async function run(context: CommandContext): Promise<void> {
         isOrdered: flags.boolean("experimental-serializable-ordering"),
         limits: {
           maxReceiveMessageBytes: Number(flags.integer("max-send-bytes")) + overheadBytes,
-          maxStreams: Math.max(1, Math.min(streamsMax, Number(flags.integer("max-concurrent-streams")))),
+          maxStreams: Math.max(1, Math.min(maxStreamsPerConnection, Number(flags.integer("max-concurrent-streams")))),
         },
         keepalive: {
           clientPingIntervalMinMs: flags.durationMs("grpc-keepalive-min-time"),

@@ -46,8 +46,8 @@ async function run(context: CommandContext): Promise<void> {
   const destinationPrefix = readDestinationPrefix(context);
   const startRevision = flags.integer("rev");
   if (startRevision < 0n) throw badArguments(`invalid --rev: expected a non-negative revision, got ${startRevision}`);
-  const operationsMax = Number(flags.integer("max-txn-ops"));
-  if (operationsMax < 1) throw badArguments(`invalid --max-txn-ops: expected at least 1, got ${operationsMax}`);
+  const maxOperations = Number(flags.integer("max-txn-ops"));
+  if (maxOperations < 1) throw badArguments(`invalid --max-txn-ops: expected at least 1, got ${maxOperations}`);
 
   using stop = onStop();
   const source = await context.client();
@@ -61,7 +61,7 @@ async function run(context: CommandContext): Promise<void> {
     prefix,
     destinationPrefix,
     startRevision,
-    operationsMax,
+    maxOperations,
     deletesOthers: flags.boolean("delete"),
     signal: stop.signal,
     log: (text) => context.warn(text),

@@ -65,8 +65,8 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
       `discovery: size key not found. Set the expected cluster size first, for example: put ${sizeKey} 3`,
     );
   }
-  const sizeMax = Number(size.value.trim());
-  if (!Number.isSafeInteger(sizeMax) || sizeMax <= 0) {
+  const maxSize = Number(size.value.trim());
+  if (!Number.isSafeInteger(maxSize) || maxSize <= 0) {
     throw new StartError(`discovery: size key is bad: ${sizeKey} is ${JSON.stringify(size.value)}`);
   }
   // The ID is deterministic, so a member that restarts before the cluster is complete reuses its key.
@@ -75,7 +75,7 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
   const text = own.initialAdvertisePeerUrls.map((url) => `${own.name}=${url}`).join(",");
   const registered = new Map<string, Registered>();
   const first = (): readonly Registered[] =>
-    [...registered.values()].sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1)).slice(0, sizeMax);
+    [...registered.values()].sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1)).slice(0, maxSize);
   let isRegistered = false;
   await using watch = client.watch({ prefix: `${dir}/members/` }, { snapshot: true });
   for await (const batch of watch) {
@@ -90,7 +90,7 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
     }
     const members = first();
     const hasPlace = members.some(({ key }) => key === ownKey);
-    if (members.length === sizeMax && !hasPlace) {
+    if (members.length === maxSize && !hasPlace) {
       throw new StartError(`discovery: cluster is full: ${members.map((member) => member.text).join(",")}`);
     }
     if (!isRegistered) {
@@ -98,13 +98,13 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
       isRegistered = true;
       logger.log("info", "registered with the discovery service", { key: ownKey, value: text });
     }
-    if (members.length === sizeMax) {
+    if (members.length === maxSize) {
       const names = members.map((member) => member.text.split("=", 1)[0]);
-      if (new Set(names).size === sizeMax) return members.map((member) => member.text).join(",");
+      if (new Set(names).size === maxSize) return members.map((member) => member.text).join(",");
       throw new StartError(`discovery: member names must be unique (--name), got ${names.join(", ")}`);
     }
     logger.log("info", "waiting for peers from discovery service", {
-      "cluster-size": sizeMax,
+      "cluster-size": maxSize,
       "found-peers": members.length,
     });
   }

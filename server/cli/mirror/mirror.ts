@@ -14,7 +14,7 @@ export interface MirrorOptions {
   /** Revision to start watching from, skipping the initial copy. 0 copies all keys first. */
   readonly startRevision: bigint;
   /** Maximum number of operations per transaction at the destination. */
-  readonly operationsMax: number;
+  readonly maxOperations: number;
   /** Whether to delete keys under the destination prefix that do not exist in the source. */
   readonly deletesOthers: boolean;
   readonly signal: AbortSignal;
@@ -35,7 +35,7 @@ export class Mirror {
     this.#options = options;
     this.#atSource = { name: "source", signal, log };
     this.#atDestination = { name: "destination", signal, log };
-    this.#writer = new MirrorWriter(options.destination, options.operationsMax, this.#atDestination);
+    this.#writer = new MirrorWriter(options.destination, options.maxOperations, this.#atDestination);
     this.#revision = options.startRevision - 1n;
   }
 
@@ -217,16 +217,16 @@ const none = new Uint8Array(0);
 
 class MirrorWriter {
   readonly #client: Client;
-  readonly #operationsMax: number;
+  readonly #maxOperations: number;
   readonly #options: RetryOptions;
   readonly #waiting = new Map<string, Change>();
   #waitingBytes = 0;
   /** Number of changes committed at the destination. */
   #written = 0;
 
-  constructor(client: Client, operationsMax: number, options: RetryOptions) {
+  constructor(client: Client, maxOperations: number, options: RetryOptions) {
     this.#client = client;
-    this.#operationsMax = operationsMax;
+    this.#maxOperations = maxOperations;
     this.#options = options;
   }
 
@@ -238,12 +238,12 @@ class MirrorWriter {
   async add(changes: readonly Change[]): Promise<void> {
     const sizeBytes = changes.reduce((sum, { key, value = none }) => sum + key.length + value.length, 0);
     const isFull =
-      this.#waiting.size + changes.length > this.#operationsMax || this.#waitingBytes + sizeBytes > maxJoinedBytes;
+      this.#waiting.size + changes.length > this.#maxOperations || this.#waitingBytes + sizeBytes > maxJoinedBytes;
     // A transaction cannot write the same key twice.
     if (isFull || changes.some(({ key }) => this.#waiting.has(byteStringFrom(key)))) await this.flush();
     for (const change of changes) {
       const changeBytes = change.key.length + (change.value?.length ?? 0);
-      const isOver = this.#waiting.size >= this.#operationsMax || this.#waitingBytes + changeBytes > maxJoinedBytes;
+      const isOver = this.#waiting.size >= this.#maxOperations || this.#waitingBytes + changeBytes > maxJoinedBytes;
       if (isOver) await this.flush();
       this.#waiting.set(byteStringFrom(change.key), change);
       this.#waitingBytes += changeBytes;

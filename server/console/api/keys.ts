@@ -150,10 +150,10 @@ async function getRevision(context: RequestContext): Promise<KeyRevision> {
 }
 
 function getHistory(context: RequestContext): Promise<KeyHistory> {
-  const bytesMax = 4 * 1024 * 1024;
+  const maxBytes = 4 * 1024 * 1024;
   const onlySinceCreation = !context.query.has("all");
   const key = bytesOf(nonEmpty(idIn(context, "key")));
-  return readHistory(context.client, key, { signal: context.signal, bytesMax, onlySinceCreation });
+  return readHistory(context.client, key, { signal: context.signal, maxBytes, onlySinceCreation });
 }
 
 async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {

@@ -18,7 +18,7 @@ export interface DnsServerOptions {
 
 const receiveBufferBytes = 4 * 1024 * 1024;
 const connectionsMax = 1_000;
-const idleMsMax = 10_000;
+const maxIdleMs = 10_000;
 const bindAttempts = 10;
 
 export class DnsServer {
@@ -85,7 +85,7 @@ export class DnsServer {
   #serveTcp(socket: Socket, { responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
     const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
     this.#connections.add(socket);
-    socket.setTimeout(idleMsMax, () => socket.destroy());
+    socket.setTimeout(maxIdleMs, () => socket.destroy());
     socket.on("error", () => socket.destroy());
     socket.on("close", () => this.#connections.delete(socket));
     const send = (answer: Buffer | undefined): void => {

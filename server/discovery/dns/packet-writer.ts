@@ -13,7 +13,7 @@ const headerBytes = 12;
 const optBytes = 11;
 const pointer = 0xc000;
 /** A compression pointer has a 14-bit offset. */
-const pointerMax = 0x3fff;
+const maxPointer = 0x3fff;
 /** Size of the TYPE, CLASS, TTL and RDLENGTH fields of a record. */
 const fixedBytes = 10;
 /** Offset of the domain name within the RDATA, by record type. */
@@ -25,7 +25,7 @@ export interface Query {
   /** Offset of the end of the question section. */
   readonly questionEnd: number;
   /** Maximum response size that the client accepts. */
-  readonly bytesMax: number;
+  readonly maxBytes: number;
   /** The server's limit, which the response advertises in its OPT record. */
   readonly maxUdpPayloadBytes: number;
   /** Whether the client accepts more than the server's limit. */
@@ -74,7 +74,7 @@ export const isTruncated = (packet: Buffer): boolean => (packet.readUInt16BE(2) 
 export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer {
   const { bytes, questionEnd, hasExtensions } = query;
   const code = query.isVersionKnown ? parts.code : badVersion;
-  const capacity = query.bytesMax - (hasExtensions ? optBytes : 0);
+  const capacity = query.maxBytes - (hasExtensions ? optBytes : 0);
   const writer = new Writer(bytes.subarray(0, questionEnd), capacity);
   const records = query.isVersionKnown ? parts.records : [];
   const targets: { readonly at: number; readonly addresses: readonly string[]; readonly ttlSeconds: number }[] = [];
@@ -96,7 +96,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   let additionals = 0;
   let isComplete = answers === records.length;
   for (const { at, addresses, ttlSeconds } of targets) {
-    if (at > pointerMax) break;
+    if (at > maxPointer) break;
     for (const address of addresses) {
       const type = address.includes(":") ? "AAAA" : "A";
       if (writer.add(at, bodyOf({ type, ttlSeconds, data: address }))) additionals += 1;

@@ -5,8 +5,8 @@ import type { Question } from "./records.ts";
 
 const headerBytes = 12;
 /** The UDP size limit without EDNS (RFC 1035). */
-const plainBytesMax = 512;
-export const tcpBytesMax = 65_535;
+const maxPlainBytes = 512;
+export const maxTcpBytes = 65_535;
 
 export type ReadQuery =
   /** Send no response: the packet is itself a response, or is shorter than a header. */
@@ -15,7 +15,7 @@ export type ReadQuery =
   | { readonly kind: "question"; readonly query: Query; readonly question: Question };
 
 /** A valid query has at most an OPT record and a signature in its additional section. */
-const additionalsMax = 3;
+const maxAdditionals = 3;
 
 export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: number): ReadQuery {
   if (bytes.length < headerBytes) return { kind: "ignored" };
@@ -24,7 +24,7 @@ export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: num
   const plain: Query = {
     bytes,
     questionEnd: headerBytes,
-    bytesMax: isTcp ? tcpBytesMax : plainBytesMax,
+    maxBytes: isTcp ? maxTcpBytes : maxPlainBytes,
     maxUdpPayloadBytes,
     isLimitedByServer: false,
     hasExtensions: false,
@@ -34,17 +34,17 @@ export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: num
   const counts = [4, 6, 8, 10].map((at) => bytes.readUInt16BE(at));
   const questionEnd = endOfQuestion(bytes);
   // Validate the record counts first, because the library allocates according to them.
-  const isSane = counts[0] === 1 && counts[1] === 0 && counts[2] === 0 && counts[3]! <= additionalsMax;
+  const isSane = counts[0] === 1 && counts[1] === 0 && counts[2] === 0 && counts[3]! <= maxAdditionals;
   if (!isSane || questionEnd === undefined) return { kind: "malformed", query: plain };
   try {
     const { questions, additionals = [] } = decode(bytes);
     const { name, type, class: kind } = questions![0]!;
     const extensions = additionals.find((record) => record.type === "OPT");
-    const acceptedBytes = Math.max(plainBytesMax, extensions?.udpPayloadSize ?? 0);
+    const acceptedBytes = Math.max(maxPlainBytes, extensions?.udpPayloadSize ?? 0);
     const query: Query = {
       bytes,
       questionEnd,
-      bytesMax: isTcp ? tcpBytesMax : Math.min(maxUdpPayloadBytes, acceptedBytes),
+      maxBytes: isTcp ? maxTcpBytes : Math.min(maxUdpPayloadBytes, acceptedBytes),
       maxUdpPayloadBytes,
       isLimitedByServer: !isTcp && acceptedBytes > maxUdpPayloadBytes,
       hasExtensions: extensions !== undefined,

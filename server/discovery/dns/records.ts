@@ -71,11 +71,11 @@ export function authorityOf(labels: readonly string[], negativeTtlSeconds: numbe
   };
 }
 
-const labelBytesMax = 63;
+const maxLabelBytes = 63;
 /** Excludes the trailing dot. */
-const nameBytesMax = 253;
+const maxNameBytes = 253;
 /** Limit on the TXT data of one record, including length bytes. It leaves space for the rest of a TCP message. */
-const textsBytesMax = 60_000;
+const maxTextsBytes = 60_000;
 
 /**
  * Whether a record is within DNS size limits. Names and TXT strings come from registrations, and one oversized record
@@ -84,7 +84,7 @@ const textsBytesMax = 60_000;
 export function isWritable({ type, data }: DnsRecord): boolean {
   if (type === "TXT") {
     const texts = [data].flat() as readonly (string | Buffer)[];
-    return texts.reduce((sum, text) => sum + 1 + Buffer.byteLength(text), 0) <= textsBytesMax;
+    return texts.reduce((sum, text) => sum + 1 + Buffer.byteLength(text), 0) <= maxTextsBytes;
   }
   if (typeof data === "string") return type === "A" || type === "AAAA" || isDomainName(data);
   if ("target" in data) return isDomainName(data.target);
@@ -99,8 +99,8 @@ export function namesAmong(hosts: readonly string[]): Required<Pick<ZoneResult, 
 
 /** Whether `name`, given without a trailing dot, is a valid domain name. */
 export const isDomainName = (name: string): boolean =>
-  Buffer.byteLength(name) <= nameBytesMax &&
-  name.split(".").every((label) => label !== "" && Buffer.byteLength(label) <= labelBytesMax);
+  Buffer.byteLength(name) <= maxNameBytes &&
+  name.split(".").every((label) => label !== "" && Buffer.byteLength(label) <= maxLabelBytes);
 
 /**
  * Normalizes `Example.org.` to `example.org`. Empty inner labels are kept, so that {@link isDomainName} rejects them.

@@ -26,7 +26,7 @@ const defaultMaxUdpPayloadBytes = 1_232;
  * Size limit of the cache. Many resolvers randomize each query, so most entries are never reused, and one TCP response
  * can have 64 kB.
  */
-const keptBytesMax = 64 * 1024 * 1024;
+const maxKeptBytes = 64 * 1024 * 1024;
 /** Estimated overhead of a cache entry, excluding its key and packets. */
 const keptBytesEach = 1_024;
 /** Estimated overhead of a record or packet object. */
@@ -133,7 +133,7 @@ export class Responder {
   /** Clears the cache when it exceeds its limit. Frequent queries refill it quickly. */
   #countBytes(bytes: number): void {
     this.#keptBytes += bytes;
-    if (this.#keptBytes <= keptBytesMax) return;
+    if (this.#keptBytes <= maxKeptBytes) return;
     this.#kept.clear();
     this.#keptBytes = 0;
   }

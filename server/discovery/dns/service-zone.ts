@@ -47,9 +47,9 @@ interface Selected {
 const srvPriority = 1;
 /** HAProxy divides SRV weights by 256 and rounds up, so smaller differences would be lost. */
 const srvWeightUnit = 256;
-const textBytesMax = 255;
+const maxTextBytes = 255;
 /** Limit on the TXT data of one instance, so that other instances fit in the response. */
-const textsBytesMax = 4_096;
+const maxTextsBytes = 4_096;
 
 export class ServiceZone implements Zone {
   readonly #view: RegistryView;
@@ -276,10 +276,10 @@ function textOf({ id, zone, metadata }: Instance): string[] {
   );
   const texts = [`id=${id}`, ...told.map(([name, value]) => `${name}=${value}`)];
   if (zone !== undefined && !("zone" in fieldsOf(metadata))) texts.push(`zone=${zone}`);
-  let capacity = textsBytesMax;
+  let capacity = maxTextsBytes;
   return texts.filter((text) => {
     const bytes = Buffer.byteLength(text);
-    const fits = bytes <= textBytesMax && bytes < capacity;
+    const fits = bytes <= maxTextBytes && bytes < capacity;
     if (fits) capacity -= 1 + bytes;
     return fits;
   });

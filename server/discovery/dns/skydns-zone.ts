@@ -46,8 +46,8 @@ interface Entry {
 const lastingTtlSeconds = 300;
 const priorityDefault = 10;
 const weightDefault = 100;
-const numberMax = 65_535;
-const textBytesMax = 255;
+const maxNumber = 65_535;
+const maxTextBytes = 255;
 const retryMs = 5_000;
 
 export class SkyDnsZone implements Zone {
@@ -177,7 +177,7 @@ function readEntry(name: string, value: Uint8Array, ttlSeconds: number): Entry |
 }
 
 const numberOf = (value: unknown, preset: number): number =>
-  typeof value === "number" && value > 0 ? Math.min(Math.floor(value), numberMax) : preset;
+  typeof value === "number" && value > 0 ? Math.min(Math.floor(value), maxNumber) : preset;
 
 function recordsOf(entries: readonly Entry[], type: string): readonly DnsRecord[] {
   const found = entries.flatMap((entry) => recordOf(entry, type) ?? []);
@@ -215,6 +215,6 @@ function recordOf(entry: Entry, type: string): DnsRecord | undefined {
 /** Splits TXT data into strings of at most 255 bytes (RFC 1035). */
 function chunksOf(text: string): Buffer[] {
   const bytes = Buffer.from(text);
-  const count = Math.ceil(bytes.length / textBytesMax);
-  return Array.from({ length: count }, (_, index) => bytes.subarray(index * textBytesMax, (index + 1) * textBytesMax));
+  const count = Math.ceil(bytes.length / maxTextBytes);
+  return Array.from({ length: count }, (_, index) => bytes.subarray(index * maxTextBytes, (index + 1) * maxTextBytes));
 }

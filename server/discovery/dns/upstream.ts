@@ -14,8 +14,8 @@ export interface UpstreamServer {
 }
 
 /** Timeout for one server, after which the next is tried. */
-const answerMsMax = 2_000;
-const questionsMax = 1_000;
+const maxAnswerMs = 2_000;
+const maxQuestions = 1_000;
 
 export class Upstream {
   readonly #servers: readonly UpstreamServer[];
@@ -35,7 +35,7 @@ export class Upstream {
    * next server after a timeout or a server error.
    */
   async ask(query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
-    if (this.#inFlight >= questionsMax) return undefined;
+    if (this.#inFlight >= maxQuestions) return undefined;
     this.#inFlight += 1;
     try {
       const sent = Buffer.from(query);
@@ -86,7 +86,7 @@ export class Upstream {
       const take = (answer: Buffer): void => {
         if (isAnswerTo(answer, query)) end(answer);
       };
-      const timer = this.#clock.setTimer(answerMsMax, giveUp);
+      const timer = this.#clock.setTimer(maxAnswerMs, giveUp);
       const stop = isTcp ? askByTcp(server, query, take, giveUp) : askByUdp(server, query, take, giveUp);
       signal.addEventListener("abort", giveUp, { once: true });
     });

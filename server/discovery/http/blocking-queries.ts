@@ -5,22 +5,22 @@ import type { Gauge, Metrics } from "../../lib/metrics.ts";
 import { HttpError, unavailable } from "./response.ts";
 
 export interface BlockingQueriesOptions {
-  readonly countMax: number;
+  readonly maxCount: number;
   readonly clock: Clock;
   readonly metrics: Metrics;
 }
 
 export class BlockingQueries<Subject> {
   readonly #clock: Clock;
-  readonly #countMax: number;
+  readonly #maxCount: number;
   readonly #gauge: Gauge;
   readonly #releases = new Map<Subject, Set<() => void>>();
   #count = 0;
   #isClosed = false;
 
-  constructor({ countMax, clock, metrics }: BlockingQueriesOptions) {
+  constructor({ maxCount, clock, metrics }: BlockingQueriesOptions) {
     this.#clock = clock;
-    this.#countMax = countMax;
+    this.#maxCount = maxCount;
     this.#gauge = metrics.gauge("quorate_discovery_http_blocking_queries");
     this.#gauge.set(0);
   }
@@ -31,8 +31,8 @@ export class BlockingQueries<Subject> {
    * @throws {HttpError} if too many queries are blocked, the client disconnects, or the server is shutting down.
    */
   async hold(subject: Subject, waitMs: number, client: AbortSignal): Promise<void> {
-    if (this.#count >= this.#countMax)
-      throw unavailable(`too many blocking queries (limit ${this.#countMax}); retry later`);
+    if (this.#count >= this.#maxCount)
+      throw unavailable(`too many blocking queries (limit ${this.#maxCount}); retry later`);
     const { promise: released, resolve } = createDeferred<void>();
     const release = (): void => resolve();
     const others = this.#releases.get(subject) ?? new Set();

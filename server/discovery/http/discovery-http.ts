@@ -31,19 +31,19 @@ export interface DiscoveryHttpOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Maximum number of concurrent blocking queries. Default: 10,000. */
-  readonly heldMax?: number;
+  readonly maxHeld?: number;
 }
 
 const heldMaxDefault = 10_000;
 /** Connections allowed in addition to blocking queries, so that health checks still succeed at the limit. */
 const spareConnections = 1000;
-const headerBytesMax = 16 * 1024;
+const maxHeaderBytes = 16 * 1024;
 const headersTimeoutMs = 10_000;
 const requestTimeoutMs = 30_000;
 /** Well above the 30 s polling interval of clients, which get an error if the connection closes as they reuse it. */
 const idleTimeoutMs = 150_000;
 /** Socket inactivity timeout. It exceeds the longest blocking query. */
-const silenceMsMax = 900_000;
+const maxSilenceMs = 900_000;
 
 export class DiscoveryHttp {
   readonly #server: Server;
@@ -58,7 +58,7 @@ export class DiscoveryHttp {
   readonly #connections = new WeakMap<Socket, AbortSignal>();
 
   private constructor(options: DiscoveryHttpOptions) {
-    const { view, datacenter, tls, metrics, clock, logger, heldMax = heldMaxDefault } = options;
+    const { view, datacenter, tls, metrics, clock, logger, maxHeld = heldMaxDefault } = options;
     this.#logger = logger.child("discovery/http");
     this.#metrics = metrics;
     this.#clock = clock;
@@ -69,7 +69,7 @@ export class DiscoveryHttp {
       features: options.consul,
       logger,
       recent: this.#recent,
-      held: new BlockingQueries({ countMax: heldMax, clock, metrics }),
+      held: new BlockingQueries({ maxCount: maxHeld, clock, metrics }),
       clock,
       random: createRandom(randomInt(2 ** 32)),
     });
@@ -80,7 +80,7 @@ export class DiscoveryHttp {
       ...pageRoutes({ view, recent: this.#recent, metrics, url }),
     ];
     const limits = {
-      maxHeaderSize: headerBytesMax,
+      maxHeaderSize: maxHeaderBytes,
       headersTimeout: headersTimeoutMs,
       requestTimeout: requestTimeoutMs,
     };
@@ -88,8 +88,8 @@ export class DiscoveryHttp {
     const onRequest = (request: IncomingMessage, response: ServerResponse): void => void this.#serve(request, response);
     this.#server =
       tls === undefined ? createServer(settings, onRequest) : createTlsServer({ ...settings, ...tls }, onRequest);
-    this.#server.maxConnections = heldMax + spareConnections;
-    this.#server.timeout = silenceMsMax;
+    this.#server.maxConnections = maxHeld + spareConnections;
+    this.#server.timeout = maxSilenceMs;
   }
 
   /** @throws The Node.js error if listening fails. */

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { HttpError } from "./response.ts";
 
-const targetCharactersMax = 8192;
+const maxTargetCharacters = 8192;
 const maxBodyBytes = 64 * 1024;
 
 export interface HttpRequest {
@@ -20,8 +20,8 @@ export interface HttpRequest {
 
 /** Splits the target into path and query. The path stays percent-encoded until routing has isolated the name. */
 export function parseTarget(target: string): { readonly path: string; readonly query: URLSearchParams } {
-  if (target.length > targetCharactersMax) {
-    throw new HttpError(414, `URI too long: the limit is ${targetCharactersMax} characters`);
+  if (target.length > maxTargetCharacters) {
+    throw new HttpError(414, `URI too long: the limit is ${maxTargetCharacters} characters`);
   }
   const end = target.indexOf("?");
   return end < 0

@@ -3,7 +3,7 @@
 import type { RegistryView } from "../registry-view.ts";
 import { unavailable } from "./response.ts";
 
-const bytesMax = 64 * 1024 * 1024;
+const maxBytes = 64 * 1024 * 1024;
 
 export class ResponseCache {
   readonly #view: RegistryView;
@@ -28,7 +28,7 @@ export class ResponseCache {
     if (known !== undefined) return known;
     const body = Buffer.from(make());
     this.#bytes += body.length + request.length;
-    if (this.#bytes > bytesMax) this.#forget();
+    if (this.#bytes > maxBytes) this.#forget();
     else this.#bodies.set(request, body);
     return body;
   }

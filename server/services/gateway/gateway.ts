@@ -22,7 +22,7 @@ export interface GatewayOptions {
   readonly calls: LocalCalls;
   readonly callers: HttpCallers;
   /** Maximum size of a request message, once encoded as protobuf. */
-  readonly messageBytesMax: number;
+  readonly maxMessageBytes: number;
   /** The memory pool for request bodies that are being read or handled. */
   readonly bodyPool: MemoryBudget;
   readonly clock: Clock;
@@ -40,7 +40,7 @@ interface Call {
 const headers = { "content-type": "application/json" };
 
 /** Creates the handler for `/v3/` and `/v3beta/`. */
-export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock }: GatewayOptions): HttpHandler {
+export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock }: GatewayOptions): HttpHandler {
   return async (request) => {
     const method = methodAt(pathOf(request));
     if (method === undefined || request.method !== "POST") {
@@ -52,7 +52,7 @@ export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock
     const caller = callers.callerOf(request);
     const body = new JsonRequest(callers.withGuardedBody(request, caller), {
       type: shape.request,
-      messageBytesMax,
+      maxMessageBytes,
       budget,
       clock,
     });
@@ -199,7 +199,7 @@ interface JsonRequestOptions {
   /** Full protobuf name of the request type. */
   readonly type: string;
   /** Maximum size of a message, once encoded as protobuf. */
-  readonly messageBytesMax: number;
+  readonly maxMessageBytes: number;
   /** The budget that buffered request text is charged to. */
   readonly budget: MemoryBudget;
   readonly clock: Clock;
@@ -229,7 +229,7 @@ class JsonRequest {
     this.#options = options;
     this.#chunks = request.body[Symbol.asyncIterator]();
     // Base64 takes four characters per three bytes. The rest allows for field names and whitespace.
-    this.#maxTextBytes = Math.ceil((options.messageBytesMax * 4) / 3) + 64 * 1024;
+    this.#maxTextBytes = Math.ceil((options.maxMessageBytes * 4) / 3) + 64 * 1024;
   }
 
   /**
@@ -241,7 +241,7 @@ class JsonRequest {
   async next(): Promise<Uint8Array | undefined> {
     const json = await this.#nextValue();
     if (json === undefined) return undefined;
-    const { type, messageBytesMax, clock } = this.#options;
+    const { type, maxMessageBytes, clock } = this.#options;
     const reading = messageFromJson(type, json);
     let step = reading.next();
     while (step.done !== true) {
@@ -249,9 +249,9 @@ class JsonRequest {
       step = reading.next();
     }
     const message = step.value;
-    if (message.length > messageBytesMax) {
+    if (message.length > maxMessageBytes) {
       throw new RequestTooLargeError(
-        `grpc: received message larger than max (${message.length} vs. ${messageBytesMax})`,
+        `grpc: received message larger than max (${message.length} vs. ${maxMessageBytes})`,
       );
     }
     return message;

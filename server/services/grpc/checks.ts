@@ -57,15 +57,15 @@ export function checkDeleteRangeRequest(operation: DeleteRangeOperation): void {
 /**
  * Validates the compares and operations of a txn, recursively.
  *
- * @param operationsMax Maximum length of each list. A nested txn gets this limit minus its parent's longest list.
+ * @param maxOperations Maximum length of each list. A nested txn gets this limit minus its parent's longest list.
  * @throws RequestError if a list is too long or an operation is invalid.
  */
-export function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
+export function checkTxnLists(txn: TxnOperation, maxOperations: number): void {
   const longest = Math.max(txn.compares.length, txn.success.length, txn.failure.length);
-  if (longest > operationsMax) throw new RequestError("too-many-operations");
+  if (longest > maxOperations) throw new RequestError("too-many-operations");
   for (const compare of txn.compares) checkKey(compare.range);
-  for (const operation of txn.success) checkOperation(operation, operationsMax - longest);
-  for (const operation of txn.failure) checkOperation(operation, operationsMax - longest);
+  for (const operation of txn.success) checkOperation(operation, maxOperations - longest);
+  for (const operation of txn.failure) checkOperation(operation, maxOperations - longest);
 }
 
 /** @throws RequestError `duplicate-key` if the txn could put a key twice, or put a key that it deletes. */

@@ -131,7 +131,7 @@ export class RangeReads {
     // Queued reads may wait a long time for a slot or for memory, and must not block reads that need neither.
     const mayOvertake = this.#isPaused || (isShort && this.#active.length === maxActive);
     if (this.#waiting.hasReady && !mayOvertake) return false;
-    return isShort || (this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.bytesMax * sideShare);
+    return isShort || (this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.maxBytes * sideShare);
   }
 
   /** Updates the number of bytes that a job has charged to the pool. */
@@ -151,7 +151,7 @@ export class RangeReads {
     const largestBytes = Math.max(...this.#active.map(({ heldBytes }) => heldBytes));
     const hasMemory = this.#pool.spareBytes > 0;
     if (job.heldBytes < largestBytes) {
-      return hasMemory && activeBytes - largestBytes < this.#pool.bytesMax * sideShare ? "step" : "wait";
+      return hasMemory && activeBytes - largestBytes < this.#pool.maxBytes * sideShare ? "step" : "wait";
     }
     if (hasMemory) return "step";
     return this.#pool.usedBytes > activeBytes + this.#waitingBytes ? "wait" : "fail";

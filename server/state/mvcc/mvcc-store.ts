@@ -341,13 +341,13 @@ export class MvccStore {
 
   /**
    * Reads the events of complete revisions from `fromRevision` on, oldest first. Returns at least one revision if there
-   * is one, and stops after `maxRevisions` revisions or once `bytesMax` is reached. A revision with too many events is
+   * is one, and stops after `maxRevisions` revisions or once `maxBytes` is reached. A revision with too many events is
    * returned alone and without them; use {@link readEventsOf} for it.
    *
    * `fromRevision` must not be below the compact revision unless it is pinned.
    * @throws CorruptRecordError if a row is corrupt or missing.
    */
-  readEvents(fromRevision: number, maxRevisions: number, bytesMax: number): EventBatch[] {
+  readEvents(fromRevision: number, maxRevisions: number, maxBytes: number): EventBatch[] {
     assert(
       fromRevision >= this.#sweptRevision,
       `events requested from revision ${fromRevision}, but the store is compacted to ${this.#compactRevision}`,
@@ -362,7 +362,7 @@ export class MvccStore {
       const revision = revisionOfEventKey(row.key);
       if (revision.main !== main) {
         this.#checkNextRevision(main, revision.main);
-        if (batches.length >= maxRevisions || bytes >= bytesMax) return batches;
+        if (batches.length >= maxRevisions || bytes >= maxBytes) return batches;
         main = revision.main;
         events = [];
         batches.push({ revision: main, events });
@@ -498,7 +498,7 @@ const maxChangedBytes = 4 * 1024 * 1024;
 
 interface ChangeSource {
   readonly currentRevision: number;
-  readEvents(fromRevision: number, maxRevisions: number, bytesMax: number): readonly EventBatch[];
+  readEvents(fromRevision: number, maxRevisions: number, maxBytes: number): readonly EventBatch[];
   versionAt(key: ByteString, revision: number): KeyVersion | undefined;
 }
 

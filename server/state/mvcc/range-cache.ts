@@ -38,15 +38,15 @@ export class RangeCache {
   readonly #seen = new Set<string>();
   #seenBytes = 0;
   #bytes = 0;
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   readonly #maxRangeBytes: number;
 
   /**
-   * @param bytesMax Limit for the whole cache. Each result counts twice, since its encoded response may be cached too.
+   * @param maxBytes Limit for the whole cache. Each result counts twice, since its encoded response may be cached too.
    */
-  constructor(bytesMax = bytesMaxDefault) {
-    this.#bytesMax = bytesMax;
-    this.#maxRangeBytes = bytesMax / 4;
+  constructor(maxBytes = bytesMaxDefault) {
+    this.#maxBytes = maxBytes;
+    this.#maxRangeBytes = maxBytes / 4;
   }
 
   /** Whether a response is small enough to be cached. */
@@ -110,7 +110,7 @@ export class RangeCache {
     this.#byUse.add(entry);
     this.#bytes += bytes;
     for (const oldest of this.#byUse) {
-      if (this.#bytes <= this.#bytesMax && this.#byUse.size <= maxRanges) break;
+      if (this.#bytes <= this.#maxBytes && this.#byUse.size <= maxRanges) break;
       this.#drop(oldest);
     }
   }

@@ -49,18 +49,18 @@ export const bodyBytesMaxDefault = 4 * 1024 * 1024;
  * Reads the whole request body.
  *
  * @param pool The memory pool that is charged while the body is being received.
- * @throws HttpError 413 as soon as the body exceeds `bytesMax`, or 429 if the pool is exhausted.
+ * @throws HttpError 413 as soon as the body exceeds `maxBytes`, or 429 if the pool is exhausted.
  */
 export async function readBody(
   request: HttpRequest,
-  bytesMax = bodyBytesMaxDefault,
+  maxBytes = bodyBytesMaxDefault,
   pool?: MemoryBudget,
 ): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
-  const budget = new MemoryBudget(bytesMax, pool, guaranteedConnectionBytes);
+  const budget = new MemoryBudget(maxBytes, pool, guaranteedConnectionBytes);
   try {
     for await (const chunk of request.body) {
-      if (budget.usedBytes + chunk.length > bytesMax) throw tooLarge(bytesMax);
+      if (budget.usedBytes + chunk.length > maxBytes) throw tooLarge(maxBytes);
       if (!budget.tryReserve(chunk.length)) throw new HttpError(429, "too many request bytes waiting to be processed");
       chunks.push(chunk);
     }
@@ -70,16 +70,16 @@ export async function readBody(
   }
 }
 
-/** Reads and discards the request body. Throws {@link HttpError} 413 as soon as it exceeds `bytesMax`. */
-export async function discardBody(request: HttpRequest, bytesMax = bodyBytesMaxDefault): Promise<void> {
+/** Reads and discards the request body. Throws {@link HttpError} 413 as soon as it exceeds `maxBytes`. */
+export async function discardBody(request: HttpRequest, maxBytes = bodyBytesMaxDefault): Promise<void> {
   let sizeBytes = 0;
   for await (const chunk of request.body) {
     sizeBytes += chunk.length;
-    if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
+    if (sizeBytes > maxBytes) throw tooLarge(maxBytes);
   }
 }
 
-const tooLarge = (bytesMax: number): HttpError => new HttpError(413, `request body larger than ${bytesMax} bytes`);
+const tooLarge = (maxBytes: number): HttpError => new HttpError(413, `request body larger than ${maxBytes} bytes`);
 
 /** Runs `handler` and converts any error that it throws into a response. */
 export async function respond(

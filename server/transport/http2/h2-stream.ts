@@ -147,21 +147,21 @@ export class H2Stream implements WaitingStream {
   }
 
   /**
-   * Reserves a DATA frame of up to `bytesMax` payload bytes directly in the output buffer, and returns the payload's
+   * Reserves a DATA frame of up to `maxBytes` payload bytes directly in the output buffer, and returns the payload's
    * offset in `sender.output.bytes`. Call {@link endData} before writing anything else. Returns -1 if the frame cannot
    * be sent now, in which case use {@link send}.
    */
-  beginData(bytesMax: number): number {
+  beginData(maxBytes: number): number {
     const { sender } = this.#host;
     if (
       this.#waitingBytes > 0 ||
-      bytesMax > this.sendWindow ||
-      bytesMax > frameBytesDefault ||
-      !sender.canSend(bytesMax)
+      maxBytes > this.sendWindow ||
+      maxBytes > frameBytesDefault ||
+      !sender.canSend(maxBytes)
     ) {
       return -1;
     }
-    return sender.output.reserve(frameHeaderBytes + bytesMax) + frameHeaderBytes;
+    return sender.output.reserve(frameHeaderBytes + maxBytes) + frameHeaderBytes;
   }
 
   /** Completes the frame reserved by {@link beginData}. The payload is `[start, end)`. */

@@ -19,7 +19,7 @@ export interface RequestMix {
   /** Values are padded to this size. */
   readonly valueBytes: number;
   readonly minTtlSeconds: number;
-  readonly ttlSecondsMax: number;
+  readonly maxTtlSeconds: number;
 }
 
 /** The client state that requests are generated from. */
@@ -59,7 +59,7 @@ export class RequestDrawer {
   }
 
   #drawKind(kind: keyof RequestMix["weights"], storeView: StoreView): Request {
-    const { minTtlSeconds, ttlSecondsMax } = this.#mix;
+    const { minTtlSeconds, maxTtlSeconds } = this.#mix;
     switch (kind) {
       case "put":
       case "delete":
@@ -72,7 +72,7 @@ export class RequestDrawer {
           kind: "lease-grant",
           // Sometimes reuse an existing or expired lease ID.
           id: this.#chance(0.05) && storeView.leases.length > 0 ? this.#anyLease(storeView) : storeView.nextLease(),
-          ttlSeconds: minTtlSeconds + this.#random.below(ttlSecondsMax - minTtlSeconds + 1),
+          ttlSeconds: minTtlSeconds + this.#random.below(maxTtlSeconds - minTtlSeconds + 1),
         };
       case "revoke":
         return { kind: "lease-revoke", id: this.#anyLease(storeView) };

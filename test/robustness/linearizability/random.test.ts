@@ -22,7 +22,7 @@ const smallMix: HistoryMix = {
   serializableShare: 0,
   valueBytes: 0,
   minTtlSeconds: 1,
-  ttlSecondsMax: 5,
+  maxTtlSeconds: 5,
   clients: 3,
   operations: 6,
   lossChance: 0.2,

@@ -171,7 +171,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/inflight-limit-ignored",
     description: "A leader sends a member more unacknowledged appends than the window allows.",
     file: "server/raft/inflights.ts",
-    line: "return this.#count >= this.#maxMessages || this.#bytes >= this.#bytesMax;",
+    line: "return this.#count >= this.#maxMessages || this.#bytes >= this.#maxBytes;",
     broken: "return false;",
   },
   {

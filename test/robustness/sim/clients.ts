@@ -78,7 +78,7 @@ export async function runKvClient(
     serializableShare: pick(random, [0, 0.1, 0.4]),
     valueBytes: profile.valueBytes,
     minTtlSeconds: 1,
-    ttlSecondsMax: 5,
+    maxTtlSeconds: 5,
   });
   const timeoutMs = pick(random, [600, 2500, 8000]);
   let revision = 1;

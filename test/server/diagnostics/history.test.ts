@@ -33,7 +33,7 @@ eachServer((world) => {
     await client.kv.delete(key);
     assert.deepEqual((await readHistory(client, key, { maxVersions: 2 })).versions.map(short), ["deleted", "three"]);
     assert.equal((await readHistory(client, key, { maxVersions: 2 })).before, "more");
-    assert.deepEqual((await readHistory(client, key, { bytesMax: 8 })).versions.map(short), [
+    assert.deepEqual((await readHistory(client, key, { maxBytes: 8 })).versions.map(short), [
       "deleted",
       "three",
       "deleted",

@@ -86,7 +86,7 @@ testEachStore("Spring's watch returns after a second with an unchanged index", a
 testEachStore(
   "a KV read that fails closes the connection, because Spring drops its values after a 5xx",
   async (store) => {
-    await using world = await startConsul(store, {}, { heldMax: 1 });
+    await using world = await startConsul(store, {}, { maxHeld: 1 });
     const { index } = await world.discovery.get(prefix);
     const block = () => assert.rejects(world.discovery.get(`${prefix}&index=${index}`), /fetch failed/);
     const first = block();

@@ -62,7 +62,7 @@ test("blocking queries end when the client disconnects, including pipelined ones
 });
 
 test("rejects blocking queries above the limit and still serves other requests", async () => {
-  await using world = await start({ heldMax: 3 });
+  await using world = await start({ maxHeld: 3 });
   const { get, http } = world.discovery;
   const { index } = await get("/v1/health/service/web");
   const path = `/v1/health/service/web?index=${index}`;

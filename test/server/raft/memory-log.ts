@@ -33,14 +33,14 @@ export class MemoryLog implements LogReader {
     return this.#entries[index - this.firstIndex()]?.term ?? "unavailable";
   }
 
-  entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap {
+  entries(low: number, high: number, maxBytes: number): readonly Entry[] | LogGap {
     if (low < this.firstIndex()) return "compacted";
     if (low > this.lastIndex()) return "unavailable";
     const from = low - this.firstIndex();
     const end = Math.min(high - this.firstIndex(), this.#entries.length);
     let to = from;
     let bytes = 0;
-    while (to < end && (to === from || bytes + entrySizeBytes(this.#entries[to] as Entry) <= bytesMax))
+    while (to < end && (to === from || bytes + entrySizeBytes(this.#entries[to] as Entry) <= maxBytes))
       bytes += entrySizeBytes(this.#entries[to++] as Entry);
     return this.#entries.slice(from, to);
   }

@@ -15,8 +15,8 @@ test("Inflights matches a list model", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   for (let round = 0; round < 200; round++) {
-    const [maxMessages, bytesMax] = [1 + random.below(40), 1 + random.below(500)];
-    const window = new Inflights(maxMessages, bytesMax);
+    const [maxMessages, maxBytes] = [1 + random.below(40), 1 + random.below(500)];
+    const window = new Inflights(maxMessages, maxBytes);
     let model: { last: number; bytes: number }[] = [];
     let last = 0;
     for (let move = 0; move < 200; move++) {
@@ -35,15 +35,15 @@ test("Inflights matches a list model", () => {
       }
       const bytes = model.reduce((sum, one) => sum + one.bytes, 0);
       assert.deepEqual([window.count, window.bytes], [model.length, bytes], `seed ${seed}, round ${round}`);
-      assert.equal(window.full, model.length >= maxMessages || bytes >= bytesMax);
+      assert.equal(window.full, model.length >= maxMessages || bytes >= maxBytes);
     }
   }
 });
 
 /** Returns the longest prefix of `entries` that fits, but at least one entry. */
-function fitting(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
+function fitting(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
   let bytes = 0;
-  const end = entries.findIndex((one, i) => (bytes += entrySizeBytes(one)) > bytesMax && i > 0);
+  const end = entries.findIndex((one, i) => (bytes += entrySizeBytes(one)) > maxBytes && i > 0);
   return end === -1 ? entries : entries.slice(0, end);
 }
 
@@ -94,10 +94,10 @@ test("RaftLog matches an array model under random appends, overwrites, saves and
         for (const later of saves)
           if (later.save.entries[0] !== undefined) durable = Math.min(durable, later.save.entries[0].index - 1);
       } else if (draw === 5) {
-        const bytesMax = 1 + random.below(300);
+        const maxBytes = 1 + random.below(300);
         const expected = model.slice(log.applying, Math.max(log.applying, Math.min(log.committed, log.durable)));
         const before = log.applying;
-        assert.deepEqual(log.nextCommittedEntries(bytesMax), fitting(expected, bytesMax), where);
+        assert.deepEqual(log.nextCommittedEntries(maxBytes), fitting(expected, maxBytes), where);
         if (random.below(2) === 0) log.appliedTo(before);
       }
       assert.equal(log.lastIndex, model.length, where);
@@ -106,8 +106,8 @@ test("RaftLog matches an array model under random appends, overwrites, saves and
       assert.equal(log.term(index), index === 0 ? 0 : (model[index - 1]?.term ?? "unavailable"), where);
       if (model.length > 0) {
         const low = 1 + random.below(model.length);
-        const bytesMax = 1 + random.below(300);
-        assert.deepEqual(log.entries(low, model.length + 1, bytesMax), fitting(model.slice(low - 1), bytesMax), where);
+        const maxBytes = 1 + random.below(300);
+        assert.deepEqual(log.entries(low, model.length + 1, maxBytes), fitting(model.slice(low - 1), maxBytes), where);
         const atMost = random.below(term + 1);
         const naive = model.slice(0, low).findLastIndex((one) => one.term <= atMost) + 1;
         assert.equal(log.lastWithTermAtMost(low, atMost).index, naive, where);

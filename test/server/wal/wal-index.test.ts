@@ -83,8 +83,8 @@ test("the cache holds the newest entries within its bytes", (t) => {
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
   for (let round = 0; round < 60; round++) {
-    const bytesMax = 200 + random.below(5000);
-    const cache = new EntryCache(bytesMax, 1);
+    const maxBytes = 200 + random.below(5000);
+    const cache = new EntryCache(maxBytes, 1);
     let entries: Entry[] = [];
     let next = 1;
     for (let step = 0; step < 300; step++) {
@@ -100,7 +100,7 @@ test("the cache holds the newest entries within its bytes", (t) => {
         entries.push(entry);
         cache.add(entry);
         next = entry.index + 1;
-        while (entries.length > 1 && sizeOf(entries) > bytesMax) entries.shift();
+        while (entries.length > 1 && sizeOf(entries) > maxBytes) entries.shift();
       }
       const first = entries[0]?.index ?? next;
       for (let at = first - 2; at <= next; at++)

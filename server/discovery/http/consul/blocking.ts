@@ -13,7 +13,7 @@ const unitMs: { readonly [unit: string]: number } = {
 const duration = /^(?:\d+(?:\.\d*)?(?:ns|us|µs|ms|s|m|h))+$/;
 
 const waitMsDefault = 300_000;
-const waitMsMax = 600_000;
+const maxWaitMs = 600_000;
 /** Jitter spreads out clients that started waiting together. Consul clients allow for at most 1/16 of the wait time. */
 const jitterShare = 1 / 16;
 
@@ -37,5 +37,5 @@ export function parseWaitMs(text: string | null, random: number): number {
   if (waitMs === undefined) {
     throw new HttpError(400, 'Invalid wait time: expected a number with its unit, such as "30s" or "5m"');
   }
-  return Math.min(waitMs || waitMsDefault, waitMsMax) * (1 + random * jitterShare);
+  return Math.min(waitMs || waitMsDefault, maxWaitMs) * (1 + random * jitterShare);
 }

@@ -5,7 +5,7 @@ import { HttpError } from "../response.ts";
 
 export type Filter = (record: object) => boolean;
 
-const nestingMax = 50;
+const maxNesting = 50;
 const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*`)|(==|!=|[().[\]]))/y;
 
 type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
@@ -156,7 +156,7 @@ class Parser {
   }
 
   #nested(parse: () => Filter): Filter {
-    if (++this.#nesting > nestingMax) throw refusal(`expression has more than ${nestingMax} terms`);
+    if (++this.#nesting > maxNesting) throw refusal(`expression has more than ${maxNesting} terms`);
     return parse();
   }
 

@@ -19,7 +19,7 @@ const bytes = ["", "a", "b", "k", "\0", "\xff", "a\0", "root", "\xff\xfe", "k".r
 const texts = ["", "a", "root", "3.5.0", "http://127.0.0.1:1", "é", "\0"];
 
 /** The test client sends each message in a single frame. */
-const messageBytesMax = 16_000;
+const maxMessageBytes = 16_000;
 
 const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
 
@@ -67,5 +67,5 @@ export function createCall(random: Random): WireCall {
   const path = pick(random, paths);
   const message = messageOf(random, methodShapes[path]!.request, 0);
   const sent = random.below(2) === 0 ? Buffer.from(message) : broken(random, message);
-  return { path, message: sent.subarray(0, messageBytesMax) };
+  return { path, message: sent.subarray(0, maxMessageBytes) };
 }
