@@ -14,7 +14,7 @@ import { repeatByWeight } from "./grpc-weights.ts";
 import { byLocality } from "./locality.ts";
 import { grpcStatus } from "./outlier-detection.ts";
 import type { Registry } from "./registry.ts";
-import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts";
+import { type ResolveOptions, type Resolver, resolveOptionNames, savedAfterMs } from "./resolver.ts";
 
 /** The `SubchannelAddress` type of grpc-js. */
 type GrpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
@@ -115,20 +115,7 @@ export function registerGrpcResolver(
 ): () => void {
   checkOptions(
     options,
-    [
-      "scheme",
-      "authority",
-      "serviceConfig",
-      "portName",
-      "metadata",
-      "whenEmpty",
-      "nested",
-      "filter",
-      "near",
-      "maxStale",
-      "strategy",
-      "backoff",
-    ],
+    ["scheme", "authority", "serviceConfig", "portName", ...resolveOptionNames],
     "registerGrpcResolver",
   );
   const { scheme = "quorate", authority = "" } = options;

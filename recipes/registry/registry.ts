@@ -13,7 +13,7 @@ import { HealthChecker, type HealthCheckerOptions } from "./health-checker.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
 import { PersistentInstances } from "./persistent-instances.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
-import { type ResolveOptions, Resolver } from "./resolver.ts";
+import { type ResolveOptions, Resolver, resolveOptionNames } from "./resolver.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./service-fetch.ts";
 import { ServiceList } from "./service-list.ts";
 
@@ -97,23 +97,7 @@ export class Registry {
   ): Promise<Resolver<SchemaOutput<S>>>;
   async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & WaitOptions): Promise<Resolver>;
   async resolve(service: string, options: ResolveOptions & WaitOptions = {}): Promise<Resolver> {
-    checkOptions(
-      options,
-      [
-        "metadata",
-        "whenEmpty",
-        "nested",
-        "filter",
-        "near",
-        "maxStale",
-        "strategy",
-        "backoff",
-        "isFailure",
-        "signal",
-        "timeout",
-      ],
-      "resolve",
-    );
+    checkOptions(options, [...resolveOptionNames, "isFailure", "signal", "timeout"], "resolve");
     const { signal, timeout, ...rest } = options;
     return started(this.createResolver(service, rest), { signal, timeout });
   }

@@ -79,6 +79,18 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
   isFailure?(error: unknown): boolean;
 }
 
+/** @internal The options that `resolve` and the gRPC resolver share. */
+export const resolveOptionNames = [
+  "metadata",
+  "whenEmpty",
+  "nested",
+  "filter",
+  "near",
+  "maxStale",
+  "strategy",
+  "backoff",
+];
+
 /** Options of {@link Resolver.run}. */
 export interface RunOptions extends WaitOptions {
   /** With the {@link sticky} strategy, calls with the same affinity go to the same endpoint. */
