@@ -52,11 +52,14 @@ eachTarget(
       const session = { ttl: "60s" } as const;
       const add = (queue: string) => new Queue(client, name + queue, { session }).add("mail", { delay: 1 });
       await add("other");
+      // Select the layout beforehand, under another session, so that the request that gets delayed is the write.
+      await using queue = new Queue(direct, `${name}a`);
+      await new Queue(client, `${name}a`, { session: { ttl: "61s" } }).add("first");
+      await (await queue.take()).done();
       proxy.blackhole("toServer");
       await add("a");
       await add("b");
       await waitFor("others are gone", async () => (await keysBelow(direct, `${name}b//writers`)).length === 0);
-      await using queue = new Queue(direct, `${name}a`);
       await (await queue.take()).done();
       proxy.heal();
       await waitFor("the proxy is in use again", () => passes(proxy));

@@ -321,40 +321,43 @@ eachTarget((world) => {
 });
 
 // Uses a dedicated server, because compaction would break the watches of concurrent tests.
-eachTarget((world) => {
-  test("a compaction during an outage results in a single change", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    await direct.kv.put(`${service}/a`, goValue("a:1"));
-    await direct.kv.put(`${service}/b`, goValue("b:1"));
-    await using resolver = await new Registry(cut.client).resolve(service);
-    const seen = record(resolver);
-    await cut.proxy.refuse();
-    await direct
-      .txn()
-      .then(op.delete(`${service}/a`), op.put(`${service}/c`, goValue("c:1")))
-      .commit();
-    const { revision } = await direct.kv.put(`${service}/b`, goValue("b:2"));
-    await direct.kv.compact(revision);
-    await cut.proxy.accept();
-    await waitFor("it is true again", () => addresses(resolver.endpoints) === "b:2 c:1");
-    assert.deepEqual(seen, ["a:1 b:1", "b:2 c:1"]);
-  });
+eachTarget(
+  (world) => {
+    test("a compaction during an outage results in a single change", async () => {
+      await using cut = await connectThroughProxy(world);
+      const direct = await world.connect();
+      const service = `${world.prefix()}s`;
+      await direct.kv.put(`${service}/a`, goValue("a:1"));
+      await direct.kv.put(`${service}/b`, goValue("b:1"));
+      await using resolver = await new Registry(cut.client).resolve(service);
+      const seen = record(resolver);
+      await cut.proxy.refuse();
+      await direct
+        .txn()
+        .then(op.delete(`${service}/a`), op.put(`${service}/c`, goValue("c:1")))
+        .commit();
+      const { revision } = await direct.kv.put(`${service}/b`, goValue("b:2"));
+      await direct.kv.compact(revision);
+      await cut.proxy.accept();
+      await waitFor("it is true again", () => addresses(resolver.endpoints) === "b:2 c:1");
+      assert.deepEqual(seen, ["a:1 b:1", "b:2 c:1"]);
+    });
 
-  test("a compacted graceful deregistration is treated as an expiry", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const registration = await new Registry(direct).register({ service, address: "a:1" });
-    await using resolver = await new Registry(cut.client).resolve(service);
-    await cut.proxy.refuse();
-    await registration.close();
-    const { revision } = await direct.kv.put("other", "");
-    await direct.kv.compact(revision);
-    await cut.proxy.accept();
-    await waitFor("it is missed", () => resolver.revision >= revision);
-    assert.equal(addresses(resolver.endpoints), "a:1");
-    assert(resolver.staleForMs() > 0);
-  });
-});
+    test("a compacted graceful deregistration is treated as an expiry", async () => {
+      await using cut = await connectThroughProxy(world);
+      const direct = await world.connect();
+      const service = `${world.prefix()}s`;
+      const registration = await new Registry(direct).register({ service, address: "a:1" });
+      await using resolver = await new Registry(cut.client).resolve(service);
+      await cut.proxy.refuse();
+      await registration.close();
+      const { revision } = await direct.kv.put("other", "");
+      await direct.kv.compact(revision);
+      await cut.proxy.accept();
+      await waitFor("it is missed", () => resolver.revision >= revision);
+      assert.equal(addresses(resolver.endpoints), "a:1");
+      assert(resolver.staleForMs() > 0);
+    });
+  },
+  { isAlone: true },
+);
