@@ -23,6 +23,8 @@ eachTarget((world) => {
       const expected = ["dead", "in flight"];
       await oldQueue.addAll(expected);
       await (await fragile.take()).fail("no");
+      // While it is open, it may be the first to requeue the crashed item, and would dead-letter it.
+      await fragile.close();
       await crashing.take();
 
       const client = await world.connect();
