@@ -51,11 +51,12 @@ eachTarget(
       const name = world.prefix();
       const session = { ttl: "60s" } as const;
       const add = (queue: string) => new Queue(client, name + queue, { session }).add("mail", { delay: 1 });
-      await add("other");
       // Select the layout beforehand, under another session, so that the request that gets delayed is the write.
       await using queue = new Queue(direct, `${name}a`);
       await new Queue(client, `${name}a`, { session: { ttl: "61s" } }).add("first");
       await (await queue.take()).done();
+      // This also keeps the connection from being idle, which would make the client probe it before the write.
+      await add("other");
       proxy.blackhole("toServer");
       await add("a");
       await add("b");
