@@ -1,8 +1,8 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
 import { AbortError, type Client, toMs } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
-import { maxTimerMs } from "../../sdk/internal/sleep.ts";
+import { monotonicMs, onAbort } from "../../sdk/internal/abort.ts";
+import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import {
   cleanupTimeoutMs,
@@ -39,12 +39,19 @@ interface Call<Item, Result> {
   expiry: Error | undefined;
 }
 
+/**
+ * A process that writes back to back wins every compare-and-swap, because it alone knows the latest value. It therefore
+ * pauses at random, for the duration of two writes, so that other processes get a turn. This costs an eighth of its time.
+ */
+const yielding = { probability: 1 / 16, writes: 2, maxMs: 100 } as const;
+
 export class Batcher<Item, Result> {
   readonly #client: Client;
   readonly #subject: string;
   readonly #write: (batch: Batch<Item>) => Promise<readonly Result[]>;
   /** The unsettled calls, in call order. */
   readonly #calls = new Set<Call<Item, Result>>();
+  #lastWrite = { endMs: 0, durationMs: 0 };
   #taken = new Set<Call<Item, Result>>();
   #current: { readonly deadline: WaitDeadline; readonly abandoned: AbortController } | undefined;
 
@@ -93,6 +100,11 @@ export class Batcher<Item, Result> {
       const { signal } = abandoned;
       const deadline = new WaitDeadline(this.#subject, { signal }, () => connectionError(this.#client));
       this.#current = { deadline, abandoned };
+      const { endMs, durationMs } = this.#lastWrite;
+      if (monotonicMs() - endMs < durationMs && Math.random() < yielding.probability) {
+        await sleep(Math.min(durationMs * yielding.writes, yielding.maxMs), signal);
+      }
+      const startMs = monotonicMs();
       try {
         const results = await this.#write({
           deadline,
@@ -107,6 +119,7 @@ export class Batcher<Item, Result> {
         for (const call of failed) this.#remove(call).reject(error);
       } finally {
         this.#taken = new Set();
+        this.#lastWrite = { endMs: monotonicMs(), durationMs: monotonicMs() - startMs };
         deadline.dispose();
       }
     }
@@ -149,5 +162,26 @@ export class Batcher<Item, Result> {
     clearTimeout(call.timer);
     this.#calls.delete(call);
     return call;
+  }
+}
+
+/**
+ * Lets concurrent calls on different objects with one name share a writer. Objects that are created per request would
+ * otherwise fail each other's compare-and-swap, and some would never succeed.
+ */
+export class SharedWriters<Writer> {
+  readonly #active = new WeakMap<object, Map<string, { readonly writer: Writer; calls: number }>>();
+
+  /** Calls `work` with the writer that is in use for `name` in `scope`, or with `own` if there is none. */
+  async use<T>(scope: object, name: string, own: Writer, work: (writer: Writer) => Promise<T>): Promise<T> {
+    const byName = this.#active.get(scope) ?? new Map();
+    const entry = byName.get(name) ?? { writer: own, calls: 0 };
+    this.#active.set(scope, byName.set(name, entry));
+    entry.calls += 1;
+    try {
+      return await work(entry.writer);
+    } finally {
+      if (--entry.calls === 0) byName.delete(name);
+    }
   }
 }

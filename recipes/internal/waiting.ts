@@ -79,6 +79,9 @@ export function timeoutSignal(ms: number): { readonly signal: AbortSignal; dispo
 export const retryDelayMs = (attempt: number, maxMs: number = 1000): number =>
   backoffMs({ initialMs: 20, maxMs }, attempt);
 
+/** Longest backoff after a failed compare-and-swap. It is short, because a sleeping writer loses to the busy ones. */
+export const maxConflictBackoffMs = 50;
+
 /**
  * Returns whether a retry can succeed: the member is unavailable, overloaded or leaderless, or the response was lost.
  */

@@ -8,6 +8,7 @@ import { type Batch, Batcher } from "../internal/batcher.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import {
   defaultTimeoutMs,
+  maxConflictBackoffMs,
   retry,
   retryDelayMs,
   retryRead,
@@ -109,7 +110,7 @@ export class Producer {
     // After an ID conflict, no further calls join the batch: each new duplicate would fail the write again.
     let members: ReadonlySet<Chunk> | undefined;
     for (let attempt = 0; ; attempt++) {
-      if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
+      if (attempt > 1) await sleep(retryDelayMs(attempt - 1, maxConflictBackoffMs), deadline.signal);
       const tail = isReady
         ? (this.#tails.get(priority) ?? (await this.#readTail(layouts.own, priority, deadline)))
         : undefined;

@@ -15,6 +15,7 @@ import {
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
+import { SharedWriters } from "../internal/batcher.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   connectionError,
@@ -37,6 +38,8 @@ import { defaultPriority, generateId, maxPriority, type QueueKeyLayout } from ".
 import { LayoutSelector, type Layouts } from "./layout-selector.ts";
 import { removeItem } from "./lookup.ts";
 import { type AddResult, Producer } from "./producer.ts";
+
+const producers = new SharedWriters<Producer>();
 
 /** Options of {@link Queue}. */
 export interface QueueOptions<T> {
@@ -140,6 +143,7 @@ export class Queue<T = string> implements AsyncDisposable {
   readonly #codec: Codec<T>;
   readonly #context: QueueContext;
   readonly #producer: Producer;
+  readonly #producerName: string;
   readonly #fetcher: Fetcher;
   readonly #consumers = new Set<Consumer<T>>();
   #isClosed = false;
@@ -167,6 +171,7 @@ export class Queue<T = string> implements AsyncDisposable {
       idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
     this.#context = { name, client, sessions, layouts, maxAttempts, retryMs, idLeases };
     this.#producer = new Producer(this.#context);
+    this.#producerName = `${options.keyLayout} ${name}`;
     this.#fetcher = new Fetcher(this.#context, { isolatesSuspects: false });
     this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
   }
@@ -209,7 +214,9 @@ export class Queue<T = string> implements AsyncDisposable {
       const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
       return { record, value: this.#encode(value), dueMs };
     });
-    return this.#producer.add(items, waitOptions);
+    return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>
+      producer.add(items, waitOptions),
+    );
   }
 
   /**

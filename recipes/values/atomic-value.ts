@@ -7,6 +7,7 @@ import { sleep } from "../../sdk/internal/sleep.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   connectionError,
+  maxConflictBackoffMs,
   raceAbort,
   retryDelayMs,
   retryRead,
@@ -61,8 +62,10 @@ export class AtomicValue {
 
   async #change(decide: Decide, deadline: WaitDeadline, onNotApplied?: () => void): Promise<bigint> {
     for (let attempt = 0; ; attempt++) {
-      // Back off under contention, so that one of the writers succeeds.
-      if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
+      // Back off under contention, but only before every other attempt. The value seen before a backoff is outdated if
+      // the other writers are still busy, so only an immediate retry can succeed.
+      if (attempt > 0 && attempt % 2 === 0)
+        await sleep(retryDelayMs(attempt / 2, maxConflictBackoffMs), deadline.signal);
       if (deadline.signal.aborted) throw deadline.error;
       const isGuess = this.#guess !== undefined;
       const { stored } = (this.#guess ??= { stored: await this.read(deadline) });

@@ -2,9 +2,9 @@
 
 import { type Client, CodecError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { type Batch, Batcher } from "../internal/batcher.ts";
+import { type Batch, Batcher, SharedWriters } from "../internal/batcher.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { type SessionInit, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue } from "./atomic-value.ts";
 
 /** Options of {@link Counter}. */
@@ -13,6 +13,7 @@ export interface ValueOptions {
   readonly session?: SessionInit | undefined;
 }
 
+const batchers = new SharedWriters<Batcher<bigint, bigint>>();
 const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 
@@ -31,13 +32,15 @@ const encoder = new TextEncoder();
  * const block = { first: last - 99n, last };
  */
 export class Counter {
+  readonly #sessions: Sessions;
   readonly #cell: AtomicValue;
   readonly #batcher: Batcher<bigint, bigint>;
 
   /** Sends no requests. `name` is the counter's key and must not be empty. */
   constructor(client: Client, name: string, options: ValueOptions = {}) {
     checkOptions(options, ["session"], "Counter");
-    this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
+    this.#sessions = sessionsOf(client, options.session);
+    this.#cell = new AtomicValue(client, name, this.#sessions);
     this.#batcher = new Batcher(client, `counter ${name}`, (batch) => this.#addAll(batch));
   }
 
@@ -66,7 +69,7 @@ export class Counter {
    * @throws {UnconfirmedError} The call or the session ended before the outcome could be determined.
    */
   async add(amount: bigint | number = 1n, options: WaitOptions = {}): Promise<bigint> {
-    return this.#batcher.add(BigInt(amount), options);
+    return batchers.use(this.#sessions, this.name, this.#batcher, (batcher) => batcher.add(BigInt(amount), options));
   }
 
   /** Returns the value after each addition. */

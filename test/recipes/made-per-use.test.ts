@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Barrier, Counter, Mutex, once, Queue, SharedValue, Topic } from "../../recipes/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
+import { connectTwoWays, countCalls, eachTarget, keysBelow, passes } from "./support.ts";
 
 const uses = 20;
 
@@ -42,6 +42,22 @@ eachTarget(
       assert.equal((await left()).length, 3);
       await waitFor("they are gone", async () => (await left()).length === 0);
       assert.equal(await new Counter(client, `${name}a`).add(), BigInt(uses) + 1n);
+    });
+
+    test("concurrent objects with one name share their writes instead of conflicting", async () => {
+      const client = await world.connect();
+      const name = world.prefix();
+      const uses: { readonly [kind: string]: () => Promise<unknown> } = {
+        counter: () => new Counter(client, `${name}counter`).add(),
+        queue: () => new Queue(client, `${name}queue`).add("work"),
+      };
+      for (const [kind, use] of Object.entries(uses)) {
+        await use();
+        const calls = await countCalls(world.server.endpoint, () => Promise.all(Array.from({ length: 100 }, use)));
+        assert(calls < 20, `${kind}: ${calls} calls`);
+      }
+      assert.equal(await new Counter(client, `${name}counter`).get(), 101n);
+      assert.equal((await new Queue(client, `${name}queue`).inspect()).ready, 101);
     });
 
     test("an idempotency key is kept while a delayed request may arrive", async () => {
