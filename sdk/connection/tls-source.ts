@@ -2,7 +2,7 @@
 // without a restart.
 
 import { readFile } from "node:fs/promises";
-import { createSecureContext } from "node:tls";
+import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
 import { checkOptions } from "../internal/options.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
@@ -83,7 +83,7 @@ export function checkTls(options: TlsOptions): void {
 }
 
 /** Converts the options for Node's `createSecureContext`. */
-export function secureContextOptions({ ca, cert, key, passphrase }: TlsOptions) {
+export function secureContextOptions({ ca, cert, key, passphrase }: TlsOptions): SecureContextOptions {
   return {
     // Every certificate in `ca` is a trust anchor, as in etcd's clients, even an intermediate CA.
     ...(ca === undefined ? {} : { ca: [ca].flat().map(toPem), allowPartialTrustChain: true }),
