@@ -505,6 +505,12 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "quoratepb.FeatureVersionCommand": [
     {"name":"version","jsonName":"version","number":1,"type":"uint32"},
   ],
+  "quoratepb.SettingChangeCommand": [
+    {"name":"name","jsonName":"name","number":1,"type":"string"},
+    {"name":"value","jsonName":"value","number":2,"type":"string"},
+    {"name":"is_conditional","jsonName":"isConditional","number":3,"type":"bool"},
+    {"name":"expected_value","jsonName":"expectedValue","number":4,"type":"string"},
+  ],
   "quoratepb.AlarmCommand": [
     {"name":"is_raised","jsonName":"isRaised","number":1,"type":"bool"},
     {"name":"member_id","jsonName":"memberId","number":2,"type":"uint64"},

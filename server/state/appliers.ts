@@ -8,6 +8,7 @@ import type { AuthCommand } from "./auth/auth-command.ts";
 import type { AuthStore } from "./auth/auth-store.ts";
 import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
+import type { SettingsTable } from "./cluster/settings-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
@@ -22,6 +23,7 @@ interface ApplyState extends TxnState {
   readonly auth: AuthStore;
   readonly alarms: AlarmTable;
   readonly members: MemberTable;
+  readonly settings: SettingsTable;
   readonly options: { readonly incrementalDeleteThreshold: number };
   readonly budget: WorkBudget;
   historyId: bigint;
@@ -131,6 +133,9 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     if (!isRaised) return done({ kind: "alarm", isKnown: machine.alarms.clear(alarm) });
     machine.alarms.raise(alarm);
     return done({ kind: "alarm", isKnown: true });
+  },
+  setting(machine, command) {
+    return done({ kind: "setting", isApplied: machine.settings.apply(command) });
   },
   downgrade(machine, { target }) {
     machine.downgradeTarget = target;

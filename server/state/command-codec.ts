@@ -17,6 +17,7 @@ import {
   LeaseRevokeCommand,
   MemberChangeCommand,
   MemberPublishCommand,
+  SettingChangeCommand,
 } from "../../proto/gen/quoratepb/command.ts";
 import { assert } from "../lib/assert.ts";
 import { asBuffer, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
@@ -72,6 +73,7 @@ const kindNumbers = {
   login: 26,
   downgrade: 40,
   "feature-version": 41,
+  setting: 42,
 } as const satisfies { readonly [K in Command["kind"]]: number };
 
 const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
@@ -151,6 +153,11 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
       return Buffer.from(command.target);
     case "feature-version":
       return FeatureVersionCommand.encode(command).finish();
+    case "setting": {
+      const { name, value, expected } = command;
+      const isConditional = expected !== undefined;
+      return SettingChangeCommand.encode({ name, value, isConditional, expectedValue: expected?.value }).finish();
+    }
     default:
       return encodeAuthCommand(command);
   }
@@ -245,6 +252,10 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
       return { kind: "downgrade", target: asBuffer(body).toString() };
     case kindNumbers["feature-version"]:
       return { kind: "feature-version", ...FeatureVersionCommand.decode(body) };
+    case kindNumbers.setting: {
+      const { name, value, isConditional, expectedValue } = SettingChangeCommand.decode(body);
+      return { kind: "setting", name, value, ...(isConditional && { expected: { value: expectedValue } }) };
+    }
     default: {
       const kind = authKinds.get(kindNumber);
       if (kind !== undefined) return decodeAuthCommand(kind, body);

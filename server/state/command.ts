@@ -118,6 +118,16 @@ export type MembershipCommand =
   | { readonly kind: "member-update"; readonly id: bigint; readonly peerUrls: readonly string[] }
   | { readonly kind: "member-promote"; readonly id: bigint };
 
+/** Sets or deletes a cluster setting (cluster/settings-table.ts). */
+export interface SettingCommand {
+  readonly kind: "setting";
+  readonly name: string;
+  /** Undefined deletes the setting. */
+  readonly value: string | undefined;
+  /** Apply the change only if the setting has this value. An undefined value means that it must not exist. */
+  readonly expected?: { readonly value: string | undefined };
+}
+
 /** A change to the replicated state, applied atomically. */
 export type Command =
   | PutOperation
@@ -134,6 +144,7 @@ export type Command =
   | { readonly kind: "feature-version"; readonly version: number }
   | MembershipCommand
   | AuthCommand
+  | SettingCommand
   | { readonly kind: "alarm"; readonly alarm: Alarm; readonly isRaised: boolean }
   /** Sets the downgrade target version, such as `3.5.0`. An empty target cancels the downgrade. */
   | { readonly kind: "downgrade"; readonly target: string };

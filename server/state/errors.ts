@@ -18,6 +18,7 @@ export const stateErrorCodes = [
   "member-not-learner",
   "peer-url-exists",
   "too-many-learners",
+  "settings-too-large",
   "auth-not-enabled",
   "auth-changed",
   "root-user-missing",

@@ -3,6 +3,7 @@
 //
 //   1  builds that predate feature versions (Quorate 0.1)
 //   2  the `feature-version` entry and its row in `meta` (Quorate 0.2)
+//   3  the `setting` entry and its rows in `meta` (Quorate 0.3)
 import type { Command } from "./command.ts";
 
 /** Inclusive range of feature versions. */
@@ -12,7 +13,7 @@ export interface FeatureVersionRange {
 }
 
 /** The feature versions that this build can run at. */
-export const supportedFeatureVersions: FeatureVersionRange = { min: 1, max: 2 };
+export const supportedFeatureVersions: FeatureVersionRange = { min: 1, max: 3 };
 
 /** The feature versions that a member accepts when it is started with `--max-feature-version`. */
 export function acceptedFeatureVersions({
@@ -55,6 +56,7 @@ export const requiredFeatureVersions: { readonly [K in Command["kind"]]: number 
   "role-revoke-permission": 1,
   login: 1,
   downgrade: 1,
+  setting: 3,
   // Exception: this entry is needed to leave version 1. It is proposed only when every member supports version 2 or
   // later.
   "feature-version": 1,

@@ -49,6 +49,8 @@ export type CommandResult =
   | { readonly kind: "membership" }
   /** An alarm was activated or disarmed. `isKnown` is false if the alarm to disarm was not active. */
   | { readonly kind: "alarm"; readonly isKnown: boolean }
+  /** `isApplied` is false if the setting did not have the expected value. */
+  | { readonly kind: "setting"; readonly isApplied: boolean }
   | { readonly kind: "downgrade" }
   | { readonly kind: "feature-version" }
   /** The entry had no command or an obsolete one, and had no effect. */

@@ -4,6 +4,7 @@ import { type ByteString, uint48FromByteString } from "../lib/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 import { checkKeyRow, decodeCheckedRow } from "./checked-row.ts";
+import { readSettings } from "./cluster/settings-table.ts";
 import { CorruptRecordError } from "./errors.ts";
 import { decodeLeaseRow } from "./lease/lease-store.ts";
 import {
@@ -83,6 +84,7 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
       readAuthPosition(backend);
       readDowngradeTarget(backend);
       readFeatureVersion(backend);
+      readSettings(backend);
     },
     current: each(({ key, value }) => checkVersion(decodeVersionRow(key, value))),
     longCurrent: each(({ key, value }) => checkVersion(decodeVersionRow(longKey(key, key.slice(6)), value))),

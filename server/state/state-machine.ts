@@ -10,6 +10,7 @@ import { authorizeCommand, dependsOnLeaseKeys } from "./auth/authorize.ts";
 import { AlarmTable } from "./cluster/alarm-table.ts";
 import type { Member } from "./cluster/member-codec.ts";
 import { MemberTable } from "./cluster/member-table.ts";
+import { SettingsTable } from "./cluster/settings-table.ts";
 import type { Command, RangeOperation, TxnOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
 import { checkApplicable } from "./feature-version.ts";
@@ -90,6 +91,7 @@ export class StateMachine {
   readonly leases: LeaseStore;
   readonly members: MemberTable;
   readonly alarms: AlarmTable;
+  readonly settings: SettingsTable;
   readonly auth: AuthStore;
   readonly options: StateMachineOptions;
   /** The work budget of the command that is being applied. */
@@ -120,6 +122,7 @@ export class StateMachine {
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);
+    this.settings = new SettingsTable(backend);
     this.auth = new AuthStore(backend);
   }
 
@@ -134,6 +137,7 @@ export class StateMachine {
     this.leases.reload();
     this.members.reload();
     this.alarms.reload();
+    this.settings.reload();
     this.auth.reload();
   }
 

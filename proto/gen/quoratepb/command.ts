@@ -71,6 +71,18 @@ export interface FeatureVersionCommand {
   version: number;
 }
 
+/** Sets or deletes a cluster setting. */
+export interface SettingChangeCommand {
+  name: string;
+  /** Absent to delete the setting. */
+  value?:
+    | string
+    | undefined;
+  /** Apply the change only if the setting has `expected_value`, or does not exist if that is absent. */
+  isConditional: boolean;
+  expectedValue?: string | undefined;
+}
+
 /** Raises or clears an alarm of one member. */
 export interface AlarmCommand {
   isRaised: boolean;
@@ -679,6 +691,97 @@ export const FeatureVersionCommand: MessageFns<FeatureVersionCommand> = {
   fromPartial(object: DeepPartial<FeatureVersionCommand>): FeatureVersionCommand {
     const message = createBaseFeatureVersionCommand();
     message.version = object.version ?? 0;
+    return message;
+  },
+};
+
+function createBaseSettingChangeCommand(): SettingChangeCommand {
+  return { name: "", value: undefined, isConditional: false, expectedValue: undefined };
+}
+
+export const SettingChangeCommand: MessageFns<SettingChangeCommand> = {
+  encode(message: SettingChangeCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.value !== undefined) {
+      writer.uint32(18).string(message.value);
+    }
+    if (message.isConditional !== false) {
+      writer.uint32(24).bool(message.isConditional);
+    }
+    if (message.expectedValue !== undefined) {
+      writer.uint32(34).string(message.expectedValue);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SettingChangeCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSettingChangeCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isConditional = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.expectedValue = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SettingChangeCommand>): SettingChangeCommand {
+    return SettingChangeCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SettingChangeCommand>): SettingChangeCommand {
+    const message = createBaseSettingChangeCommand();
+    message.name = object.name ?? "";
+    message.value = object.value ?? undefined;
+    message.isConditional = object.isConditional ?? false;
+    message.expectedValue = object.expectedValue ?? undefined;
     return message;
   },
 };

@@ -40,6 +40,10 @@ const stateStatuses: { readonly [C in StateErrorCode]: WireStatus } = {
   "member-not-learner": [Status.FAILED_PRECONDITION, "etcdserver: can only promote a learner member"],
   "peer-url-exists": [Status.FAILED_PRECONDITION, "etcdserver: Peer URLs already exists"],
   "too-many-learners": [Status.FAILED_PRECONDITION, "etcdserver: too many learner members in cluster"],
+  "settings-too-large": [
+    Status.RESOURCE_EXHAUSTED,
+    "failed to store the cluster setting: it is too large, or the limit of 10,000 settings is reached",
+  ],
   "auth-not-enabled": [Status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled"],
   "auth-changed": [Status.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"],
   "root-user-missing": [Status.FAILED_PRECONDITION, "etcdserver: root user does not exist"],
