@@ -28,11 +28,20 @@ const rules: readonly Rule[] = [
   { prefix: "server/state/auth/auth-command-codec.ts", may: ["server/lib/", "proto/gen/"] },
   { prefix: "server/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
   { prefix: "server/state/", may: ["server/storage/", "server/lib/", "node:zlib", "node:crypto"] },
+  {
+    prefix: "server/pki/x509.ts",
+    may: ["server/transport/", "node:", "package:@peculiar/x509", "package:reflect-metadata"],
+  },
+  {
+    prefix: "server/pki/",
+    may: ["server/replica/", "server/state/", "server/transport/", "server/lib/", "node:"],
+  },
   { prefix: "server/watch/", may: ["server/state/", "server/lib/"] },
   {
     prefix: "server/peers/",
     may: [
       "server/config.ts",
+      "server/pki/",
       "server/replica/",
       "server/raft/",
       "server/wal/",
@@ -68,6 +77,7 @@ const rules: readonly Rule[] = [
     prefix: "server/services/grpc/",
     may: [
       "server/services/",
+      "server/pki/",
       "server/backup/",
       "server/replica/",
       "server/watch/",
@@ -176,6 +186,7 @@ const rules: readonly Rule[] = [
       "server/",
       "sdk/",
       "recipes/",
+      "proto/gen/quoratepb/",
       "package:yargs",
       "package:mustache",
       "package:yaml",
@@ -200,6 +211,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/bootstrap/",
     may: [
+      "server/pki/",
       "server/config.ts",
       "server/peers/",
       "server/wal/",
@@ -217,6 +229,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/member/",
     may: [
+      "server/pki/",
       "server/config.ts",
       "server/peers/",
       "server/wal/",

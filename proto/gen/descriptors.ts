@@ -534,6 +534,35 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"range_end","jsonName":"rangeEnd","number":7,"type":"bytes"},
     {"name":"token_digest","jsonName":"tokenDigest","number":8,"type":"bytes"},
   ],
+  "quoratepb.TokenCreateRequest": [
+    {"name":"ttl_ms","jsonName":"ttlMs","number":1,"type":"uint64"},
+    {"name":"description","jsonName":"description","number":2,"type":"string"},
+    {"name":"token","jsonName":"token","number":3,"type":"string"},
+  ],
+  "quoratepb.TokenCreateResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"token","jsonName":"token","number":2,"type":"string"},
+    {"name":"info","jsonName":"info","number":3,"type":"quoratepb.TokenInfo"},
+    {"name":"join_urls","jsonName":"joinUrls","number":4,"type":"string","isRepeated":true},
+  ],
+  "quoratepb.TokenInfo": [
+    {"name":"id","jsonName":"id","number":1,"type":"string"},
+    {"name":"created_ms","jsonName":"createdMs","number":2,"type":"uint64"},
+    {"name":"expires_ms","jsonName":"expiresMs","number":3,"type":"uint64"},
+    {"name":"description","jsonName":"description","number":4,"type":"string"},
+  ],
+  "quoratepb.TokenListRequest": [
+  ],
+  "quoratepb.TokenListResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"tokens","jsonName":"tokens","number":2,"type":"quoratepb.TokenInfo","isRepeated":true},
+  ],
+  "quoratepb.TokenRevokeRequest": [
+    {"name":"id","jsonName":"id","number":1,"type":"string"},
+  ],
+  "quoratepb.TokenRevokeResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+  ],
   "v3electionpb.CampaignRequest": [
     {"name":"name","jsonName":"name","number":1,"type":"bytes"},
     {"name":"lease","jsonName":"lease","number":2,"type":"int64"},
@@ -646,6 +675,9 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/etcdserverpb.Auth/RoleRevokePermission": {"request":"etcdserverpb.AuthRoleRevokePermissionRequest","response":"etcdserverpb.AuthRoleRevokePermissionResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Check": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
+  "/quoratepb.JoinTokens/TokenCreate": {"request":"quoratepb.TokenCreateRequest","response":"quoratepb.TokenCreateResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.JoinTokens/TokenList": {"request":"quoratepb.TokenListRequest","response":"quoratepb.TokenListResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.JoinTokens/TokenRevoke": {"request":"quoratepb.TokenRevokeRequest","response":"quoratepb.TokenRevokeResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Campaign": {"request":"v3electionpb.CampaignRequest","response":"v3electionpb.CampaignResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Proclaim": {"request":"v3electionpb.ProclaimRequest","response":"v3electionpb.ProclaimResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Leader": {"request":"v3electionpb.LeaderRequest","response":"v3electionpb.LeaderResponse","requestStream":false,"responseStream":false},

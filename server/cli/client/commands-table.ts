@@ -15,6 +15,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["elect", () => import("../commands/elect.ts")],
   ["endpoint", () => import("../commands/endpoint.ts")],
   ["member", () => import("../commands/member.ts")],
+  ["token", () => import("../commands/token.ts")],
   ["move-leader", () => import("../commands/maintenance.ts")],
   ["alarm", () => import("../commands/maintenance.ts")],
   ["defrag", () => import("../commands/maintenance.ts")],

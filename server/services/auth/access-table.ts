@@ -59,6 +59,10 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Cluster/MemberPromote": "root",
   "/etcdserverpb.Cluster/MemberList": "user",
 
+  "/quoratepb.JoinTokens/TokenCreate": "root",
+  "/quoratepb.JoinTokens/TokenList": "root",
+  "/quoratepb.JoinTokens/TokenRevoke": "root",
+
   "/etcdserverpb.Maintenance/Status": "user",
   "/etcdserverpb.Maintenance/Alarm": ({ action }: AlarmRequest) =>
     action === AlarmRequest_AlarmAction.GET ? "user" : "root",

@@ -9,6 +9,7 @@ import {
   WatchDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 
@@ -19,6 +20,7 @@ export const serviceDefinitions = [
   ClusterDefinition,
   MaintenanceDefinition,
   AuthDefinition,
+  JoinTokensDefinition,
   LockDefinition,
   ElectionDefinition,
   HealthDefinition,

@@ -2,6 +2,7 @@
 
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -35,6 +36,7 @@ import { createLockService } from "./lock-service.ts";
 import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
 import { RangeReads } from "./range-reads.ts";
+import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
 
 export interface ServicesOptions
@@ -42,6 +44,8 @@ export interface ServicesOptions
   readonly clusterId: bigint;
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
+  /** Returns the hash of the peer CA, for join tokens. Absent unless the member manages its certificates. */
+  readonly caHash?: (() => string) | undefined;
   /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
   readonly serving: ServingState;
@@ -117,5 +121,6 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
   const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
+  all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

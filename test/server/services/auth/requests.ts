@@ -252,4 +252,10 @@ export const phases: readonly (readonly Row[])[] = [
 ];
 
 /** These RPCs have no harmless request, so they are tested separately. */
-export const rowsTestedElsewhere: readonly RpcPath[] = [`${auth}AuthDisable`];
+export const rowsTestedElsewhere: readonly RpcPath[] = [
+  `${auth}AuthDisable`,
+  // In test/server/pki/tokens.test.ts.
+  "/quoratepb.JoinTokens/TokenCreate",
+  "/quoratepb.JoinTokens/TokenList",
+  "/quoratepb.JoinTokens/TokenRevoke",
+];
