@@ -3,7 +3,7 @@
 // --force-build compiles even when nothing changed.
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -51,7 +51,9 @@ async function build(force) {
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
-    ...["prepare", "build-commonjs", "build-console"].map((name) => join(root, "scripts", `${name}.mjs`)),
+    ...["prepare", "build-commonjs", "build-console", "build-program"].map((name) =>
+      join(root, "scripts", `${name}.mjs`),
+    ),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),
   ]) {
@@ -71,8 +73,8 @@ async function build(force) {
   await buildCommonjs();
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
-  // npm sets the executable bit only when it links the binary, and the build has replaced the file.
-  chmodSync(join(root, "dist", "server", "cli", "main.js"), 0o755);
+  const { buildProgram } = await import("./build-program.mjs");
+  await buildProgram();
   writeFileSync(stampFile, digest);
 }
 

@@ -13,8 +13,7 @@ WORKDIR /opt/quorate
 COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules
 COPY --from=build /src/dist ./dist
-RUN ln -s /opt/quorate/dist/server/cli/main.js /usr/local/bin/quorate \
-    && chmod +x dist/server/cli/main.js \
+RUN ln -s /opt/quorate/dist/bin/quorate.js /usr/local/bin/quorate \
     && install -d -o node -g node -m 0700 /var/lib/quorate
 
 # These rank below flags, QUORATE_* and ETCD_* variables and a config file. The URLs do not apply once TLS is configured.

@@ -53,7 +53,7 @@ Without --etcd, --only, --baseline, --accounts or --profile: measures in process
 
 Comparison over the wire:
   --etcd DIR           compare with the etcd in DIR
-  --baseline MAIN_JS   compare with another build's dist/server/cli/main.js instead
+  --baseline MAIN_JS   compare with another build's dist/bin/quorate.js instead
   --accounts           compare Quorate with auth enabled and disabled
   --only NAME          measure quorate or etcd alone
   --rows NAMES         any of ${rows.map(({ name }) => name).join(", ")}; default all

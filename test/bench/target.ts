@@ -26,7 +26,7 @@ export interface BenchTarget {
   readonly hasAccounts?: boolean;
 }
 
-/** Quorate, from this checkout or from another build's `dist/server/cli/main.js`. */
+/** Quorate, from this checkout or from another build's `dist/bin/quorate.js`. */
 export function quorateTarget(name = "quorate", main = quorateProgram): BenchTarget {
   const path = resolve(main);
   if (!existsSync(path)) throw new Error(`there is no program ${path}`);

@@ -24,7 +24,7 @@ export const neighboursUsage = `Usage: npm run bench -- neighbours [options]
 
 Latency of a background load (100 puts and 200 reads per second) while one client sends a single large request.
   --etcd DIR           compare with the etcd in DIR; default the one in $QUORATE_ETCD_DIR or on PATH
-  --baseline MAIN_JS   compare with another build's dist/server/cli/main.js instead
+  --baseline MAIN_JS   compare with another build's dist/bin/quorate.js instead
   --only NAME          measure quorate or etcd alone
   --rows NAMES         any of those below; default all
   --keys N             keys of 256 bytes below the prefix; default 100000

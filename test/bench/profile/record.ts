@@ -2,6 +2,7 @@
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { unbundledProgram } from "../../support/paths.ts";
 import { sleep } from "../../support/wait.ts";
 import { type ThreadUsage, threadUsageOf } from "../lib/process-usage.ts";
 import type { MeasureHooks } from "../measure.ts";
@@ -29,7 +30,7 @@ export async function recordProfile<Measured>(
 ): Promise<Recording<Measured>> {
   const folder = mkdtempSync(join(dataRoot, "profile-"));
   const file = join(folder, "profile");
-  const plain = quorateTarget();
+  const plain = quorateTarget("quorate", unbundledProgram);
   const contender = {
     ...plain,
     programArgs: ["--import", preload, ...plain.programArgs],

@@ -27,11 +27,11 @@ import { type LogSettings, openLogOutputs } from "../../../server/cli/serve/log-
 import { chooseFormat, minLevel, welcome } from "../../../server/cli/serve/serve.ts";
 import { createSystemLogger } from "../../../server/lib/system-logger.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { quorateProgram } from "../../support/paths.ts";
+import { quorateProgram, unbundledProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { cleanEnvironment, type ProcessResult, runQuorate } from "./run-program.ts";
+import { cleanEnvironment, type ProcessResult, runProgram, runQuorate } from "./run-program.ts";
 
 function scratch(t: TestContext): string {
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
@@ -423,7 +423,7 @@ async function modulesOf(args: readonly string[], dir: string, until?: string): 
     register,
     `import { register } from "node:module";\nregister(${JSON.stringify(pathToFileURL(hooks))});\n`,
   );
-  const { stderr } = await runQuorate(args, {
+  const { stderr } = await runProgram(process.execPath, [unbundledProgram, ...args], {
     env: { NODE_OPTIONS: `--import=${pathToFileURL(register)}` },
     onStart: (child) => {
       if (until === undefined) return;
