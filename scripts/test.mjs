@@ -64,7 +64,8 @@ if (flags.stalls) {
 const result = spawnSync(
   process.execPath,
   [
-    "--enable-source-maps",
+    // Source maps slow down the start of every test file, so whole suites report positions in dist/.
+    ...(words.length > 0 ? ["--enable-source-maps"] : []),
     "--test",
     // More files than the two cores of a small CI machine, because many tests wait for timers.
     "--test-concurrency=3",
