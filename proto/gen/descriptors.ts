@@ -534,6 +534,31 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"range_end","jsonName":"rangeEnd","number":7,"type":"bytes"},
     {"name":"token_digest","jsonName":"tokenDigest","number":8,"type":"bytes"},
   ],
+  "quoratepb.RevisionAtRequest": [
+    {"name":"time_ms","jsonName":"timeMs","number":1,"type":"int64"},
+  ],
+  "quoratepb.RevisionAtResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"revision","jsonName":"revision","number":2,"type":"int64"},
+  ],
+  "quoratepb.KeyChange": [
+    {"name":"key","jsonName":"key","number":1,"type":"bytes"},
+    {"name":"revision","jsonName":"revision","number":2,"type":"int64"},
+  ],
+  "quoratepb.AttributeRequest": [
+    {"name":"changes","jsonName":"changes","number":1,"type":"quoratepb.KeyChange","isRepeated":true},
+  ],
+  "quoratepb.RevisionMetadata": [
+    {"name":"revision","jsonName":"revision","number":1,"type":"int64"},
+    {"name":"time_ms","jsonName":"timeMs","number":2,"type":"int64"},
+    {"name":"user","jsonName":"user","number":3,"type":"string"},
+    {"name":"address","jsonName":"address","number":4,"type":"string"},
+    {"name":"cause","jsonName":"cause","number":5,"type":"quoratepb.RevisionMetadata.Cause"},
+  ],
+  "quoratepb.AttributeResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"revisions","jsonName":"revisions","number":2,"type":"quoratepb.RevisionMetadata","isRepeated":true},
+  ],
   "quoratepb.TokenCreateRequest": [
     {"name":"ttl_ms","jsonName":"ttlMs","number":1,"type":"uint64"},
     {"name":"description","jsonName":"description","number":2,"type":"string"},
@@ -627,6 +652,7 @@ export const enumShapes: { readonly [enumeration: string]: { readonly [value: st
   "etcdserverpb.AlarmRequest.AlarmAction": {"GET":0,"ACTIVATE":1,"DEACTIVATE":2},
   "etcdserverpb.DowngradeRequest.DowngradeAction": {"VALIDATE":0,"ENABLE":1,"CANCEL":2},
   "grpc.health.v1.HealthCheckResponse.ServingStatus": {"UNKNOWN":0,"SERVING":1,"NOT_SERVING":2,"SERVICE_UNKNOWN":3},
+  "quoratepb.RevisionMetadata.Cause": {"REQUEST":0,"LEASE_EXPIRED":1,"LEASE_REVOKED":2},
 };
 
 /** All methods, as `/package.Service/Method`. */
@@ -675,6 +701,8 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/etcdserverpb.Auth/RoleRevokePermission": {"request":"etcdserverpb.AuthRoleRevokePermissionRequest","response":"etcdserverpb.AuthRoleRevokePermissionResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Check": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
+  "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenCreate": {"request":"quoratepb.TokenCreateRequest","response":"quoratepb.TokenCreateResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenList": {"request":"quoratepb.TokenListRequest","response":"quoratepb.TokenListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenRevoke": {"request":"quoratepb.TokenRevokeRequest","response":"quoratepb.TokenRevokeResponse","requestStream":false,"responseStream":false},

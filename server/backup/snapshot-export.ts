@@ -8,6 +8,7 @@
 //
 // Membership is omitted, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
+
 import type { BucketsWriter } from "../bbolt/file-writer.ts";
 import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyOnly } from "../bbolt/rows.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
@@ -16,6 +17,7 @@ import { decodeLeaseRow } from "../state/lease/lease-store.ts";
 import { type MetaReader, readAuthPosition, readPosition } from "../state/meta.ts";
 import { decodeEventRow } from "../state/mvcc/record.ts";
 import { revisionOfEventKey } from "../state/mvcc/revision.ts";
+import { revisionLogPrefix } from "../state/mvcc/revision-log.ts";
 import { decodeBatch } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 
@@ -36,7 +38,11 @@ export class SnapshotExporter {
   readonly #meta = new Map<ByteString, Uint8Array>();
 
   readonly #converters: { readonly [T in ExportedTable]: (key: Buffer, value: Buffer) => void } = {
-    meta: (key, value) => void this.#meta.set(byteStringFrom(key), Buffer.from(value)),
+    meta: (key, value) => {
+      const name = byteStringFrom(key);
+      // The revision log is large, and etcd's format has no place for it.
+      if (!name.startsWith(revisionLogPrefix)) this.#meta.set(name, Buffer.from(value));
+    },
     events: (key, value) => {
       const eventKey = byteStringFrom(key);
       const { kind, keyValue } = decodeEventRow(eventKey, value);

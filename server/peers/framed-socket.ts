@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { crc32 } from "../lib/crc32.ts";
 import { ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
-/** Frame types: a batch of Raft messages, a request, its response, and keepalive pings. */
+/** Frame types: a batch of Raft messages, a request, its response, a keepalive ping, and its pong with the wall clock. */
 export const frameKinds = { messages: 1, request: 2, response: 3, ping: 4, pong: 5 } as const;
 export type FrameKind = keyof typeof frameKinds;
 

@@ -46,6 +46,8 @@ const pingMs = 1000;
 /** The connection is closed after this long without a frame, because the peer may have died without closing it. */
 const silenceMaxMs = 5000;
 const requestTimeoutMs = 5000;
+/** A pong that took longer than this is too imprecise to report the peer's clock. */
+const maxClockSampleMs = 1000;
 /** Target frame size for batching messages. The receiver limits the frame size and buffers each frame whole. */
 const frameBytesWanted = 1024 * 1024;
 /** Maximum number of distinct failures that are logged between two successful connections. */
@@ -70,6 +72,7 @@ export class PeerLink {
   readonly #reported = new Set<string>();
   #timer: Timer | undefined;
   #lastHeardMs = 0;
+  #wallClockOffsetMs: number | undefined;
   #lastRequestId = 0;
   readonly #requests = new Map<number, Deferred<PeerResponse>>();
 
@@ -94,6 +97,11 @@ export class PeerLink {
   /** The highest feature version that the connected peer supports; undefined without a connection. */
   get maxFeatureVersion(): number | undefined {
     return this.#state.kind === "connected" ? this.#state.maxVersion : undefined;
+  }
+
+  /** The peer's wall clock minus this member's monotonic clock, as of the last pong; undefined before the first. */
+  get wallClockOffsetMs(): number | undefined {
+    return this.#wallClockOffsetMs;
   }
 
   /** Sends messages, or drops them if the peer is disconnected or the send buffer is full. */
@@ -222,18 +230,24 @@ export class PeerLink {
       onFrame: (kind, payload) => {
         this.#lastHeardMs = clock.nowMs();
         if (kind === "response") this.#onResponse(payload);
-        if (kind === "pong") this.#onPong();
+        if (kind === "pong") this.#onPong(payload);
       },
       onClosed: (reason) => this.#onClosed(framed, url, reason),
     });
     this.#state = { kind: "connected", socket: framed, sinceMs: clock.nowMs(), maxVersion: answer.versions.max };
-    this.#schedulePing();
+    // The first ping is sent at once, so that the peer's clock is known before this member stamps a proposal.
+    this.#ping(framed);
     this.#options.onConnected();
   }
 
-  #onPong(): void {
+  #onPong(payload: Buffer): void {
     const pingedMs = this.#pingedMs.shift();
-    if (pingedMs !== undefined) this.#roundTrips.observe((this.#options.clock.nowMs() - pingedMs) / 1000);
+    if (pingedMs === undefined) return;
+    const roundTripMs = this.#options.clock.nowMs() - pingedMs;
+    this.#roundTrips.observe(roundTripMs / 1000);
+    // Builds before 0.3 send an empty pong.
+    if (payload.length > 0 && roundTripMs <= maxClockSampleMs)
+      this.#wallClockOffsetMs = new ByteReader(payload).number() - (pingedMs + roundTripMs / 2);
   }
 
   #onResponse(payload: Buffer): void {
@@ -252,9 +266,13 @@ export class PeerLink {
         socket.close(new Error(`no response to pings for ${silenceMaxMs} ms`));
         return;
       }
-      if (socket.send("ping", () => undefined)) this.#pingedMs.push(this.#options.clock.nowMs());
-      this.#schedulePing();
+      this.#ping(socket);
     });
+  }
+
+  #ping(socket: FramedSocket): void {
+    if (socket.send("ping", () => undefined)) this.#pingedMs.push(this.#options.clock.nowMs());
+    this.#schedulePing();
   }
 
   #onClosed(socket: FramedSocket, url: string, reason: Error | undefined): void {

@@ -168,7 +168,8 @@ export class PeerListener {
         received.add(payload.length);
         // The peer was removed after it connected. It learns that in its next handshake.
         if (handler.isRemoved(from)) framed.close(new Error("peer was removed from the cluster"));
-        else if (kind === "ping") framed.send("pong", () => undefined);
+        else if (kind === "ping")
+          framed.send("pong", (writer) => writer.number(Math.max(0, Math.floor(this.#options.clock.wallMs()))));
         else if (kind === "request") this.#answerRequest(framed, payload);
         else if (kind === "messages") {
           const reader = new ByteReader(payload);

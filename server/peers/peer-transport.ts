@@ -107,6 +107,10 @@ export class PeerTransport implements Transport {
     return this.#links.get(id)?.connectedMs;
   }
 
+  wallClockOffsetsMs(): readonly number[] {
+    return [...this.#links.values()].flatMap((link) => link.wallClockOffsetMs ?? []);
+  }
+
   /** Dials every peer again, which checks its certificate against the current CRL. */
   reconnect(): void {
     for (const link of this.#links.values()) link.reconnect(new Error("the peer TLS files were reloaded"));

@@ -226,12 +226,20 @@ export class ApplyLoop {
       if (applied !== undefined) proposals.resolve(applied.id, applied.outcome);
       return true;
     }
-    const { id, principal: author, command } = proposals.envelopeOf(entry.data);
+    const { id, principal, stamp, command } = proposals.envelopeOf(entry.data);
     // Undelivered events may refer to revisions that the compaction would remove.
     if (command.kind === "compact" && !this.#isDelivered) return false;
     // Followers and WAL replay have no client to respond to.
     const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.responseBytesMax() : 0;
-    const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows, maxResponseBytes);
+    const begun = machine.begin(
+      entry.index,
+      entry.term,
+      command,
+      principal,
+      this.#stepSize.rows,
+      maxResponseBytes,
+      stamp,
+    );
     if (begun === "blocked") return false;
     const isApplying = begun === "stepping" || begun === "deleting";
     if (isApplying) proposals.begin(id);

@@ -7,10 +7,13 @@ import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
-import { encodeInternalCommand, encodeWireCommand } from "../state/command-codec.ts";
+import { canCreateRevision, encodeInternalCommand, encodeWireCommand, stampBytesOf } from "../state/command-codec.ts";
+import { stampFeatureVersion } from "../state/feature-version.ts";
+import type { ProposalStamp } from "../state/mvcc/revision-log.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { ApplyLoop } from "./apply-loop.ts";
+import { ClusterClock } from "./cluster-clock.ts";
 import { ReplicaError } from "./errors.ts";
 import { LeaderForwarder } from "./leader-forwarder.ts";
 import { Lessor } from "./lessor.ts";
@@ -64,6 +67,7 @@ export class Replica {
   readonly #walRetention: WalRetention;
   readonly #membership: MembershipChanges;
   readonly #admission: Admission;
+  readonly #clusterClock: ClusterClock;
   readonly #committedGauge: Gauge;
   readonly #leaderChanges: Counter;
   readonly #operationCounts: OperationCounts;
@@ -81,6 +85,8 @@ export class Replica {
     this.#committedGauge = metrics.gauge("etcd_server_proposals_committed_total");
     this.#leaderChanges = metrics.counter("etcd_server_leader_changes_seen_total");
     this.#operationCounts = new OperationCounts(metrics);
+    const peerOffsetsMs = () => transport.wallClockOffsetsMs?.() ?? [];
+    this.#clusterClock = new ClusterClock({ clock, peerOffsetsMs, logger: logger.child("replica/cluster-clock") });
     // Same as etcd's request timeout: five seconds plus two election timeouts.
     const timeoutMs = 5000 + 2 * options.electionTimeoutMs;
     const tickMs = options.heartbeatIntervalMs / ticksPerHeartbeat;
@@ -377,32 +383,42 @@ export class Replica {
    *
    * @param request The wire bytes that `command` was decoded from.
    * @param principal The authenticated user. With auth enabled, a command without one is rejected.
+   * @param address The client's `host:port`, which is recorded with the revision.
    * @throws ReplicaError
    */
-  propose(command: WireCommand, request: Uint8Array, author?: Principal): Promise<ApplyOutcome> {
-    return outcomeOf((waiter) => this.submit(command, request, waiter, author));
+  propose(command: WireCommand, request: Uint8Array, principal?: Principal, address = ""): Promise<ApplyOutcome> {
+    return outcomeOf((waiter) => this.submit(command, request, waiter, principal, address));
   }
 
-  /** Callback variant of {@link Replica.propose}. Avoids allocating messagesAfterAppend on the write path. */
-  submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, author?: Principal): void {
+  /** Callback variant of {@link Replica.propose}. Avoids allocating promises on the write path. */
+  submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, principal?: Principal, address = ""): void {
     const id = this.#proposals.nextId();
-    const data = encodeWireCommand(id, this.machine.auth.principalToLog(author), command.kind, request);
+    const stamp = this.#stamp(command, address);
+    const data = encodeWireCommand(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
     this.#propose(id, command, data, waiter);
   }
 
   /**
    * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
    */
-  proposeInternal(command: InternalCommand, author?: Principal): Promise<ApplyOutcome> {
+  proposeInternal(command: InternalCommand, principal?: Principal, address = ""): Promise<ApplyOutcome> {
     return outcomeOf((waiter) => {
       const id = this.#proposals.nextId();
-      this.#propose(id, command, encodeInternalCommand(id, this.machine.auth.principalToLog(author), command), waiter);
+      const stamp = this.#stamp(command, address);
+      const data = encodeInternalCommand(id, this.machine.auth.principalToLog(principal), command, stamp);
+      this.#propose(id, command, data, waiter);
     });
+  }
+
+  #stamp(command: Command, address: string): ProposalStamp | undefined {
+    if (this.machine.featureVersion < stampFeatureVersion || !canCreateRevision(command)) return undefined;
+    return { timeMs: this.#clusterClock.wallMs(), address };
   }
 
   #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
     try {
-      this.#admit(command, data.length);
+      // The maximum request size must not depend on the length of the client's address.
+      this.#admit(command, data.length - stampBytesOf(data));
     } catch (error) {
       if (!(error instanceof ReplicaError)) throw error;
       waiter.onFailure(error);

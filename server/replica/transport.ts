@@ -63,6 +63,8 @@ export interface Transport {
   sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void>;
   /** Returns the age of the connection to a peer, in milliseconds, or undefined if it is disconnected. */
   connectedMs(id: bigint): number | undefined;
+  /** For each peer that has reported its wall clock, returns that time minus this member's monotonic time. */
+  wallClockOffsetsMs?(): readonly number[];
   /** Idempotent. */
   close(): Promise<void>;
 }

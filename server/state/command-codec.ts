@@ -3,7 +3,10 @@
 //
 //     envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                  auth disabled
 //     envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body   auth enabled
+//     envelope := format 1 (= 3 or 4), kind 1, proposer 4, sequence 4, stamp, the rest of format 1 or 2
+//     stamp    := Unix milliseconds 6, address length 1, client address
 //
+// From feature version 3 on, commands that can create a revision have a stamp.
 // The numbers are sizes in bytes. `proposer` and `sequence` identify the proposal, so that the proposing member can
 // match the applied entry to its waiting client. This is an on-disk format: never renumber a kind, and add a new
 // feature version (feature-version.ts) for a new one.
@@ -21,10 +24,13 @@ import {
 } from "../../proto/gen/quoratepb/command.ts";
 import { assert } from "../lib/assert.ts";
 import { asBuffer, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
+import { readUint48 } from "../lib/wire-get.ts";
+import { putUint48 } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
 import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
 import type { AlarmType, Command } from "./command.ts";
+import type { ProposalStamp } from "./mvcc/revision-log.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";
 
 /** Identifies a proposal. Unique for as long as a client may be waiting for its result. */
@@ -37,12 +43,17 @@ export interface ProposalId {
 export interface CommandEnvelope {
   readonly id: ProposalId;
   readonly principal: Principal;
+  readonly stamp: ProposalStamp | undefined;
   readonly command: Command;
 }
 
 const format = 1;
 const formatWithPrincipal = 2;
+const stampedFormat = 3;
+const stampedFormatWithPrincipal = 4;
 const headerBytes = 10;
+const addressLengthAt = headerBytes + 6;
+const maxAddressBytes = 255;
 
 const kindNumbers = {
   put: 1,
@@ -91,8 +102,9 @@ export function encodeWireCommand(
   principal: Principal,
   kind: WireCommandKind,
   request: Uint8Array,
+  stamp?: ProposalStamp,
 ): Buffer {
-  return encodeEnvelope(id, principal, kind, request);
+  return encodeEnvelope(id, principal, kind, request, stamp);
 }
 
 /** Encodes a log entry for any command other than a KV request. */
@@ -100,20 +112,35 @@ export function encodeInternalCommand(
   id: ProposalId,
   principal: Principal,
   command: Exclude<Command, { kind: WireCommandKind }>,
+  stamp?: ProposalStamp,
 ): Buffer {
-  return encodeEnvelope(id, principal, command.kind, encodeInternalBody(command));
+  return encodeEnvelope(id, principal, command.kind, encodeInternalBody(command), stamp);
 }
 
-function encodeEnvelope(id: ProposalId, principal: Principal, kind: Command["kind"], body: Uint8Array): Buffer {
-  const bodyAt = principal === undefined ? headerBytes : headerBytes + 2 + principal.length;
+function encodeEnvelope(
+  id: ProposalId,
+  principal: Principal,
+  kind: Command["kind"],
+  body: Uint8Array,
+  stamp: ProposalStamp | undefined,
+): Buffer {
+  const address = stamp?.address.slice(0, maxAddressBytes) ?? "";
+  const principalAt = stamp === undefined ? headerBytes : addressLengthAt + 1 + address.length;
+  const bodyAt = principal === undefined ? principalAt : principalAt + 2 + principal.length;
   const bytes = Buffer.allocUnsafe(bodyAt + body.length);
-  bytes[0] = principal === undefined ? format : formatWithPrincipal;
+  if (stamp === undefined) bytes[0] = principal === undefined ? format : formatWithPrincipal;
+  else {
+    bytes[0] = principal === undefined ? stampedFormat : stampedFormatWithPrincipal;
+    putUint48(bytes, headerBytes, stamp.timeMs);
+    bytes[addressLengthAt] = address.length;
+    writeByteString(bytes, address, addressLengthAt + 1);
+  }
   bytes[1] = kindNumbers[kind];
   bytes.writeUInt32LE(id.proposer, 2);
   bytes.writeUInt32LE(id.sequence, 6);
   if (principal !== undefined) {
-    bytes.writeUInt16LE(principal.length, headerBytes);
-    writeByteString(bytes, principal, headerBytes + 2);
+    bytes.writeUInt16LE(principal.length, principalAt);
+    writeByteString(bytes, principal, principalAt + 2);
   }
   bytes.set(body, bodyAt);
   return bytes;
@@ -176,9 +203,28 @@ export function isGrantOrRevoke(data: Uint8Array): boolean {
 
 /** Returns the principal of a log entry without decoding its command. */
 export function principalOf(data: Uint8Array): Principal {
-  if (data[0] === format) return undefined;
-  const length = (data[headerBytes] as number) | ((data[headerBytes + 1] as number) << 8);
-  return byteStringFrom(data, headerBytes + 2, headerBytes + 2 + length);
+  if (data[0] === format || data[0] === stampedFormat) return undefined;
+  const at = headerBytes + stampBytesOf(data);
+  const length = (data[at] as number) | ((data[at + 1] as number) << 8);
+  return byteStringFrom(data, at + 2, at + 2 + length);
+}
+
+/** Returns the size of a log entry's stamp, or 0 if it has none. */
+export function stampBytesOf(data: Uint8Array): number {
+  if ((data[0] as number) < stampedFormat) return 0;
+  return addressLengthAt + 1 + (data[addressLengthAt] as number) - headerBytes;
+}
+
+/** Returns the stamp of a log entry without decoding its command. */
+export function stampOf(data: Uint8Array): ProposalStamp | undefined {
+  const end = headerBytes + stampBytesOf(data);
+  if (end === headerBytes) return undefined;
+  return { timeMs: readUint48(data, headerBytes), address: byteStringFrom(data, addressLengthAt + 1, end) };
+}
+
+/** Whether a command can create a revision, and therefore gets a stamp. */
+export function canCreateRevision({ kind }: Command): boolean {
+  return kind === "put" || kind === "txn" || kind === "delete-range" || kind === "lease-revoke";
 }
 
 /**
@@ -187,11 +233,12 @@ export function principalOf(data: Uint8Array): Principal {
  */
 export function decodeEnvelope(data: Uint8Array): CommandEnvelope {
   const bytes = asBuffer(data);
-  const isKnown = bytes[0] === format || bytes[0] === formatWithPrincipal;
+  const isKnown = (bytes[0] as number) >= format && (bytes[0] as number) <= stampedFormatWithPrincipal;
   assert(bytes.length >= headerBytes && isKnown, () => `unknown log entry format ${bytes[0]}`);
   const principal = principalOf(bytes);
-  const bodyAt = principal === undefined ? headerBytes : headerBytes + 2 + principal.length;
-  return { id: proposalIdOf(bytes), principal, command: decodeBody(bytes[1] as number, bytes, bodyAt) };
+  const bodyAt = headerBytes + stampBytesOf(bytes) + (principal === undefined ? 0 : 2 + principal.length);
+  const command = decodeBody(bytes[1] as number, bytes, bodyAt);
+  return { id: proposalIdOf(bytes), principal, stamp: stampOf(bytes), command };
 }
 
 function decodeBody(kindNumber: number, bytes: Buffer, bodyAt: number): Command {

@@ -8,6 +8,7 @@ export const stateErrorCodes = [
   "key-not-found",
   "compacted",
   "future-revision",
+  "time-not-recorded",
   "lease-not-found",
   "lease-exists",
   "lease-ttl-too-large",

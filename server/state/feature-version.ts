@@ -4,6 +4,7 @@
 //   1  builds that predate feature versions (Quorate 0.1)
 //   2  the `feature-version` entry and its row in `meta` (Quorate 0.2)
 //   3  the `setting` entry and its rows in `meta` (Quorate 0.3)
+//      stamped entries (formats 3 and 4 in command-codec.ts) and the revision log's rows in `meta`
 import type { Command } from "./command.ts";
 
 /** Inclusive range of feature versions. */
@@ -23,6 +24,9 @@ export function acceptedFeatureVersions({
 }): FeatureVersionRange {
   return { ...supportedFeatureVersions, max: Math.min(supportedFeatureVersions.max, maxFeatureVersion) };
 }
+
+/** The version from which proposals have a stamp, and revisions therefore have metadata. */
+export const stampFeatureVersion = 3;
 
 /** The version of a state, data directory or peer that does not report one. */
 export const initialFeatureVersion = 1;

@@ -1,5 +1,6 @@
 // The scrub verifies every row of the store. Checksums detect bit flips. Cross-checks between tables detect stale
 // pages, whose rows have valid checksums. LMDB detects neither.
+
 import { type ByteString, uint48FromByteString } from "../lib/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
@@ -20,6 +21,7 @@ import { checkPrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
+import { revisionLogPrefix } from "./mvcc/revision-log.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Verifies one row. Called with undefined at the end of the table. */
@@ -77,7 +79,9 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
   const keyRow = (table: TableName): RowCheck => each(({ key, value }) => checkKeyRow(table, key, value));
   const checkedRow = (table: TableName): RowCheck => each(({ key, value }) => void decodeCheckedRow(table, key, value));
   return {
-    meta: () => {
+    meta: (row) => {
+      if (row?.key.startsWith(revisionLogPrefix)) decodeCheckedRow("meta", row.key, row.value);
+      if (row !== undefined) return;
       readPosition(backend);
       readConfiguration(backend);
       readHistoryId(backend);

@@ -1,5 +1,6 @@
 // The replicated state machine. It applies log entries in order and is deterministic: the same entries produce the same
 // state and outcomes on every member. It does not depend on leadership, member configuration or time.
+
 import { assert } from "../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
 import { type Applier, appliers, type BeginResult, done, failureOf } from "./appliers.ts";
@@ -34,6 +35,8 @@ import {
 import type { AppliedBatch } from "./mvcc/events.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import { MvccStore } from "./mvcc/mvcc-store.ts";
+import type { RevisionCause } from "./mvcc/revision-block.ts";
+import type { ProposalStamp, RevisionLog } from "./mvcc/revision-log.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
@@ -76,6 +79,19 @@ function rejectionOf(error: unknown): ApplyOutcome {
   throw error;
 }
 
+interface UnfinishedCommand {
+  readonly index: number;
+  readonly term: number;
+  readonly steps: Steps<ApplyOutcome>;
+  readonly principal: Principal;
+  readonly stamp: ProposalStamp | undefined;
+}
+
+function causeOf(command: Command | undefined): RevisionCause {
+  if (command?.kind !== "lease-revoke") return "request";
+  return command.expiry === undefined ? "lease-revoked" : "lease-expired";
+}
+
 interface UnfinishedDeletion {
   readonly deletion: IncrementalDelete;
   readonly steps: Steps<ApplyOutcome>;
@@ -88,6 +104,7 @@ interface UnfinishedDeletion {
 
 export class StateMachine {
   readonly mvcc: MvccStore;
+  readonly revisionLog: RevisionLog;
   readonly leases: LeaseStore;
   readonly members: MemberTable;
   readonly alarms: AlarmTable;
@@ -103,7 +120,7 @@ export class StateMachine {
   #appliedIndex: number;
   #appliedTerm: number;
   #featureVersion: number;
-  #running: { readonly index: number; readonly term: number; readonly steps: Steps<ApplyOutcome> } | undefined;
+  #running: UnfinishedCommand | undefined;
   #deletion: UnfinishedDeletion | undefined;
 
   /**
@@ -119,6 +136,7 @@ export class StateMachine {
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
     this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept, rangeCacheBytes);
+    this.revisionLog = this.mvcc.revisionLog;
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);
@@ -205,11 +223,17 @@ export class StateMachine {
   }
 
   /** Applies the next entry synchronously, however long that takes. See {@link StateMachine.begin}. */
-  apply(index: number, term: number, command: Command | undefined, principal?: Principal): ApplyOutcome {
-    let outcome = this.begin(index, term, command, principal);
+  apply(
+    index: number,
+    term: number,
+    command: Command | undefined,
+    principal?: Principal,
+    stamp?: ProposalStamp,
+  ): ApplyOutcome {
+    let outcome = this.begin(index, term, command, principal, undefined, undefined, stamp);
     if (outcome === "blocked") {
       while (this.stepDeletion() === undefined);
-      outcome = this.begin(index, term, command, principal);
+      outcome = this.begin(index, term, command, principal, undefined, undefined, stamp);
     }
     while (typeof outcome === "string") {
       outcome = (outcome === "deleting" ? this.stepDeletion() : this.step()) ?? outcome;
@@ -225,6 +249,7 @@ export class StateMachine {
    * @param stepRows See {@link StateMachine.step}.
    * @param maxResponseBytes Key-values beyond this are omitted from the outcome; 0 if no client waits for it. The state
    *   and the events do not depend on it.
+   * @param stamp Recorded in the revision log if the command creates a revision.
    */
   begin(
     index: number,
@@ -233,6 +258,7 @@ export class StateMachine {
     principal?: Principal,
     stepRows = this.options.stepRows,
     maxResponseBytes = Number.POSITIVE_INFINITY,
+    stamp?: ProposalStamp,
   ): ApplyOutcome | ApplyProgress {
     assert(this.#running === undefined, () => `cannot apply entry ${index}: the previous entry is partially applied`);
     assert(
@@ -258,9 +284,11 @@ export class StateMachine {
       this.#deletion = { deletion: begun, steps: begun.steps(this.deletionBudget), isAwaited: false };
     } else if (!("result" in begun)) {
       this.budget.beginResponse(maxResponseBytes);
-      this.#running = { index, term, steps: begun };
+      this.#running = { index, term, steps: begun, principal, stamp };
       return this.step(stepRows) ?? "stepping";
     }
+    if (begun instanceof IncrementalDelete || begun.events !== undefined)
+      this.revisionLog.append(this.mvcc.currentRevision, causeOf(command), principal ?? "", stamp);
     this.#appliedIndex = index;
     this.#appliedTerm = term;
     return begun instanceof IncrementalDelete ? "deleting" : begun;
@@ -283,9 +311,11 @@ export class StateMachine {
    */
   step(stepRows = this.options.stepRows): ApplyOutcome | undefined {
     assert(this.#running !== undefined, "step called without a partially applied command");
-    const { index, term, steps } = this.#running;
+    const { index, term, steps, principal, stamp } = this.#running;
     const outcome = this.#stepOf(steps, this.budget, stepRows);
     if (outcome === undefined) return undefined;
+    if (outcome.events !== undefined)
+      this.revisionLog.append(outcome.events.revision, "request", principal ?? "", stamp);
     this.#running = undefined;
     this.#appliedIndex = index;
     this.#appliedTerm = term;
@@ -371,6 +401,7 @@ export class StateMachine {
 
   /** Writes the applied position to the backend. Call this when a flush seals the write buffer. */
   recordPosition(): void {
+    this.revisionLog.persist();
     writePosition(this.#backend, {
       appliedIndex: this.#appliedIndex,
       appliedTerm: this.#appliedTerm,

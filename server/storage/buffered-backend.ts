@@ -170,7 +170,8 @@ export class BufferedBackend implements Backend {
       else rows.change(row, key, undefined);
     }
     const runFrom = this.#deletedRanges[table].remove(key);
-    if (runFrom !== undefined) this.#noteIfEmpty(table, runFrom, `${key}\0`);
+    // The check relies on row counts, which are not valid for a table that is written with `set`.
+    if (runFrom !== undefined && table !== "meta") this.#noteIfEmpty(table, runFrom, `${key}\0`);
   }
 
   /**

@@ -1,4 +1,5 @@
 // Implements `--namespace`, which confines clients to a key prefix. Only messages that contain keys are decoded.
+
 import {
   DeleteRangeRequest,
   DeleteRangeResponse,
@@ -12,6 +13,7 @@ import {
   TxnResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
+import { AttributeRequest } from "../../../proto/gen/quoratepb/history.ts";
 import {
   CampaignRequest,
   CampaignResponse,
@@ -164,6 +166,10 @@ export function createNamespace(prefix: Uint8Array): Namespace {
           request: rewriting(LockRequest, nameThere),
           response: rewriting(LockResponse, (response) => ({ ...response, key: keyHere(response.key) })),
         },
+      ],
+      [
+        "/quoratepb.History/Attribute",
+        { request: rewriting(AttributeRequest, ({ changes }) => ({ changes: changes.map(there) })) },
       ],
       ["/v3lockpb.Lock/Unlock", { request: rewriting(UnlockRequest, there) }],
       [

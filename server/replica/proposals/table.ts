@@ -8,6 +8,7 @@ import {
   type ProposalId,
   principalOf,
   proposalIdOf,
+  stampOf,
 } from "../../state/command-codec.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
 import { ReplicaError } from "../errors.ts";
@@ -148,7 +149,7 @@ export class ProposalTable {
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
     return waiting === undefined
       ? decodeEnvelope(data)
-      : { id, principal: principalOf(data), command: waiting.command };
+      : { id, principal: principalOf(data), stamp: stampOf(data), command: waiting.command };
   }
 
   /** Marks a committed proposal as being applied incrementally. It no longer times out. */

@@ -100,6 +100,10 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/v3electionpb.Election/Observe": "delegated",
   "/v3electionpb.Election/Resign": "delegated",
 
+  "/quoratepb.History/RevisionAt": "user",
+  // The service also requires read access to each key.
+  "/quoratepb.History/Attribute": "user",
+
   "/grpc.health.v1.Health/Check": "anyone",
   "/grpc.health.v1.Health/Watch": "anyone",
 };

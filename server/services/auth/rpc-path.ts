@@ -1,5 +1,6 @@
 // The gRPC services, and a union type of all their RPC paths. Tables keyed by that type fail to compile until a new RPC
 // has been added to them.
+
 import {
   AuthDefinition,
   ClusterDefinition,
@@ -9,6 +10,7 @@ import {
   WatchDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -24,6 +26,7 @@ export const serviceDefinitions = [
   LockDefinition,
   ElectionDefinition,
   HealthDefinition,
+  HistoryDefinition,
 ] as const;
 
 type Definition = (typeof serviceDefinitions)[number];

@@ -131,7 +131,7 @@ export class WaitQueues {
         const { key, token, leaseId } = waiter;
         return { header: position.header, key, token, leaseId };
       } catch (error) {
-        this.#cleanUp(waiter);
+        this.#cleanUp(waiter, caller.connection.peer);
         throw waiter.token === 0n ? error : toErrorAfterWrite(error);
       } finally {
         if (local.last === waiter) local.last = undefined;
@@ -270,10 +270,13 @@ export class WaitQueues {
   }
 
   /** Deletes the waiter's key in the background, unless another call has claimed it. */
-  #cleanUp({ claim, principal, key, leaseId, token, claimedAt, startRevision, isHeldByOther }: Waiter): void {
-    const { cleanup: departures } = this.#options.calls;
+  #cleanUp(
+    { claim, principal, key, leaseId, token, claimedAt, startRevision, isHeldByOther }: Waiter,
+    address: string,
+  ): void {
+    const { cleanup } = this.#options.calls;
     if (claim.leaseId === 0n) {
-      departures.revokeLease(leaseId, principal);
+      cleanup.revokeLease(leaseId, principal, address);
       return;
     }
     if (isHeldByOther) return;
@@ -286,7 +289,7 @@ export class WaitQueues {
             compareKey(key, "createRevision", BigInt(startRevision), Compare_CompareResult.GREATER),
           ]
         : [compareKey(key, "modRevision", claimedAt)];
-    departures.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, principal);
+    cleanup.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, principal, address);
   }
 }
 

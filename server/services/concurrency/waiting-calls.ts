@@ -97,15 +97,17 @@ export class WaiterCleanup {
     this.#options = options;
   }
 
-  /** Applies `request` as `principal`. It must be idempotent. */
-  commit(request: Partial<TxnRequest>, principal: Principal): void {
+  /** Applies `request` as `principal`, for the client at `address`. It must be idempotent. */
+  commit(request: Partial<TxnRequest>, principal: Principal, address: string): void {
     const bytes = TxnRequest.encode(TxnRequest.create(request)).finish();
-    this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, principal));
+    this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, principal, address));
   }
 
   /** Revokes a lease, which deletes its keys. */
-  revokeLease(id: bigint, principal: Principal): void {
-    this.#add(() => this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal));
+  revokeLease(id: bigint, principal: Principal, address: string): void {
+    this.#add(() =>
+      this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal, address),
+    );
   }
 
   /**

@@ -30,6 +30,7 @@ const stateStatuses: { readonly [C in StateErrorCode]: WireStatus } = {
   "key-not-found": requestStatuses["key-not-found"],
   compacted: [Status.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"],
   "future-revision": [Status.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision"],
+  "time-not-recorded": [Status.OUT_OF_RANGE, "quorate: the time is older than the recorded history"],
   "lease-not-found": [Status.NOT_FOUND, "etcdserver: requested lease not found"],
   "lease-exists": [Status.FAILED_PRECONDITION, "etcdserver: lease already exists"],
   "lease-ttl-too-large": [Status.OUT_OF_RANGE, "etcdserver: too large lease TTL"],

@@ -196,8 +196,8 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     ),
     put: interceptor.unaryCallback<WireRequest<PutOperation>, PutWireResponse>(
       kvWireDefinition.put.path,
-      ({ operation, bytes }, reply, _context, { principal: author }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toPutResponse), author);
+      ({ operation, bytes }, reply, { peer }, { principal }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, toPutResponse), principal, peer);
       },
       ({ operation }) => {
         replica.checkQuota(operation);
@@ -206,8 +206,8 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     ),
     deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, ServiceResponse>(
       kvWireDefinition.deleteRange.path,
-      ({ operation, bytes }, reply, _context, { principal: author }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), author);
+      ({ operation, bytes }, reply, { peer }, { principal }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), principal, peer);
       },
       ({ operation }) => checkDeleteRangeRequest(operation),
     ),
@@ -216,7 +216,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       ({ operation, bytes }, reply, context, caller) => {
         if (!isReadOnly(operation)) {
           if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
-          replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnResponse), caller.principal);
+          replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnResponse), caller.principal, context.peer);
           return;
         }
         readTxn(operation, context, caller).then(

@@ -194,8 +194,9 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
         };
       }
     }),
-    leaseRevoke: interceptor.unary(path("LeaseRevoke"), async ({ ID }, _context, { principal: author }) => {
-      const { result } = await replica.proposeInternal({ kind: "lease-revoke", id: ID, expiry: undefined }, author);
+    leaseRevoke: interceptor.unary(path("LeaseRevoke"), async ({ ID }, { peer }, { principal }) => {
+      const command = { kind: "lease-revoke", id: ID, expiry: undefined } as const;
+      const { result } = await replica.proposeInternal(command, principal, peer);
       return { header: header.fields(expectResult(result, "lease-revoke").revision) };
     }),
     leaseLeases: interceptor.unary(path("LeaseLeases"), async (_request, _context, caller) => {

@@ -2,6 +2,7 @@
 
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -29,6 +30,7 @@ import { createElectionService } from "./election-service.ts";
 import { withFieldLimits } from "./field-limits.ts";
 import { Header } from "./header.ts";
 import { createHealthService, type ServingState } from "./health-service.ts";
+import { createHistoryService } from "./history-service.ts";
 import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
@@ -122,5 +124,6 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
   all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
+  all.push(bindService(HistoryDefinition, createHistoryService(shared)));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

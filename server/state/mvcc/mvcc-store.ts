@@ -35,6 +35,7 @@ import {
   locateKeyValue,
 } from "./record.ts";
 import { eventKeyOf, initialRevision, type Revision, revisionOfEventKey } from "./revision.ts";
+import { RevisionLog } from "./revision-log.ts";
 import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 
 // Upper bound for revisions, which take 48 bits in table keys.
@@ -44,6 +45,7 @@ export class MvccStore {
   readonly backend: Backend;
   readonly #maxEventsKept: number;
   readonly keySpace: KeySpace;
+  readonly revisionLog: RevisionLog;
   /** Cached range results, valid at {@link tableRevision}. */
   readonly rangeCache: RangeCache;
   #currentRevision: number;
@@ -71,6 +73,7 @@ export class MvccStore {
     this.#maxEventsKept = maxEventsKept;
     this.backend = backend;
     this.keySpace = new KeySpace(backend);
+    this.revisionLog = new RevisionLog(backend, this);
     this.#currentRevision = position.currentRevision;
     this.#compactRevision = position.compactRevision;
     this.#sweptRevision = position.sweptRevision;
@@ -107,6 +110,7 @@ export class MvccStore {
     this.#sweptSub = position.sweptSub;
     this.#sweepAt = undefined;
     this.keySpace.reload();
+    this.revisionLog.reload();
     this.rangeCache.clear();
   }
 
@@ -449,6 +453,7 @@ export class MvccStore {
       this.#sweptRevision = reached.main - 1;
       this.#sweptSub = reached.sub;
     }
+    this.revisionLog.sweep(this.#sweptRevision);
     return next === undefined;
   }
 

@@ -28,6 +28,7 @@ export function describeState(machine: StateMachine): readonly string[] {
   )) {
     // Physical compaction keeps only the live versions of the compact revision.
     if (revision <= mvcc.compactRevision) continue;
+    lines.push(`metadata ${revision} ${JSON.stringify(machine.revisionLog.get(revision))}`);
     for (const event of eventsOf(mvcc, { revision, events })) {
       const before = mvcc.previousKeyValueOf(event, revision);
       lines.push(`event ${event.kind} ${hex(event.keyValue)} before ${before === undefined ? "none" : hex(before)}`);

@@ -79,5 +79,9 @@ test("a frame that arrives together with the handshake is served", async (t) => 
   t.after(() => socket.destroy());
   const chunks: Buffer[] = [];
   socket.on("data", (chunk: Buffer) => chunks.push(chunk));
-  await waitFor("the pong", () => Buffer.concat(chunks).includes(frameOf("pong")));
+  // The pong's kind follows the handshake line and the frame header, and its payload is the peer's clock.
+  await waitFor("the pong", () => {
+    const bytes = Buffer.concat(chunks);
+    return bytes[bytes.indexOf("\n") + 9] === frameKinds.pong;
+  });
 });

@@ -258,4 +258,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",
   "/quoratepb.JoinTokens/TokenRevoke",
+  // In ../history.test.ts.
+  "/quoratepb.History/RevisionAt",
+  "/quoratepb.History/Attribute",
 ];
