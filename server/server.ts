@@ -31,7 +31,7 @@ import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { MemberMemory } from "./member/memory.ts";
-import { describeMember, describeMemory } from "./member/metrics.ts";
+import { describeDisks, describeMember, describeMemory } from "./member/metrics.ts";
 import { fetchCluster } from "./peers/fetch-cluster.ts";
 import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
@@ -302,6 +302,7 @@ async function buildMember(
     waitingCalls,
     clock,
     random,
+    metrics,
     logger: logger.child("services/grpc"),
   });
   let isStarting = true;
@@ -352,6 +353,7 @@ async function buildMember(
   const grpc = createGrpc(connections.clients);
   for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
   describeMember(metrics, config, identity, replica, backend, hub);
+  describeDisks(metrics, disk, dirs);
 
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
   const clientTls = await openTls(await certificatesOf(config.clientTls, dir, "client", listenUrls, clock));

@@ -134,6 +134,7 @@ const rules: readonly Rule[] = [
     prefix: "server/proxy/",
     may: [
       "server/services/metrics.ts",
+      "server/services/metric-descriptions.ts",
       "server/services/auth/rpc-path.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",

@@ -12,11 +12,9 @@ function table(descriptions) {
 
 /** Returns the page as Markdown. */
 export async function render() {
-  const { descriptions, discoveryDescriptions } = await import("../../dist/server/services/metric-descriptions.js");
-  const select = (isProxy) =>
-    Object.fromEntries(
-      Object.entries(descriptions).filter(([name]) => name.startsWith("etcd_grpc_proxy_") === isProxy),
-    );
+  const { descriptions, proxyDescriptions, discoveryDescriptions } = await import(
+    "../../dist/server/services/metric-descriptions.js"
+  );
   return `# Metrics
 
 <!-- Generated from server/services/metric-descriptions.ts. Do not edit. -->
@@ -27,13 +25,13 @@ version and are not listed here.
 
 ## Member
 
-${table(select(false))}
+${table(descriptions)}
 
 ## gRPC proxy
 
-These metrics are specific to the gRPC proxy.
+The proxy serves these metrics at \`/proxy/metrics\`, and a member's at \`/metrics\`.
 
-${table(select(true))}
+${table(proxyDescriptions)}
 
 ## Discovery server
 

@@ -29,3 +29,19 @@ export const noMetrics: Metrics = {
   gauge: () => nothing,
   histogram: () => nothing,
 };
+
+/** The two series of a `*_seconds` histogram with a `success` label. Each is created on first use. */
+export class OutcomeDurations {
+  readonly #create: (success: string) => Histogram;
+  #succeeded: Histogram | undefined;
+  #failed: Histogram | undefined;
+
+  constructor(metrics: Metrics, name: string, labels?: MetricLabels) {
+    this.#create = (success) => metrics.histogram(name, { ...labels, success });
+  }
+
+  observe(isSuccess: boolean, durationMs: number): void {
+    const series = isSuccess ? (this.#succeeded ??= this.#create("true")) : (this.#failed ??= this.#create("false"));
+    series.observe(durationMs / 1000);
+  }
+}

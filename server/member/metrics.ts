@@ -1,6 +1,7 @@
 // Member-level Prometheus metrics. Components register their own counters.
 import type { MemberConfig } from "../config.ts";
 import { currentFormat, type Identity } from "../datadir/identity.ts";
+import type { Disk } from "../lib/disk.ts";
 import type { Gauge } from "../lib/metrics.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/system-descriptors.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -10,6 +11,7 @@ import { acceptedFeatureVersions, supportedFeatureVersions } from "../state/feat
 import type { Backend } from "../storage/backend.ts";
 import { gitSha, productVersion } from "../version.ts";
 import type { WatchHub } from "../watch/watch-hub.ts";
+import type { MemberDirs } from "./env.ts";
 import type { MemberMemory } from "./memory.ts";
 
 /** Exports the memory budget and the use of each pool. */
@@ -19,6 +21,44 @@ export function describeMemory(metrics: PrometheusMetrics, memory: MemberMemory)
   metrics.beforeScrape(() => {
     for (const [pool, bytes] of memory.usage()) metrics.gauge("quorate_memory_pool_used_bytes", { pool }).set(bytes);
   });
+}
+
+/** Exports the size and free space of the data volume and the WAL volume, which may be the same. */
+export function describeDisks(metrics: PrometheusMetrics, disk: Disk, { dir, walDir = dir }: MemberDirs): void {
+  const sample = (name: string, read: () => number): void => {
+    try {
+      metrics.gauge(name).set(read());
+    } catch {
+      // A failing disk must not fail the scrape, nor look full or healthy.
+      metrics.gauge(name).set(Number.NaN);
+    }
+  };
+  metrics.beforeScrape(() => {
+    sample("quorate_disk_free_bytes", () => disk.freeBytes(dir));
+    sample("quorate_disk_total_bytes", () => disk.totalBytes(dir));
+    sample("quorate_wal_disk_free_bytes", () => disk.freeBytes(walDir));
+    sample("quorate_wal_disk_total_bytes", () => disk.totalBytes(walDir));
+  });
+}
+
+/** Exports the member list. As in etcd, it includes this member, and the series of a removed member drops to 0. */
+function describeKnownPeers(metrics: PrometheusMetrics, { machine, memberId }: Replica): void {
+  let shown: readonly Gauge[] = [];
+  metrics.beforeScrape(() => {
+    for (const gauge of shown) gauge.set(0);
+    shown = machine.members
+      .list()
+      .map(({ id }) =>
+        metrics.gauge("etcd_network_known_peers", { Local: memberId.toString(16), Remote: id.toString(16) }),
+      );
+    for (const gauge of shown) gauge.set(1);
+  });
+}
+
+/** Exports the feature gates that --feature-gates can change. The others are accepted without effect. */
+function describeFeatureGates(metrics: PrometheusMetrics, config: MemberConfig): void {
+  const labels = { name: "InitialCorruptCheck", stage: "ALPHA" };
+  metrics.gauge("etcd_server_feature_enabled", labels).set(config.initialCorruptCheck ? 1 : 0);
 }
 
 /** Registers the member's gauges, most of which are updated at each scrape. */
@@ -37,6 +77,8 @@ export function describeMember(
   metrics.gauge("quorate_max_feature_version").set(acceptedFeatureVersions(config).max);
   metrics.gauge("etcd_server_id", { server_id: identity.memberId.toString(16) }).set(1);
   metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
+  describeFeatureGates(metrics, config);
+  describeKnownPeers(metrics, replica);
   const { machine } = replica;
   const { mvcc } = machine;
   metrics.gauge("os_fd_limit").set(maxDescriptors());
@@ -59,6 +101,9 @@ export function describeMember(
     for (const gauge of shownAlarms) gauge.set(1);
     ranges.add(machine.rangesRead - rangesCounted);
     rangesCounted = machine.rangesRead;
+    metrics.gauge("etcd_server_proposals_committed_total").set(replica.raftStatus().commit);
+    metrics.gauge("etcd_server_proposals_applied_total").set(machine.appliedIndex);
+    metrics.gauge("quorate_disk_full").set(replica.health.diskSpace.isFull ? 1 : 0);
     metrics.gauge("os_fd_used").set(descriptorsInUse());
     metrics.gauge("etcd_debugging_mvcc_keys_total").set(backend.rowCount("current") + backend.rowCount("longCurrent"));
     metrics.gauge("etcd_server_is_learner").set(replica.isLearner ? 1 : 0);

@@ -4,11 +4,12 @@ import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Counter, Histogram, Metrics } from "../lib/metrics.ts";
+import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
-import type { Message } from "../raft/message.ts";
+import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
+import type { SnapshotFile } from "../wal/snapshot-store.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";
@@ -16,6 +17,7 @@ import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
+import { sendSnapshot } from "./snapshot-stream.ts";
 
 /** The options that all links of a member share. */
 export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
@@ -61,7 +63,9 @@ type LinkState =
 export class PeerLink {
   readonly #options: PeerLinkOptions;
   readonly #sentBytes: Counter;
+  /** Counts failed connection attempts too, because followers send each other no messages that could fail. */
   readonly #failures: Counter;
+  readonly #isActive: Gauge;
   readonly #roundTrips: Histogram;
   /** Send times of unanswered pings, oldest first. The idle timeout bounds their number. */
   #pingedMs: number[] = [];
@@ -82,6 +86,11 @@ export class PeerLink {
     this.#sentBytes = options.metrics.counter("etcd_network_peer_sent_bytes_total", labels);
     this.#failures = options.metrics.counter("etcd_network_peer_sent_failures_total", labels);
     this.#roundTrips = options.metrics.histogram("etcd_network_peer_round_trip_time_seconds", labels);
+    this.#isActive = options.metrics.gauge("etcd_network_active_peers", {
+      Local: options.ownId.toString(16),
+      Remote: labels.To,
+    });
+    this.#isActive.set(0);
     this.#connect();
   }
 
@@ -107,6 +116,7 @@ export class PeerLink {
   /** Sends messages, or drops them if the peer is disconnected or the send buffer is full. */
   send(messages: readonly Message[]): void {
     if (this.#state.kind !== "connected") {
+      this.#failures.add(messages.length);
       this.#options.onUnreachable();
       return;
     }
@@ -118,7 +128,7 @@ export class PeerLink {
         this.#sentBytes.add(writer.length);
       });
       if (isSent) continue;
-      this.#failures.add(1);
+      this.#failures.add(messages.length - at);
       this.#options.onUnreachable();
       return;
     }
@@ -127,7 +137,10 @@ export class PeerLink {
   /** @throws ReplicaError `no-leader` if the peer is unreachable or disconnects before responding, or `timed-out`. */
   call(request: PeerRequest): Promise<PeerResponse> {
     const state = this.#state;
-    if (state.kind !== "connected") return Promise.reject(new ReplicaError("no-leader", "peer is unreachable"));
+    if (state.kind !== "connected") {
+      this.#failures.add(1);
+      return Promise.reject(new ReplicaError("no-leader", "peer is unreachable"));
+    }
     const id = ++this.#lastRequestId;
     const answer = createDeferred<PeerResponse>();
     this.#requests.set(id, answer);
@@ -138,8 +151,10 @@ export class PeerLink {
     const isSent = state.socket.send("request", (writer) => {
       writer.uint32(id);
       writeRequest(writer, request);
+      this.#sentBytes.add(writer.length);
     });
     if (!isSent) {
+      this.#failures.add(1);
       this.#requests.delete(id);
       answer.reject(new ReplicaError("no-leader", "peer send buffer is full"));
     }
@@ -151,9 +166,15 @@ export class PeerLink {
     if (this.#state.kind === "connected") this.#state.socket.close(reason);
   }
 
-  /** Opens a separate connection, for example for a snapshot. */
-  open(purpose: HelloPurpose): Promise<Dialled> {
-    return this.#dial(purpose, this.#url);
+  /** Sends a snapshot over a separate connection, so that it does not delay heartbeats. */
+  async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
+    try {
+      await sendSnapshot(await this.#dial("snapshot", this.#url), message, file, this.#options.clock);
+    } catch (error) {
+      this.#failures.add(1);
+      throw error;
+    }
+    this.#sentBytes.add(file.sizeBytes);
   }
 
   /** The URL in use, or the next one to try. */
@@ -235,6 +256,7 @@ export class PeerLink {
       onClosed: (reason) => this.#onClosed(framed, url, reason),
     });
     this.#state = { kind: "connected", socket: framed, sinceMs: clock.nowMs(), maxVersion: answer.versions.max };
+    this.#isActive.set(1);
     // The first ping is sent at once, so that the peer's clock is known before this member stamps a proposal.
     this.#ping(framed);
     this.#options.onConnected();
@@ -297,6 +319,8 @@ export class PeerLink {
       this.#reported.add(report);
       logger.log("warn", "peer is unreachable", { peer: peerId.toString(16), url, reason });
     }
+    this.#isActive.set(0);
+    this.#failures.add(1);
     this.#urlIndex++;
     this.#options.onUnreachable();
     // The jitter keeps members that lost the same peer from reconnecting in lockstep.
@@ -310,6 +334,7 @@ export class PeerLink {
     const socket = this.#state.kind === "connected" ? this.#state.socket : undefined;
     if (kind === "closed") return;
     this.#state = { kind: "closed" };
+    this.#isActive.set(0);
     this.#timer?.cancel();
     socket?.close();
     this.#failRequests();

@@ -5,7 +5,7 @@ import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
+import type { Counter, Metrics } from "../lib/metrics.ts";
 import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { boundUrl, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
@@ -139,7 +139,14 @@ export class PeerListener {
     socket.write(encodeHelloResponse(answer));
     this.#options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
     if (hello.purpose === "stream") this.#serveStream(socket, rest, hello);
-    else await receiveSnapshot(socket, rest, clock, this.#options.handler);
+    else {
+      await receiveSnapshot(socket, rest, clock, this.#options.handler);
+      this.#receivedBytesOf(hello.from).add(socket.bytesRead);
+    }
+  }
+
+  #receivedBytesOf(peerId: bigint): Counter {
+    return this.#options.metrics.counter("etcd_network_peer_received_bytes_total", { From: peerId.toString(16) });
   }
 
   async #answerTo(hello: Hello | undefined): Promise<HelloResponse> {
@@ -161,8 +168,8 @@ export class PeerListener {
   }
 
   #serveStream(socket: Socket, rest: Buffer, { from }: Hello): void {
-    const { handler, logger, metrics, ownId } = this.#options;
-    const received = metrics.counter("etcd_network_peer_received_bytes_total", { From: from.toString(16) });
+    const { handler, logger, ownId } = this.#options;
+    const received = this.#receivedBytesOf(from);
     const framed: FramedSocket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {
         received.add(payload.length);

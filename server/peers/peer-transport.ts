@@ -6,7 +6,6 @@ import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../repli
 import type { SnapshotFile } from "../wal/snapshot-store.ts";
 import type { PeerLinkContext } from "./peer-link.ts";
 import { PeerLink } from "./peer-link.ts";
-import { sendSnapshot } from "./snapshot-stream.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
   readonly onUnreachable: (id: bigint) => void;
@@ -100,7 +99,7 @@ export class PeerTransport implements Transport {
   async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
     const link = this.#links.get(message.to);
     if (link === undefined) throw new ReplicaError("no-leader", "unknown member");
-    await sendSnapshot(await link.open("snapshot"), message, file, this.#options.clock);
+    await link.sendSnapshot(message, file);
   }
 
   connectedMs(id: bigint): number | undefined {

@@ -6,6 +6,7 @@ import { ClientError } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type HttpTlsOptions, httpGetText } from "../lib/system-http-get.ts";
+import { proxyDescriptions } from "../services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
 import { ConnectionMux } from "../transport/connection-mux.ts";
 import { createCallMetrics } from "../transport/grpc/call-metrics.ts";
@@ -72,7 +73,7 @@ export class GrpcProxy implements AsyncDisposable {
   /** Resolves when the proxy is listening. */
   static async start(options: GrpcProxyOptions): Promise<GrpcProxy> {
     const { client, clock, logger, advertiseAddress, resolver, endpoints } = options;
-    const metrics = new PrometheusMetrics();
+    const metrics = new PrometheusMetrics({ described: proxyDescriptions });
     const upstream = new Upstream(client);
     const namespace = options.namespace.length === 0 ? undefined : createNamespace(options.namespace);
     const rewrites = namespace?.rewrites ?? new Map();

@@ -5,13 +5,15 @@ import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Counter, Gauge, Metrics } from "../lib/metrics.ts";
+import type { Counter, Metrics } from "../lib/metrics.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
+import type { Command } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { StepSize } from "../state/work-budget.ts";
+import { CommandDurations } from "./command-durations.ts";
 import { ReplicaError } from "./errors.ts";
 import type { ReplicaMemory } from "./options.ts";
 import type { ProposalTable } from "./proposals/table.ts";
@@ -61,7 +63,7 @@ const maxPendingEvents = 100_000;
 interface Unfinished {
   readonly entry: Entry;
   readonly id: ProposalId;
-  readonly kind: string;
+  readonly kind: Command["kind"];
   readonly beganMs: number;
 }
 
@@ -75,7 +77,7 @@ const maxDeliveredRows = 4096;
 
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions;
-  readonly #appliedGauge: Gauge;
+  readonly #durations: CommandDurations;
   readonly #slowApplies: Counter;
   readonly #stepSize: StepSize;
   readonly #deletionStepSize: StepSize;
@@ -90,6 +92,8 @@ export class ApplyLoop {
   #deliveredCount = 0;
   /** Resolved at the next command boundary. */
   #quiet: Deferred<void> | undefined;
+  /** When the batch started or its latest command finished. The next command is timed from here, which saves a clock read. */
+  #markMs = 0;
   #isScheduled = false;
   #isClosed = false;
 
@@ -98,7 +102,10 @@ export class ApplyLoop {
     const { stepRows } = options.machine.options;
     this.#stepSize = new StepSize(stepRowsMin, stepRows, stepMs);
     this.#deletionStepSize = new StepSize(stepRowsMin, stepRows, stepMs);
-    this.#appliedGauge = options.metrics.gauge("etcd_server_proposals_applied_total");
+    this.#durations = new CommandDurations(options.metrics, "etcd_server_apply_duration_seconds", (op) => ({
+      version: "v3",
+      op,
+    }));
     this.#slowApplies = options.metrics.counter("etcd_server_slow_apply_total");
   }
 
@@ -157,6 +164,7 @@ export class ApplyLoop {
     const { clock, machine } = this.#options;
     if (this.#isClosed || (this.#isAtBoundary && (this.backlog === 0 || this.#options.isPaused()))) return;
     const startedMs = clock.nowMs();
+    this.#markMs = startedMs;
     let canContinue: boolean;
     try {
       canContinue = this.#applyNext(startedMs + batchMs);
@@ -168,7 +176,6 @@ export class ApplyLoop {
       return;
     }
     this.#noteTime(clock.nowMs() - startedMs, "batch of entries");
-    this.#appliedGauge.set(machine.appliedIndex);
     if (!this.#isAtBoundary || (this.backlog > 0 && canContinue)) this.#schedule();
     if (this.#isAtBoundary && this.#quiet !== undefined) {
       this.#quiet.resolve();
@@ -192,7 +199,7 @@ export class ApplyLoop {
         else {
           this.#noteTime(clock.nowMs() - beganMs, kind);
           this.#stepping = undefined;
-          this.#finish(entry, id, outcome);
+          this.#finish(entry, id, outcome, kind, beganMs);
         }
         unchecked = clockCheckBytes;
       } else {
@@ -249,12 +256,12 @@ export class ApplyLoop {
       this.#pendingEvents.push(pendingEvents);
       this.#deleting = { entry, id, pendingEvents, ...this.#beginning(command.kind) };
       this.#options.onEntry(entry, id);
-    } else this.#finish(entry, id, begun);
+    } else this.#finish(entry, id, begun, command.kind, this.#markMs);
     return true;
   }
 
   /** Records the kind and start time of an incremental command, for the slow apply warning. */
-  #beginning(kind: string): Pick<Unfinished, "kind" | "beganMs"> {
+  #beginning(kind: Command["kind"]): Pick<Unfinished, "kind" | "beganMs"> {
     return { kind, beganMs: this.#options.clock.nowMs() };
   }
 
@@ -269,14 +276,16 @@ export class ApplyLoop {
     });
   }
 
-  #finish(entry: Entry, id: ProposalId, outcome: ApplyOutcome): void {
+  #finish(entry: Entry, id: ProposalId, outcome: ApplyOutcome, kind: Command["kind"], beganMs: number): void {
+    this.#markMs = this.#options.clock.nowMs();
+    this.#durations.observe(kind, outcome.result.kind !== "rejected", this.#markMs - beganMs);
     if (outcome.events !== undefined) {
       if (this.#isDelivered) this.#options.onEvents(outcome.events);
       else this.#pendingEvents.push({ batch: outcome.events });
     }
     this.#options.onOutcome(outcome, entry);
     this.#options.onEntry(entry, id);
-    this.#options.proposals.resolve(id, outcome);
+    this.#options.proposals.resolve(id, outcome, this.#markMs);
   }
 
   /** Whether the events of all applied entries have been delivered. */
@@ -300,6 +309,7 @@ export class ApplyLoop {
       }
       assert(outcome.events !== undefined, "incremental delete produced no events");
       this.#noteTime(clock.nowMs() - beganMs, kind);
+      this.#durations.observe(kind, true, clock.nowMs() - beganMs);
       pendingEvents.batch = outcome.events;
       this.#deleting = undefined;
       this.#deliverNext(endMs);

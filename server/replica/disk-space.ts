@@ -6,7 +6,6 @@
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Gauge, Metrics } from "../lib/metrics.ts";
 import type { Backend } from "../storage/backend.ts";
 import { ReserveFile } from "../wal/reserve-file.ts";
 
@@ -17,7 +16,6 @@ export interface DiskSpaceOptions {
   readonly backend: Pick<Backend, "sizeBytes" | "memoryBytes">;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly metrics: Metrics;
   /** Whether a write to the store or the WAL is failing for lack of space. Covers quotas and a separate WAL volume. */
   readonly isWriteFailing: () => boolean;
   /**
@@ -36,7 +34,6 @@ const reserveRetryMs = 60_000;
 export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #reserve: ReserveFile;
-  readonly #freeGauge: Gauge;
   #isFull = false;
   /** Whether a defragmentation is using the reserve's space. */
   #isLent = false;
@@ -46,7 +43,6 @@ export class DiskSpace {
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
     this.#reserve = new ReserveFile(options.disk, `${options.dir}/reserve`);
-    this.#freeGauge = options.metrics.gauge("quorate_disk_free_bytes");
     this.#reserve.adopt().catch((error: unknown) => this.#warn("failed to open the disk reserve", error));
   }
 
@@ -66,7 +62,6 @@ export class DiskSpace {
       this.#warn("failed to read the free disk space", error);
       return;
     }
-    this.#freeGauge.set(volume.freeBytes);
     // Some FUSE file systems report no size at all.
     const freeBytes = volume.totalBytes === 0 ? Number.POSITIVE_INFINITY : volume.freeBytes;
     this.#update(freeBytes, Math.min(maxReserveBytes, Math.floor(volume.totalBytes / 4)));

@@ -2,7 +2,7 @@
 // and raises the cluster's NOSPACE alarm if the other members cannot continue alone. See "Full and stalled disks" in
 // DESIGN.md.
 import type { Timer } from "../lib/clock.ts";
-import type { Gauge } from "../lib/metrics.ts";
+import type { Gauge, Metrics } from "../lib/metrics.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";
 import type { Alarm } from "../state/command.ts";
@@ -16,6 +16,7 @@ export interface MemberHealthOptions extends DiskSpaceOptions, Omit<SpaceAlarmOp
   readonly node: Pick<RawNode, "status">;
   readonly machine: Pick<StateMachine, "alarms" | "appliedIndex">;
   readonly transport: Pick<Transport, "call">;
+  readonly metrics: Metrics;
   readonly electionTimeoutMs: number;
   /** Whether committed entries wait because the store's flush is too far behind. */
   readonly isApplyPaused: () => boolean;

@@ -8,6 +8,7 @@ import type { RawNode } from "../raft/raw-node.ts";
 import type { ForwardRejection, ReadState, Save } from "../raft/ready.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import type { Wal } from "../wal/wal.ts";
+import type { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import type { Transport } from "./transport.ts";
 
 export interface ReadyLoopOptions {
@@ -17,6 +18,7 @@ export interface ReadyLoopOptions {
   readonly clock: Clock;
   /** Duration of a Raft tick, in milliseconds. */
   readonly tickMs: number;
+  readonly heartbeats: HeartbeatMonitor;
   /** Called just before `Ready` is taken, so that pending input can be included in it. */
   readonly beforeReady: () => void;
   /** Called when a follower needs a snapshot instead of entries. */
@@ -26,7 +28,7 @@ export interface ReadyLoopOptions {
   readonly onRoleState: (state: RoleState) => void;
   /** Called when entries are appended to the log. They are not yet durable or committed. */
   readonly onAppended: (entries: readonly Entry[]) => void;
-  readonly onCommitted: (entries: readonly Entry[], commit: number) => void;
+  readonly onCommitted: (entries: readonly Entry[]) => void;
   readonly onReadStates: (states: readonly ReadState[]) => void;
   /** Called when proposals are sent to the leader. */
   readonly onForwarded: (message: ProposeMessage) => void;
@@ -101,11 +103,11 @@ export class ReadyLoop {
     if (this.#isClosed) return;
     this.#options.beforeReady();
     while (node.hasReady()) {
-      const { roleState, messages, save, committed, commit, readStates, rejections } = node.ready();
+      const { roleState, messages, save, committed, readStates, rejections } = node.ready();
       if (roleState !== undefined) this.#options.onRoleState(roleState);
       if (messages.length > 0) this.#send(messages);
       if (save !== undefined) this.#save(save);
-      if (committed.length > 0) this.#options.onCommitted(committed, commit);
+      if (committed.length > 0) this.#options.onCommitted(committed);
       if (readStates.length > 0) this.#options.onReadStates(readStates);
       if (rejections.length > 0) this.#options.onRejections(rejections);
     }
@@ -126,8 +128,11 @@ export class ReadyLoop {
   }
 
   #send(messages: readonly Message[]): void {
-    const { transport, onSnapshotMessage, onForwarded } = this.#options;
-    for (const message of messages) if (message.type === "propose") onForwarded(message);
+    const { transport, onSnapshotMessage, onForwarded, heartbeats } = this.#options;
+    for (const message of messages) {
+      if (message.type === "propose") onForwarded(message);
+      else if (message.type === "heartbeat") heartbeats.onSent(message);
+    }
     if (!messages.some(({ type }) => type === "snapshot")) {
       transport.send(messages);
       return;

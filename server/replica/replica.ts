@@ -1,9 +1,9 @@
 // One replica of the replicated state machine. Wires up the components in this directory and exposes the operations
 // that the services use. The logic is in the components.
 
-import type { Counter, Gauge } from "../lib/metrics.ts";
+import type { Counter } from "../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
-import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
+import type { RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
@@ -15,6 +15,7 @@ import type { StateMachine } from "../state/state-machine.ts";
 import { ApplyLoop } from "./apply-loop.ts";
 import { ClusterClock } from "./cluster-clock.ts";
 import { ReplicaError } from "./errors.ts";
+import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { LeaderForwarder } from "./leader-forwarder.ts";
 import { Lessor } from "./lessor.ts";
 import { Flusher } from "./maintenance/flusher.ts";
@@ -68,7 +69,6 @@ export class Replica {
   readonly #membership: MembershipChanges;
   readonly #admission: Admission;
   readonly #clusterClock: ClusterClock;
-  readonly #committedGauge: Gauge;
   readonly #leaderChanges: Counter;
   readonly #operationCounts: OperationCounts;
   #roleState: RoleState = { role: "follower", term: 0, leader: undefined };
@@ -82,7 +82,6 @@ export class Replica {
     this.memberId = options.memberId;
     this.machine = machine;
     this.#storeInUseBytes = options.backend.sizeBytes().inUse;
-    this.#committedGauge = metrics.gauge("etcd_server_proposals_committed_total");
     this.#leaderChanges = metrics.counter("etcd_server_leader_changes_seen_total");
     this.#operationCounts = new OperationCounts(metrics);
     const peerOffsetsMs = () => transport.wallClockOffsetsMs?.() ?? [];
@@ -258,6 +257,7 @@ export class Replica {
       transport,
       clock,
       tickMs,
+      heartbeats: new HeartbeatMonitor(options),
       beforeReady: () => {
         this.#linearizable.request();
         this.#leadership.request();
@@ -266,7 +266,7 @@ export class Replica {
       installSnapshot: (snapshot) => this.#installer.begin(snapshot),
       onRoleState: (state) => this.#onRoleState(state),
       onAppended: (entries) => this.#pendingLeaseChanges.onAppended(entries),
-      onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
+      onCommitted: (entries) => this.#applyLoop.add(entries),
       onReadStates: (states) => {
         this.#linearizable.onReadStates(states);
         this.#leadership.onReadStates(states);
@@ -462,11 +462,6 @@ export class Replica {
     this.#pendingLeaseChanges.onRoleState(state);
     this.#route.onRoleState(state);
     this.#options.onRoleState(state);
-  }
-
-  #onCommitted(entries: readonly Entry[], commit: number): void {
-    this.#committedGauge.set(commit);
-    this.#applyLoop.add(entries);
   }
 
   #onOutcome(outcome: ApplyOutcome): void {

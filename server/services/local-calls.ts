@@ -7,7 +7,7 @@ import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import { EncodedMessage } from "../transport/grpc/encoded-message.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
-import { abortKindOf, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
+import { abortKindOf, CallAborted, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
@@ -94,13 +94,14 @@ export class LocalCalls {
       throw error;
     } finally {
       ended.abort();
-      end();
+      // Has an effect only if the caller ended the iteration early.
+      end(cancelledByCaller);
     }
   }
 
   /** Reports the start of a call to the observer. Returns an idempotent function that reports its end. */
-  #begin(method: GrpcMethod, { signal }: LocalCaller): (error?: unknown) => void {
-    this.#observer.onStart?.(method);
+  #begin(method: GrpcMethod, { signal, metadata }: LocalCaller): (error?: unknown) => void {
+    this.#observer.onStart?.(method, metadata.get("client-api-version"));
     const startMs = this.#clock.nowMs();
     let isOver = false;
     return (error) => {
@@ -140,6 +141,7 @@ export class LocalCalls {
   }
 }
 
+const cancelledByCaller = new CallAborted("cancelled");
 const succeeded: GrpcStatus = { code: statusCode.ok, details: "" };
 const failed: GrpcStatus = { code: statusCode.unknown, details: "" };
 

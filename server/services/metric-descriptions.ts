@@ -7,6 +7,8 @@ export interface Description {
   readonly help: string;
   readonly labels?: readonly string[];
   readonly buckets?: readonly number[];
+  /** Cardinality limit of a counter or gauge. Default: 1,000. */
+  readonly maxSeries?: number;
 }
 
 /** Returns `count` exponential buckets from `start` with a factor of 2, as etcd uses. */
@@ -22,7 +24,40 @@ const processDescriptions = {
   },
 } as const;
 
-/** Metrics of a member and of the gRPC proxy. */
+/** Metrics of every gRPC server. */
+const rpcDescriptions: { readonly [name: string]: Description } = {
+  grpc_server_handling_seconds: {
+    kind: "histogram",
+    help: "Duration of RPCs, from start to completion.",
+    labels: rpcLabels,
+    buckets: [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
+  },
+  grpc_server_started_total: { kind: "counter", help: "Total number of RPCs started.", labels: rpcLabels },
+  grpc_server_handled_total: {
+    kind: "counter",
+    help: "Total number of RPCs completed, by status code.",
+    labels: [...rpcLabels, "grpc_code"],
+    // Every method has a series for each of the 17 codes. Clients cannot add to them.
+    maxSeries: Number.POSITIVE_INFINITY,
+  },
+  grpc_server_msg_received_total: {
+    kind: "counter",
+    help: "Total number of gRPC messages received from clients.",
+    labels: rpcLabels,
+  },
+  grpc_server_msg_sent_total: {
+    kind: "counter",
+    help: "Total number of gRPC messages sent to clients.",
+    labels: rpcLabels,
+  },
+  etcd_server_client_requests_total: {
+    kind: "counter",
+    help: "Total number of RPCs started, by the client-api-version header.",
+    labels: ["type", "client_api_version"],
+  },
+};
+
+/** Metrics of a member. */
 export const descriptions: { readonly [name: string]: Description } = {
   etcd_server_version: {
     kind: "gauge",
@@ -45,6 +80,33 @@ export const descriptions: { readonly [name: string]: Description } = {
   etcd_server_proposals_applied_total: { kind: "gauge", help: "Raft index of the last applied entry." },
   etcd_server_proposals_pending: { kind: "gauge", help: "Current number of pending proposals." },
   etcd_server_proposals_failed_total: { kind: "counter", help: "Total number of failed proposals." },
+  etcd_server_request_duration_seconds: {
+    kind: "histogram",
+    help: "Latency of reads and proposals. A proposal counts as a success once it is applied, whatever its result.",
+    labels: ["type", "success"],
+    buckets: doubling(0.001, 14),
+  },
+  etcd_server_range_duration_seconds: {
+    kind: "histogram",
+    help: "Latency of Range requests in the store, excluding the wait for a read index.",
+    labels: ["success"],
+    buckets: doubling(0.0001, 20),
+  },
+  etcd_server_apply_duration_seconds: {
+    kind: "histogram",
+    help: "Duration of applying a committed command.",
+    labels: ["version", "op", "success"],
+    buckets: doubling(0.0001, 20),
+  },
+  etcd_server_heartbeat_send_failures_total: {
+    kind: "counter",
+    help: "Total number of heartbeats that the leader sent more than two intervals after the previous one.",
+  },
+  etcd_server_feature_enabled: {
+    kind: "gauge",
+    help: "Whether a feature gate is enabled (1) or not (0). Gates that have no effect are omitted.",
+    labels: ["name", "stage"],
+  },
   etcd_server_slow_apply_total: { kind: "counter", help: "Total number of apply batches that took 100 ms or longer." },
   etcd_server_slow_read_indexes_total: {
     kind: "counter",
@@ -84,6 +146,26 @@ export const descriptions: { readonly [name: string]: Description } = {
   etcd_debugging_mvcc_watch_stream_total: { kind: "gauge", help: "Current number of watch streams." },
   etcd_debugging_mvcc_watcher_total: { kind: "gauge", help: "Current number of watchers." },
   etcd_debugging_mvcc_slow_watcher_total: { kind: "gauge", help: "Current number of unsynced watchers." },
+  etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds: {
+    kind: "histogram",
+    help: "Duration of encoding and writing a watch response with events. One in 16 responses is timed.",
+    buckets: doubling(0.001, 14),
+  },
+  etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds: {
+    kind: "histogram",
+    help: "Duration of encoding and writing a watch response, per event. One in 16 responses is timed.",
+    buckets: doubling(0.001, 14),
+  },
+  etcd_debugging_server_watch_send_loop_control_stream_duration_seconds: {
+    kind: "histogram",
+    help: "Duration of encoding and writing a response that confirms the creation or cancellation of a watcher.",
+    buckets: doubling(0.001, 14),
+  },
+  etcd_debugging_server_watch_send_loop_progress_duration_seconds: {
+    kind: "histogram",
+    help: "Duration of encoding and writing a watch progress notification.",
+    buckets: doubling(0.001, 14),
+  },
   etcd_debugging_lease_granted_total: { kind: "counter", help: "Total number of leases granted." },
   etcd_debugging_lease_revoked_total: { kind: "counter", help: "Total number of leases revoked." },
   etcd_debugging_lease_renewed_total: { kind: "counter", help: "Total number of lease renewals." },
@@ -93,6 +175,16 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Total number of bytes received from gRPC clients.",
   },
   etcd_network_client_grpc_sent_bytes_total: { kind: "counter", help: "Total number of bytes sent to gRPC clients." },
+  etcd_network_active_peers: {
+    kind: "gauge",
+    help: "Whether this member's connection to a peer is established (1) or not (0).",
+    labels: ["Local", "Remote"],
+  },
+  etcd_network_known_peers: {
+    kind: "gauge",
+    help: "1 for each member of the cluster, including this one, and 0 after its removal.",
+    labels: ["Local", "Remote"],
+  },
   etcd_network_peer_sent_bytes_total: {
     kind: "counter",
     help: "Total number of bytes sent to each peer.",
@@ -100,7 +192,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   etcd_network_peer_sent_failures_total: {
     kind: "counter",
-    help: "Total number of failed sends to each peer.",
+    help: "Total number of dropped messages and failed connections to each peer.",
     labels: ["To"],
   },
   etcd_network_peer_received_bytes_total: {
@@ -118,26 +210,6 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "histogram",
     help: "Duration of creating a snapshot and sending it to a peer.",
     buckets: doubling(0.1, 10),
-  },
-  etcd_grpc_proxy_cache_hits_total: {
-    kind: "gauge",
-    help: "Total number of serializable reads that shared the response of an identical read.",
-  },
-  etcd_grpc_proxy_cache_misses_total: {
-    kind: "gauge",
-    help: "Total number of serializable reads that were forwarded to a member.",
-  },
-  etcd_grpc_proxy_cache_keys_total: {
-    kind: "gauge",
-    help: "Current number of in-flight serializable reads that identical reads can share.",
-  },
-  etcd_grpc_proxy_events_coalescing_total: {
-    kind: "counter",
-    help: "Total number of events that were received once and delivered to several watchers.",
-  },
-  etcd_grpc_proxy_watchers_coalescing_total: {
-    kind: "gauge",
-    help: "Current number of watchers that share another watcher's upstream watch.",
   },
   quorate_build_info: {
     kind: "gauge",
@@ -162,6 +234,13 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Total number of snapshots that could not be sent to a peer.",
   },
   quorate_disk_free_bytes: { kind: "gauge", help: "Free bytes on the data volume, excluding the reserve file." },
+  quorate_disk_total_bytes: { kind: "gauge", help: "Size of the data volume in bytes." },
+  quorate_wal_disk_free_bytes: { kind: "gauge", help: "Free bytes on the volume that holds the WAL." },
+  quorate_wal_disk_total_bytes: { kind: "gauge", help: "Size of the volume that holds the WAL, in bytes." },
+  quorate_disk_full: {
+    kind: "gauge",
+    help: "Whether this member rejects writes because a disk is full (1) or not (0).",
+  },
   quorate_storage_stalled: {
     kind: "gauge",
     help: "Whether this member's WAL or apply loop is stalled (1) or not (0).",
@@ -201,28 +280,33 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   os_fd_used: { kind: "gauge", help: "Number of open file descriptors." },
   os_fd_limit: { kind: "gauge", help: "Maximum number of open file descriptors." },
-  grpc_server_handling_seconds: {
-    kind: "histogram",
-    help: "Duration of RPCs, from start to completion.",
-    labels: rpcLabels,
-    buckets: [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
+  ...rpcDescriptions,
+  ...processDescriptions,
+};
+
+/** Metrics of the gRPC proxy. It omits member metrics, so that it does not look like a member without a leader. */
+export const proxyDescriptions: typeof descriptions = {
+  etcd_grpc_proxy_cache_hits_total: {
+    kind: "gauge",
+    help: "Total number of serializable reads that shared the response of an identical read.",
   },
-  grpc_server_started_total: { kind: "counter", help: "Total number of RPCs started.", labels: rpcLabels },
-  grpc_server_handled_total: {
+  etcd_grpc_proxy_cache_misses_total: {
+    kind: "gauge",
+    help: "Total number of serializable reads that were forwarded to a member.",
+  },
+  etcd_grpc_proxy_cache_keys_total: {
+    kind: "gauge",
+    help: "Current number of in-flight serializable reads that identical reads can share.",
+  },
+  etcd_grpc_proxy_events_coalescing_total: {
     kind: "counter",
-    help: "Total number of RPCs completed, by status code.",
-    labels: [...rpcLabels, "grpc_code"],
+    help: "Total number of events that were received once and delivered to several watchers.",
   },
-  grpc_server_msg_received_total: {
-    kind: "counter",
-    help: "Total number of gRPC messages received from clients.",
-    labels: rpcLabels,
+  etcd_grpc_proxy_watchers_coalescing_total: {
+    kind: "gauge",
+    help: "Current number of watchers that share another watcher's upstream watch.",
   },
-  grpc_server_msg_sent_total: {
-    kind: "counter",
-    help: "Total number of gRPC messages sent to clients.",
-    labels: rpcLabels,
-  },
+  ...rpcDescriptions,
   ...processDescriptions,
 };
 
@@ -246,7 +330,7 @@ export const discoveryDescriptions: typeof descriptions = {
   },
   quorate_discovery_http_requests_total: {
     kind: "counter",
-    help: "Total number of HTTP requests, by endpoint and status code. Code 499 means that the client disconnected.",
+    help: "Total number of HTTP requests, by endpoint and status code. Codes 499 and aborted mean that the client disconnected.",
     labels: ["endpoint", "code"],
   },
   quorate_discovery_dns_queries_total: {

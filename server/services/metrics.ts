@@ -48,8 +48,8 @@ class PlainGauge implements Gauge {
   }
 }
 
-/** Cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
-const maxSeries = 1000;
+/** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
+const defaultMaxSeries = 1000;
 
 type PlainMetric = PlainCounter | PlainGauge;
 type AnyMetric = prometheus.Counter | prometheus.Gauge;
@@ -66,6 +66,7 @@ export class PrometheusMetrics implements Metrics {
   readonly #numbers = new Map<string, PlainMetric>();
   /** Number of series of each metric. */
   readonly #series = new Map<string, number>();
+  readonly #described: typeof descriptions;
   readonly #refreshers: (() => void)[] = [];
   readonly #loopDelay: IntervalHistogram | undefined;
 
@@ -75,6 +76,7 @@ export class PrometheusMetrics implements Metrics {
    * @param options.described The metrics to declare. Default: those of a member.
    */
   constructor({ hasOwnProcess = true, described = descriptions }: PrometheusMetricsOptions = {}) {
+    this.#described = described;
     for (const [name, description] of Object.entries(described)) {
       if (description.kind !== "histogram") this.#metrics.set(name, this.#create(name, description));
       else {
@@ -121,6 +123,7 @@ export class PrometheusMetrics implements Metrics {
     const known = this.#numbers.get(id) as Plain | undefined;
     if (known !== undefined) return known;
     const series = (this.#series.get(name) ?? 0) + 1;
+    const maxSeries = this.#described[name]?.maxSeries ?? defaultMaxSeries;
     if (series > maxSeries && labels !== undefined && !isOther(labels)) {
       return this.#plain(name, otherLabels(labels), create);
     }

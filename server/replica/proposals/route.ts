@@ -119,6 +119,7 @@ export class ProposalRoute {
   /** Waits for the outcome of a proposal that was passed to Raft. Without `data`, it is never retried. */
   wait(id: ProposalId, command: Command, outcome: ProposeOutcome, waiter: OutcomeWaiter, data?: Uint8Array): void {
     if (outcome.kind === "rejected") {
+      this.#options.table.countFailure(command);
       waiter.onFailure(rejectionError(outcome.reason));
       return;
     }

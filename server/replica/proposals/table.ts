@@ -1,6 +1,6 @@
 // This member's pending proposals and the clients that wait for them.
 import type { Clock, Timer } from "../../lib/clock.ts";
-import type { Gauge, Metrics } from "../../lib/metrics.ts";
+import type { Counter, Gauge, Metrics } from "../../lib/metrics.ts";
 import type { Command } from "../../state/command.ts";
 import {
   type CommandEnvelope,
@@ -11,6 +11,7 @@ import {
   stampOf,
 } from "../../state/command-codec.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
+import { CommandDurations } from "../command-durations.ts";
 import { ReplicaError } from "../errors.ts";
 
 /** Receives the outcome of a proposal. Exactly one method is called, once, and it must not throw. */
@@ -45,7 +46,8 @@ export class ProposalTable {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #pendingGauge: Gauge;
-  readonly #failed: { add(amount: number): void };
+  readonly #failed: Counter;
+  readonly #durations: CommandDurations;
   /**
    * Indexed by the low bits of the sequence number, which rarely collide because pending numbers are close together.
    */
@@ -63,6 +65,9 @@ export class ProposalTable {
     this.#timeoutMs = options.timeoutMs;
     this.#pendingGauge = options.metrics.gauge("etcd_server_proposals_pending");
     this.#failed = options.metrics.counter("etcd_server_proposals_failed_total");
+    this.#durations = new CommandDurations(options.metrics, "etcd_server_request_duration_seconds", (type) => ({
+      type,
+    }));
   }
 
   get size(): number {
@@ -162,17 +167,35 @@ export class ProposalTable {
     return id.proposer === this.#proposer && this.#get(id.sequence)?.isApplying === true;
   }
 
-  /** Delivers the outcome to the proposal's waiter, if there is one. */
-  resolve(id: ProposalId, outcome: ApplyOutcome): void {
-    if (id.proposer === this.#proposer) this.#take(id.sequence)?.waiter.onOutcome(outcome);
+  /**
+   * Delivers the outcome to the proposal's waiter, if there is one.
+   *
+   * @param nowMs The current time, if the caller has just read it.
+   */
+  resolve(id: ProposalId, outcome: ApplyOutcome, nowMs = this.#clock.nowMs()): void {
+    const waiting = id.proposer === this.#proposer ? this.#take(id.sequence) : undefined;
+    if (waiting === undefined) return;
+    // As in etcd, a request succeeded if Raft processed it, even if the state machine rejected it.
+    this.#durations.observe(waiting.command.kind, true, this.#ageMs(waiting, nowMs));
+    waiting.waiter.onOutcome(outcome);
   }
 
   /** Fails the proposal's waiter, if there is one. */
   reject(id: ProposalId, error: ReplicaError): void {
     const waiting = this.#take(id.sequence);
     if (waiting === undefined) return;
-    this.#failed.add(1);
+    this.countFailure(waiting.command, this.#ageMs(waiting, this.#clock.nowMs()));
     waiting.waiter.onFailure(error);
+  }
+
+  /** Records a failed proposal in the metrics. Call it for a proposal that fails before it is registered here. */
+  countFailure(command: Command, durationMs = 0): void {
+    this.#failed.add(1);
+    this.#durations.observe(command.kind, false, durationMs);
+  }
+
+  #ageMs({ deadlineMs }: Waiting, nowMs: number): number {
+    return nowMs - (deadlineMs - this.#timeoutMs);
   }
 
   #sweep(): void {

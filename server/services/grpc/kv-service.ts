@@ -4,6 +4,8 @@ import type { ServiceImplementation } from "nice-grpc";
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { OutcomeWaiter } from "../../replica/proposals/table.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -19,6 +21,7 @@ import type { KeyRange } from "../../state/key-range.ts";
 import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
+import type { RangeResult } from "../../state/range-read.ts";
 import type { Caller } from "../auth/caller.ts";
 import {
   checkDeleteRangeRequest,
@@ -44,6 +47,8 @@ export interface KvServiceOptions {
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly reads: RangeReads;
+  readonly clock: Clock;
+  readonly metrics: Metrics;
   readonly maxTxnOps: number;
   /** Target size of a RangeStream chunk. */
   readonly streamChunkBytes: number;
@@ -55,8 +60,12 @@ const firstChunkKeys = 10;
 const maxPreAuthTxnBytes = 16 * 1024;
 
 export function createKvService(options: KvServiceOptions): ServiceImplementation<typeof kvWireDefinition> {
-  const { replica, header, interceptor, reads } = options;
+  const { replica, header, interceptor, reads, clock, metrics } = options;
   const { machine } = replica;
+  const requestsOf = (type: string) => new OutcomeDurations(metrics, "etcd_server_request_duration_seconds", { type });
+  const rangeRequests = requestsOf("Range");
+  const readOnlyTxnRequests = requestsOf("ReadonlyTxn");
+  const storeRanges = new OutcomeDurations(metrics, "etcd_server_range_duration_seconds");
 
   /** Returns the barrier to await before reading. Throws ReplicaError if this member cannot serve the read. */
   function barrierFor(operation: RangeOperation): Promise<void> | undefined {
@@ -165,22 +174,40 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     toTxnResponse(header, expectResult(result, "txn"));
 
   async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<ServiceResponse> {
-    await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
-    caller.check(operation);
-    return toTxnResponse(header, await reads.run(machine.readTxn(operation), context));
+    const startMs = clock.nowMs();
+    let response: ServiceResponse | undefined;
+    try {
+      await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
+      caller.check(operation);
+      response = toTxnResponse(header, await reads.run(machine.readTxn(operation), context));
+      return response;
+    } finally {
+      readOnlyTxnRequests.observe(response !== undefined, clock.nowMs() - startMs);
+    }
   }
 
   return {
     range: interceptor.unary(
       kvWireDefinition.range.path,
       async ({ operation }, context, caller) => {
-        const barrier = barrierFor(operation);
-        if (barrier !== undefined) {
-          await barrier;
-          // Authorize again, because permissions may have been revoked while waiting.
-          caller.check(operation);
+        const startMs = clock.nowMs();
+        let readStartMs: number | undefined;
+        let result: RangeResult | undefined;
+        try {
+          const barrier = barrierFor(operation);
+          if (barrier !== undefined) {
+            await barrier;
+            // Authorize again, because permissions may have been revoked while waiting.
+            caller.check(operation);
+          }
+          readStartMs = barrier === undefined ? startMs : clock.nowMs();
+          result = await reads.run(machine.readRange(operation), context);
+        } finally {
+          const endMs = clock.nowMs();
+          rangeRequests.observe(result !== undefined, endMs - startMs);
+          if (readStartMs !== undefined) storeRanges.observe(result !== undefined, endMs - readStartMs);
         }
-        return toRangeResponse(header, await reads.run(machine.readRange(operation), context));
+        return toRangeResponse(header, result);
       },
       ({ operation }) => checkRangeRequest(operation),
     ),

@@ -8,6 +8,7 @@ import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.t
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
@@ -55,6 +56,7 @@ export interface ServicesOptions
   readonly waitingCalls: WaitingCalls;
   readonly random: Random;
   readonly logger: Logger;
+  readonly metrics: Metrics;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
   readonly electionTimeoutMs: number;

@@ -9,12 +9,13 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
 import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
-import type { WatchStream } from "../../watch/watch-stream.ts";
+import type { WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
@@ -22,6 +23,7 @@ import { RequestStream } from "./request-stream.ts";
 import { toWatchResponses } from "./response-encoder.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
+import { WatchSendMetrics } from "./watch-send-metrics.ts";
 import { EventsWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchServiceOptions {
@@ -29,6 +31,7 @@ export interface WatchServiceOptions {
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly clock: Clock;
+  readonly metrics: Metrics;
   readonly random: Random;
   /** Interval between progress notifications. Each stream adds up to 10% jitter. */
   readonly progressIntervalMs: number;
@@ -37,15 +40,17 @@ export interface WatchServiceOptions {
 }
 
 export function createWatchService(options: WatchServiceOptions): ServiceImplementation<typeof watchWireDefinition> {
+  const sendMetrics = new WatchSendMetrics(options.metrics, options.clock);
   return {
     watch: options.interceptor.stream(watchWireDefinition.watch.path, (requests, context) =>
-      serveStream(options, requests, context),
+      serveStream(options, sendMetrics, requests, context),
     ),
   };
 }
 
 function serveStream(
   options: WatchServiceOptions,
+  sendMetrics: WatchSendMetrics,
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
 ): AsyncIterable<ServiceResponse> {
@@ -56,6 +61,9 @@ function serveStream(
   const authorizer = new WatchAuthorizer(options, stream, context);
   /** Unsent fragments of the current message. */
   let fragments: ServiceResponse[] = [];
+  /** The message that is being sent. */
+  let sending: WatchMessage | undefined;
+  let sendStartMs: number | undefined;
   let requestStream: RequestStream<WatchRequest> | undefined;
   /** Further requests are paused while a create request is being authorized. */
   let isAuthorizing = false;
@@ -83,6 +91,8 @@ function serveStream(
       if (isDelayed) return undefined;
       const message = authorizer.take();
       if (message === undefined) return undefined;
+      sending = message;
+      sendStartMs = sendMetrics.begin(message);
       if (message.kind === "events" && (!message.allowsFragments || message.bytes < options.fragmentBytes)) {
         return new EventsWireResponse(header, message, 0, message.events.length, false);
       }
@@ -90,6 +100,8 @@ function serveStream(
       return fragments.shift();
     },
     onSent: () => {
+      if (sending !== undefined) sendMetrics.end(sending, sendStartMs);
+      sending = undefined;
       if (!stream.isOverrun && !isAuthorizing) requestStream?.resume();
     },
     onEnd: () => {

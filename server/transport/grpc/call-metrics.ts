@@ -22,9 +22,31 @@ export interface CallMetrics extends CallObserver {
   readonly initializeSeries: () => void;
 }
 
+/** Clients choose the version label, so further versions are counted as "other". */
+const maxClientVersions = 32;
+
+/** Returns a function that counts a request in `etcd_server_client_requests_total`. */
+function createRequestCounter(metrics: Metrics, type: "unary" | "stream"): (version: string | undefined) => void {
+  const create = (version: string): Counter =>
+    metrics.counter("etcd_server_client_requests_total", { type, client_api_version: version });
+  const byVersion = new Map<string, Counter>();
+  let unknown: Counter | undefined;
+  let other: Counter | undefined;
+  return (version) => {
+    let counter = version === undefined ? (unknown ??= create("unknown")) : byVersion.get(version);
+    if (counter === undefined && byVersion.size < maxClientVersions && /^\d[\d.]{0,15}$/.test(version as string)) {
+      counter = create(version as string);
+      byVersion.set(version as string, counter);
+    }
+    (counter ?? (other ??= create("other"))).add(1);
+  };
+}
+
 export function createCallMetrics(metrics: Metrics): CallMetrics {
   const known = new Map<GrpcMethod, MethodCounters>();
   const uninitialized = new Set<GrpcMethod>();
+  const countUnary = createRequestCounter(metrics, "unary");
+  const countStream = createRequestCounter(metrics, "stream");
 
   const labelsOf = ({ kind, service, name }: GrpcMethod) => ({
     grpc_type: kind,
@@ -64,7 +86,8 @@ export function createCallMetrics(metrics: Metrics): CallMetrics {
     onRegistered(method) {
       uninitialized.add(method);
     },
-    onStart(method) {
+    onStart(method, clientApiVersion) {
+      (method.kind === "unary" ? countUnary : countStream)(clientApiVersion);
       countersOf(method).started.add(1);
     },
     afterCall(method, { code }, durationSeconds) {

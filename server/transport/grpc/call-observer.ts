@@ -7,8 +7,8 @@ import type { GrpcStatus } from "./grpc-status.ts";
 export interface CallObserver {
   /** Called when a method is registered. */
   readonly onRegistered?: (method: GrpcMethod) => void;
-  /** Called when the request headers arrive, possibly before the request message. */
-  readonly onStart?: (method: GrpcMethod) => void;
+  /** Called when the request headers arrive, possibly before the request message. The version is unvalidated. */
+  readonly onStart?: (method: GrpcMethod, clientApiVersion: string | undefined) => void;
   /** Called before the handler. Throwing fails the call as if the handler had thrown. */
   readonly beforeCall?: (method: GrpcMethod, context: TransportCallContext) => void;
   /** Called once per call when its status is known, including for rejected and cancelled calls. */

@@ -166,8 +166,8 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
 
   /** Starts the deadline timer. Returns false if the call was rejected. */
   begin(): boolean {
-    this.environment.observer?.onStart?.(this.method);
-    const { timeoutMs, invalidTimeout } = grpcRequestOf(this.#head);
+    const { timeoutMs, invalidTimeout, clientApiVersion } = grpcRequestOf(this.#head);
+    this.environment.observer?.onStart?.(this.method, clientApiVersion);
     if (invalidTimeout !== undefined) {
       this.reject({ code: statusCode.internal, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;

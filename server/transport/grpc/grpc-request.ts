@@ -12,6 +12,8 @@ export interface GrpcRequest {
   /** The `grpc-encoding` header, which applies to messages that have the compressed flag set. */
   readonly encoding: string;
   readonly acceptsGzip: boolean;
+  /** The `client-api-version` header that etcd's clients send. */
+  readonly clientApiVersion: string | undefined;
   /** The remaining headers as call metadata, created on first access. */
   metadata: CallMetadata | undefined;
 }
@@ -32,16 +34,17 @@ function derive(head: RequestHead): GrpcRequest {
   let invalidTimeout: string | undefined;
   let encoding = "identity";
   let acceptsGzip = false;
-  for (const { token, value } of head.fields) {
+  let clientApiVersion: string | undefined;
+  for (const { token, name, value } of head.fields) {
     if (token === headerToken.grpcTimeout) {
       timeoutMs = parseTimeoutMs(value);
       if (timeoutMs === undefined) invalidTimeout = value;
     } else if (token === headerToken.grpcEncoding) encoding = value;
     else if (token === headerToken.grpcAcceptEncoding) {
       acceptsGzip = value.split(",").some((name) => name.trim() === "gzip");
-    }
+    } else if (token === headerToken.other && name === "client-api-version") clientApiVersion = value;
   }
-  return { timeoutMs, invalidTimeout, encoding, acceptsGzip, metadata: undefined };
+  return { timeoutMs, invalidTimeout, encoding, acceptsGzip, clientApiVersion, metadata: undefined };
 }
 
 const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

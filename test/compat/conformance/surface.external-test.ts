@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { descriptions, proxyDescriptions } from "../../../server/services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
 import { etcdFlags } from "../../e2e/cli/etcd-flags.ts";
 import { externalPath } from "../../support/external-data.ts";
@@ -32,7 +33,7 @@ test("the list of etcd's flags matches the inventory", () => {
 });
 
 test("every metric in the inventory is exported or listed as missing", async (t) => {
-  const metrics = new PrometheusMetrics();
+  const metrics = new PrometheusMetrics({ described: { ...descriptions, ...proxyDescriptions } });
   t.after(() => metrics.close());
   const exported = new Set(captures(await metrics.scrape(), /^# TYPE (\S+) /gm));
   const section = inventory.slice(inventory.indexOf("## 8. "), inventory.indexOf("## 9. "));

@@ -22,6 +22,7 @@ export interface TestDnsOptions {
   readonly host?: string;
   readonly clock?: Clock;
   readonly logger?: Logger;
+  readonly metrics?: PrometheusMetrics;
   readonly maxUdpPayloadBytes?: number;
   readonly upstreamPort?: number;
   readonly skyDomains?: readonly string[];
@@ -42,7 +43,7 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
       skydns: { prefix: "/skydns", domains: skyDomains },
       upstream: upstreamPort === undefined ? [] : [{ host: "127.0.0.1", port: upstreamPort }],
     },
-    metrics: new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions }),
+    metrics: options.metrics ?? new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions }),
     clock: options.clock ?? systemClock,
     logger: options.logger ?? silentLogger,
   });

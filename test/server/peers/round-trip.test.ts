@@ -1,8 +1,10 @@
-// The peer round-trip time metric, which alerts depend on.
+// The metrics of an idle peer connection, such as that between two followers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
+import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";
 
 test("the round-trip time is measured on an idle connection", async () => {
@@ -26,4 +28,19 @@ test("the round-trip time is measured on an idle connection", async () => {
     await caller.close();
     await called.close();
   }
+});
+
+test("send failures keep rising while a peer is down, even if nothing is sent to it", async (t) => {
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false });
+  const read = async (name: string) => Number(new RegExp(`^${name}\\S* (\\d+)`, "m").exec(await metrics.scrape())?.[1]);
+  const caller = await openEnd(1n, () => undefined, undefined, metrics);
+  const called = await openEnd(2n, () => undefined);
+  t.after(() => Promise.all([caller.close(), called.close()]));
+  caller.transport.setPeers([{ id: 2n, peerUrls: called.peerUrls }]);
+  await waitFor("the peer is connected", () => caller.transport.connectedMs(2n) !== undefined);
+  assert.equal(await read("etcd_network_peer_sent_failures_total"), 0);
+
+  await called.close();
+  await waitFor("failures accumulate", async () => (await read("etcd_network_peer_sent_failures_total")) >= 3);
+  assert.match(await metrics.scrape(), /^etcd_network_active_peers{Local="1",Remote="2"} 0$/m);
 });

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { DiskSpace } from "../../../server/replica/disk-space.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
@@ -18,7 +17,7 @@ function scene(capacityBytes = 64 * unit) {
   const backend = { memoryBytes: 0, freePageBytes: 0, sizeBytes: () => ({ total: backend.freePageBytes, inUse: 0 }) };
   const open = (): DiskSpace =>
     new DiskSpace({
-      ...{ disk, dir: "/member", backend, clock, logger: silentLogger, metrics: noMetrics },
+      ...{ disk, dir: "/member", backend, clock, logger: silentLogger },
       isWriteFailing: () => false,
       onFull: () => undefined,
     });

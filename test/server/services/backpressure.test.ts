@@ -4,6 +4,7 @@ import { test } from "node:test";
 import type { CallContext } from "nice-grpc-common";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import type { Replica } from "../../../server/replica/replica.ts";
 import { Access } from "../../../server/services/auth/access.ts";
@@ -176,6 +177,7 @@ function watchers(random: Random) {
     header,
     interceptor,
     clock,
+    metrics: noMetrics,
     random,
     progressIntervalMs: 600_000,
     fragmentBytes: 1_000_000,

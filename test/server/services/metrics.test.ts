@@ -1,7 +1,14 @@
 // Tests the cardinality limit and the presence of etcd's metric names.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Metadata } from "nice-grpc-common";
+import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import type { BoundService } from "../../../server/services/grpc/bound-service.ts";
+import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.ts";
+import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
 
 test("series beyond 1,000 are aggregated", async () => {
   const metrics = new PrometheusMetrics();
@@ -57,4 +64,32 @@ test("all metrics that external tools require are exported", async () => {
     "4",
   ]);
   metrics.close();
+});
+
+test("status codes are not aggregated, however many methods there are", async () => {
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false });
+  const calls = createCallMetrics(metrics);
+  const methods = Array.from({ length: 70 }, (_, i) => ({ kind: "unary", service: "s", name: `m${i}` }) as GrpcMethod);
+  for (const method of methods) calls.onRegistered?.(method);
+  calls.initializeSeries();
+  calls.afterCall?.(methods.at(-1)!, { code: 1, details: "" }, 0);
+  assert.match(await metrics.scrape(), /^grpc_server_handled_total{.*grpc_method="m69",grpc_code="Canceled"} 1$/m);
+});
+
+test("a local stream that its caller abandons counts as cancelled", async () => {
+  const codes: number[] = [];
+  const watch = async function* () {
+    for (;;) yield { status: 1 };
+  };
+  const service = {
+    definition: HealthDefinition,
+    implementation: { check: watch, list: watch, watch },
+  } as BoundService;
+  const calls = new LocalCalls([service], {
+    clock: systemClock,
+    observer: { afterCall: (_, { code }) => codes.push(code) },
+  });
+  const caller = { metadata: Metadata(), connection: {}, signal: new AbortController().signal } as LocalCaller;
+  for await (const _ of calls.stream("/grpc.health.v1.Health/Watch", new Uint8Array(), caller)) break;
+  assert.deepEqual(codes, [1]);
 });

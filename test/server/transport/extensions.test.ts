@@ -324,6 +324,8 @@ test("call metrics count by method and code", async () => {
     { observer: createCallMetrics(metrics) },
   );
   assert.deepEqual(Object.fromEntries(counts), {
+    "etcd_server_client_requests_total unary unknown": 2,
+    "etcd_server_client_requests_total stream unknown": 1,
     "grpc_server_started_total unary test.Echo Unary": 2,
     "grpc_server_msg_received_total unary test.Echo Unary": 2,
     "grpc_server_msg_sent_total unary test.Echo Unary": 1,

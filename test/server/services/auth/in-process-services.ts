@@ -117,6 +117,7 @@ export class InProcessServices {
     const services = createServices({
       ...config,
       clusterId: 1n,
+      metrics: noMetrics,
       replica,
       storeSizeBytes: () => backend.sizeBytes(),
       hasDivergedPeer: () => peerVerifier.meetsOtherHistory,
