@@ -34,6 +34,14 @@ export interface MemberConfig {
   readonly initialClusterState: "new" | "existing";
   /** Distinguishes clusters: the member and cluster IDs are derived from it at bootstrap. */
   readonly initialClusterToken: string;
+  /** Peer URLs of a cluster to join if the data directory is empty, and the join token. `--join` and `--token`. */
+  readonly join?: { readonly urls: readonly string[]; readonly token: string | undefined };
+  /** Path of the file, outside the data volume, with which this member rejoins after losing its data. Default: none. */
+  readonly rejoinFile?: string;
+  /** Used if `rejoinFile` is not set, and written only in a cluster that has used `join`. Default: none. */
+  readonly defaultRejoinFile?: string;
+  /** Milliseconds after which the leader removes an unreachable voter above the configured size. Default: never. */
+  readonly autoRemoveAfterMs?: number;
   /** Turns this member's data into a new single-member cluster. Default false. */
   readonly forceNewCluster: boolean;
   /** Rejects membership changes that could cause a loss of quorum. Default true. */

@@ -1,6 +1,6 @@
 // The composition root: builds a member from its components, starts it, and stops them in reverse order.
 
-import { randomBytes, randomInt } from "node:crypto";
+import { randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
@@ -32,6 +32,13 @@ import type { Env } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { MemberMemory } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory } from "./member/metrics.ts";
+import {
+  adoptPeerUrls,
+  joinOverNetwork,
+  openMembership,
+  peerUrlChecker,
+  randomId,
+} from "./member/system-membership.ts";
 import { fetchCluster } from "./peers/fetch-cluster.ts";
 import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
@@ -72,6 +79,8 @@ export interface StartOptions {
   readonly onFailed: (error: unknown) => void;
   /** Called once if the running member is removed from its cluster. It should be closed and cannot rejoin. */
   readonly onRemoved?: () => void;
+  /** Cancels the start, which otherwise waits for a quorum without a time limit. No effect on a running member. */
+  readonly signal?: AbortSignal;
 }
 
 /** A running member. */
@@ -105,7 +114,7 @@ const maxUndoMs = 10_000;
 const callClock = systemClock;
 
 /** Flags for a replacement member. Without the second, it would reuse the old member's ID. */
-const freshStart = "an empty --data-dir and --initial-cluster-state existing";
+const freshStart = "an empty --data-dir and --join";
 const removedText = "this member was permanently removed from its cluster and cannot rejoin with the same ID";
 
 /**
@@ -126,6 +135,7 @@ export async function startMember(config: MemberConfig, options: StartOptions): 
 
 /** Like {@link startMember}, with the given environment. */
 export async function startMemberOn(env: Env, config: MemberConfig, options: StartOptions): Promise<OpenMember> {
+  options.signal?.throwIfAborted();
   const parts = new DisposableStack();
   // A fatal error during startup rejects the start, which would otherwise wait forever for a leader.
   const failed = createDeferred<never>();
@@ -143,8 +153,9 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
     if (wasRemoved) return;
     wasRemoved = true;
     if (isStarted) options.onRemoved?.();
-    else failed.reject(new StartError(`${removedText}. Add a new member and start it with ${freshStart}.`));
+    else failed.reject(new StartError(`${removedText}. To add it again, start it with ${freshStart}.`));
   };
+  options.signal?.addEventListener("abort", () => failed.reject(options.signal?.reason), { once: true });
   const logLevel = new MutableLogLevel("info");
   const building = buildMember(env, config, { logLevel, ...options, onFailed, onRemoved }, parts).then((member) => {
     isStarted = true;
@@ -166,7 +177,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
 async function buildMember(
   env: Env,
   config: MemberConfig,
-  { logger: everyLine, logLevel, onFailed, onRemoved }: Required<StartOptions>,
+  { logger: everyLine, logLevel, onFailed, onRemoved }: Required<Omit<StartOptions, "signal">>,
   parts: DisposableStack,
 ): Promise<OpenMember> {
   const { clock, disk } = env;
@@ -182,14 +193,17 @@ async function buildMember(
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
   const ask = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
-  const identity = await loadIdentity(disk, dir, config, ask);
-
   const openTls = async (certificates: TlsConfig | undefined): Promise<{ readonly tls?: TlsContext }> => {
     if (certificates === undefined) return {};
     const tls = await TlsContext.open(certificates, clock, logger);
     parts.add(() => tls.close());
     return { tls };
   };
+  const listenerTls = await openTls(peerTls);
+  const context = { env, config, logger, metrics, parts, onFailed };
+  const identity = await loadIdentity(disk, dir, config, ask, () =>
+    joinOverNetwork(context, dir, callTls, listenerTls),
+  );
 
   const store = await env.openStore(dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
@@ -262,10 +276,11 @@ async function buildMember(
     logger: logger.child("bootstrap/defragmentation"),
   });
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
-  const listenerTls = await openTls(peerTls);
+  const membership = openMembership(context, core, identity.clusterId);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
+    onNewMember: (request) => membership.handle(request),
     onCaller: (caller) => transport?.meet(caller),
     versions,
     clock,
@@ -292,6 +307,7 @@ async function buildMember(
     ...config,
     clusterId: identity.clusterId,
     replica,
+    checkPeerUrls: peerUrlChecker(config, replica),
     storeSizeBytes: () => backend.sizeBytes(),
     hasDivergedPeer: () => core.peerVerifier.meetsOtherHistory,
     snapshots,
@@ -408,6 +424,8 @@ async function buildMember(
   });
   parts.add(() => versionMonitor.close());
   await versionMonitor.start();
+  await adoptPeerUrls(context, replica);
+  membership.start();
   isStarting = false;
   clientDoor.onStarted();
 
@@ -441,8 +459,6 @@ async function buildMember(
   };
 }
 
-const randomId = (): bigint => randomBytes(8).readBigUInt64BE();
-
 async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
   try {
     return await createAuthComponents({ ...config, replica, clock });
@@ -473,8 +489,8 @@ async function compareBeforeServing(replica: Replica): Promise<void> {
   const { differing, revision } = await replica.maintenance.checks.examine();
   if (!differing.includes(replica.memberId) && !differing.includes(0n)) return;
   throw new StartError(
-    `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. Remove it, add it ` +
-      `again and start it with ${freshStart}, or disable the InitialCorruptCheck feature gate.`,
+    `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. To replace it, ` +
+      `start it with ${freshStart}, or disable the InitialCorruptCheck feature gate.`,
   );
 }
 
@@ -482,10 +498,7 @@ async function openPeerListener(
   config: MemberConfig,
   identity: Identity,
   { replica, peerHandler, peerVerifier }: MemberCore,
-  {
-    logger,
-    ...doors
-  }: Pick<PeerListenerOptions, "clock" | "logger" | "metrics" | "tls" | "onCaller" | "connectionsMax" | "versions">,
+  { logger, ...doors }: Omit<PeerListenerOptions, "clusterId" | "ownId" | "handler" | "peerVerifier" | "members">,
 ): Promise<PeerListener> {
   const { members } = replica.machine;
   const listener = new PeerListener({

@@ -559,6 +559,14 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"revisions","jsonName":"revisions","number":2,"type":"quoratepb.RevisionMetadata","isRepeated":true},
   ],
+  "quoratepb.ResizeRequest": [
+    {"name":"size","jsonName":"size","number":1,"type":"uint32"},
+  ],
+  "quoratepb.ResizeResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"size","jsonName":"size","number":2,"type":"uint32"},
+    {"name":"voters","jsonName":"voters","number":3,"type":"uint32"},
+  ],
   "quoratepb.TokenCreateRequest": [
     {"name":"ttl_ms","jsonName":"ttlMs","number":1,"type":"uint64"},
     {"name":"description","jsonName":"description","number":2,"type":"string"},
@@ -703,6 +711,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Membership/Resize": {"request":"quoratepb.ResizeRequest","response":"quoratepb.ResizeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenCreate": {"request":"quoratepb.TokenCreateRequest","response":"quoratepb.TokenCreateResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenList": {"request":"quoratepb.TokenListRequest","response":"quoratepb.TokenListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenRevoke": {"request":"quoratepb.TokenRevokeRequest","response":"quoratepb.TokenRevokeResponse","requestStream":false,"responseStream":false},

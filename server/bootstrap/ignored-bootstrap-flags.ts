@@ -2,10 +2,23 @@
 // start, because an operator who changed them expects an effect.
 import type { MemberConfig } from "../config.ts";
 import { otherPeerUrls } from "../datadir/identity.ts";
+import { areLoopback, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 
 /** Default of `--initial-advertise-peer-urls`. */
 const defaultPeerUrls = "http://localhost:2380";
+
+/**
+ * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other
+ * machine can reach: that member must change its URL in order to grow, and no peer depends on the old one.
+ */
+export function shouldAdoptPeerUrls(
+  { initialAdvertisePeerUrls: wanted }: Pick<MemberConfig, "initialAdvertisePeerUrls">,
+  members: readonly Member[],
+): boolean {
+  const isLocal = members.length === 1 && members.every(({ peerUrls }) => areLoopback(peerUrls));
+  return isLocal && !areLoopback(wanted) && wanted.every(isValidPeerUrl);
+}
 
 /**
  * Returns one warning for each flag that is ignored.
@@ -29,7 +42,7 @@ export function ignoredBootstrapFlags(
     );
   }
   const wanted = config.initialAdvertisePeerUrls.join(",");
-  if (wanted !== defaultPeerUrls && wanted !== own.peerUrls.join(",")) {
+  if (wanted !== defaultPeerUrls && wanted !== own.peerUrls.join(",") && !shouldAdoptPeerUrls(config, members)) {
     listed.push(
       `ignoring --initial-advertise-peer-urls ${wanted}: this member is registered at ${own.peerUrls.join(",")}; ` +
         `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${wanted}`,

@@ -78,18 +78,25 @@ export interface RunningCluster {
   readonly featureVersion: number;
 }
 
+/** A cluster that has added this member under `memberId`. */
+export interface JoinedCluster extends RunningCluster {
+  readonly memberId: bigint;
+}
+
 /**
  * Reads the member's identity. At the first start, creates it and writes it durably.
  *
  * @param fetchCluster Queries the given peer URLs in order and returns the first response. Used when joining an
  *   existing cluster.
+ * @param joinIfNeeded Called at the first start. The bootstrap flags apply only if it resolves to undefined.
  * @throws StartError or FeatureVersionError, in which case nothing was written.
  */
 export async function loadIdentity(
   disk: Disk,
   dir: string,
-  config: MemberConfig,
+  config: IdentityConfig,
   fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
+  joinIfNeeded?: () => Promise<JoinedCluster | undefined>,
 ): Promise<Identity> {
   const accepted = acceptedFeatureVersions(config);
   if (disk.list(dir).includes(fileName)) {
@@ -97,8 +104,10 @@ export async function loadIdentity(
     checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
     return identity;
   }
-  const identity =
-    config.initialClusterState === "existing" ? await joinCluster(config, fetchCluster) : createIdentity(config);
+  let joined = await joinIfNeeded?.();
+  if (config.initialClusterState === "existing") joined ??= await findInCluster(config, fetchCluster);
+  const identity: StoredIdentity =
+    joined === undefined ? createIdentity(config) : { ...joined, initialMembers: [], initialPeers: joined.members };
   checkFeatureVersion("join the cluster", identity.featureVersion, accepted);
   await writeIdentity(disk, dir, identity);
   return identity;
@@ -109,10 +118,10 @@ export const otherPeerUrls = ({ name, initialCluster }: Pick<MemberConfig, "name
   initialCluster.filter((member) => member.name !== name).flatMap(({ peerUrls }) => peerUrls);
 
 /** Finds this member in the member list of the running cluster by its peer URLs. */
-async function joinCluster(
-  config: MemberConfig,
+async function findInCluster(
+  config: IdentityConfig,
   fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
-): Promise<StoredIdentity> {
+): Promise<JoinedCluster> {
   const others = otherPeerUrls(config);
   const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
   const ownIn = ({ members }: RunningCluster) =>
@@ -136,8 +145,7 @@ async function joinCluster(
         `add it first: quorate member add ${config.name} --peer-urls=${ownUrls}`,
     );
   }
-  const { clusterId, members, featureVersion } = cluster;
-  return { memberId: own.id, clusterId, initialMembers: [], initialPeers: members, featureVersion };
+  return { ...cluster, memberId: own.id };
 }
 
 /** The settings that determine the initial members of a cluster. */
@@ -145,6 +153,8 @@ export type FirstMember = Pick<
   MemberConfig,
   "name" | "initialCluster" | "initialClusterToken" | "initialAdvertisePeerUrls"
 >;
+
+type IdentityConfig = FirstMember & Pick<MemberConfig, "dataDir" | "initialClusterState" | "maxFeatureVersion">;
 
 /**
  * Writes the identity of an initial member of a cluster that is restored from a snapshot.

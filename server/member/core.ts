@@ -94,6 +94,7 @@ export interface MemberCore {
   /** Not running until {@link MemberCore.start} is called. */
   readonly replica: Replica;
   readonly peerVerifier: PeerVerifier;
+  readonly transport: Transport;
   /** Receives messages and requests from peers. */
   readonly peerHandler: PeerHandler;
   /**
@@ -228,7 +229,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     },
     openSnapshot: (message) => (hasStarted ? replica.peerHandler.openSnapshot(message) : undefined),
   };
-  return { replica, peerVerifier, peerHandler, start, backend, hub };
+  return { replica, peerVerifier, transport, peerHandler, start, backend, hub };
 }
 
 /** Returns the initial position and configuration of a new member's WAL and state. */

@@ -5,7 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import { decodeHelloResponse, encodeHello, type Hello, type HelloResponse, maxHelloBytes } from "./hello.ts";
-import { readLine } from "./line-reader.ts";
+import { type Line, readLine } from "./line-reader.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
 
 export interface DialOptions {
@@ -24,14 +24,32 @@ export interface Dialled {
 
 /** @throws PeerProtocolError if the connection fails, or the response is missing or invalid. */
 export async function dial(url: string, hello: Hello, options: DialOptions): Promise<Dialled> {
+  const { socket, text, rest } = await exchangeLines(url, encodeHello(hello), options);
+  try {
+    return { socket, response: decodeHelloResponse(text), rest };
+  } catch (error) {
+    socket.destroy();
+    throw error;
+  }
+}
+
+/**
+ * Connects, sends one line and reads one line. The caller must close the socket.
+ *
+ * @throws PeerProtocolError if the connection fails or the response is missing.
+ */
+export async function exchangeLines(
+  url: string,
+  line: string,
+  options: DialOptions,
+): Promise<Line & { socket: Socket }> {
   const tls = parseListenUrl(url).isTls ? await options.tls?.() : undefined;
   const socket = open(url, tls);
   // `readLine` handles errors only while it waits, and an `error` event without a listener would throw.
   socket.on("error", () => undefined);
   try {
-    socket.write(encodeHello(hello));
-    const { text, rest } = await readLine(socket, options.clock, maxHelloBytes, options.timeoutMs);
-    return { socket, response: decodeHelloResponse(text), rest };
+    socket.write(line);
+    return { socket, ...(await readLine(socket, options.clock, maxHelloBytes, options.timeoutMs)) };
   } catch (error) {
     socket.destroy();
     throw error;

@@ -67,7 +67,7 @@ export type HelloResponse =
 
 const hex = (id: bigint): string => id.toString(16);
 
-const protocolName = "quorate-peer";
+export const protocolName = "quorate-peer";
 
 export function encodeHello(hello: Hello): string {
   const { purpose, peerUrls, versions } = hello;
@@ -132,7 +132,11 @@ export function decodeHelloResponse(line: string): HelloResponse {
   if (parsed["kind"] !== "members" || !Array.isArray(parsed["members"])) {
     throw new PeerProtocolError("invalid handshake: unknown response kind");
   }
-  const members = parsed["members"].map((item: unknown) => {
+  return { kind: "members", clusterId: unhex(parsed["clusterId"]), members: membersOf(parsed["members"]), versions };
+}
+
+export function membersOf(items: readonly unknown[]): Member[] {
+  return items.map((item) => {
     const member = item as { readonly [K in keyof Member]: unknown };
     return {
       id: unhex(member.id),
@@ -143,10 +147,9 @@ export function decodeHelloResponse(line: string): HelloResponse {
       directoryId: 0n,
     };
   });
-  return { kind: "members", clusterId: unhex(parsed["clusterId"]), members, versions };
 }
 
-function parseObject(line: string): { readonly [name: string]: unknown } {
+export function parseObject(line: string): { readonly [name: string]: unknown } {
   try {
     const parsed: unknown = JSON.parse(line);
     if (typeof parsed === "object" && parsed !== null) return parsed as { readonly [name: string]: unknown };
@@ -156,7 +159,7 @@ function parseObject(line: string): { readonly [name: string]: unknown } {
   throw new PeerProtocolError("invalid handshake: expected a JSON object");
 }
 
-function unhex(value: unknown): bigint {
+export function unhex(value: unknown): bigint {
   if (typeof value !== "string" || !/^[0-9a-f]{1,16}$/.test(value))
     throw new PeerProtocolError(`invalid handshake: malformed ID ${String(value)}`);
   return BigInt(`0x${value}`);
@@ -171,7 +174,7 @@ function versionsOf(value: unknown): VersionReport {
   return { min, max, current };
 }
 
-function textsOf(value: unknown): readonly string[] {
+export function textsOf(value: unknown): readonly string[] {
   if (!Array.isArray(value)) return [];
   return value.filter((item): item is string => typeof item === "string");
 }

@@ -6,6 +6,7 @@ import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Counter, Metrics } from "../lib/metrics.ts";
+import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
 import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { boundUrl, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
@@ -25,6 +26,7 @@ import {
   type HelloResponse,
   maxHelloBytes,
 } from "./hello.ts";
+import { decodeNewMemberRequest, encodeNewMemberResponse } from "./join-exchange.ts";
 import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
@@ -47,20 +49,28 @@ export interface PeerListenerOptions {
   readonly reusePort?: boolean;
   /** Called with the address of each accepted peer, which this member may not know yet. */
   readonly onCaller: (caller: PeerAddress) => void;
+  /** Handles a request from a member that has no ID yet. Default: the connection is closed. */
+  readonly onNewMember?: (request: NewMemberRequest) => Promise<NewMemberResponse>;
   /** Required for `https` URLs. */
   readonly tls?: TlsContext;
   /** Whether a peer must connect from one of the hosts that its certificate names. Default: false. */
   readonly checksAddresses?: boolean;
 }
 
+/** The options of a member that has no ID yet. Its listener responds only to other such members. */
+export type NewMemberListenerOptions = Omit<
+  PeerListenerOptions,
+  "clusterId" | "ownId" | "handler" | "members" | "peerVerifier" | "versions" | "onCaller"
+>;
+
 const handshakeTimeoutMs = 5000;
 
 export class PeerListener {
-  readonly #options: PeerListenerOptions;
+  readonly #options: PeerListenerOptions | NewMemberListenerOptions;
   readonly #servers: Server[] = [];
   readonly #sockets = new Set<Socket>();
 
-  constructor(options: PeerListenerOptions) {
+  constructor(options: PeerListenerOptions | NewMemberListenerOptions) {
     this.#options = options;
   }
 
@@ -119,9 +129,20 @@ export class PeerListener {
   }
 
   async #handleHandshake(socket: Socket): Promise<void> {
-    const { clock, clusterId, members, versions } = this.#options;
+    const options = this.#options;
+    const { clock, onNewMember } = options;
     socket.on("error", () => undefined);
     const { text, rest } = await readLine(socket, clock, maxHelloBytes, handshakeTimeoutMs);
+    const request = decodeNewMemberRequest(text);
+    if (request !== undefined && onNewMember !== undefined) {
+      endWith(socket, encodeNewMemberResponse(await onNewMember(request)), clock);
+      return;
+    }
+    if (!("handler" in options)) {
+      socket.destroy();
+      return;
+    }
+    const { clusterId, members, versions } = options;
     const hello = decodeHello(text);
     if (hello?.purpose === "members") {
       endWith(
@@ -131,16 +152,16 @@ export class PeerListener {
       );
       return;
     }
-    const answer = await this.#answerTo(hello);
+    const answer = await this.#answerTo(options, hello);
     if (answer.kind !== "welcome" || hello === undefined) {
       endWith(socket, encodeHelloResponse(answer), clock);
       return;
     }
     socket.write(encodeHelloResponse(answer));
-    this.#options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
-    if (hello.purpose === "stream") this.#serveStream(socket, rest, hello);
+    options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
+    if (hello.purpose === "stream") this.#serveStream(options, socket, rest, hello);
     else {
-      await receiveSnapshot(socket, rest, clock, this.#options.handler);
+      await receiveSnapshot(socket, rest, clock, options.handler);
       this.#receivedBytesOf(hello.from).add(socket.bytesRead);
     }
   }
@@ -149,8 +170,8 @@ export class PeerListener {
     return this.#options.metrics.counter("etcd_network_peer_received_bytes_total", { From: peerId.toString(16) });
   }
 
-  async #answerTo(hello: Hello | undefined): Promise<HelloResponse> {
-    const { clusterId, ownId, handler, peerVerifier, versions } = this.#options;
+  async #answerTo(options: PeerListenerOptions, hello: Hello | undefined): Promise<HelloResponse> {
+    const { clusterId, ownId, handler, peerVerifier, versions } = options;
     if (hello === undefined) return { kind: "refused", reason: "unknown-version" };
     if (hello.clusterId !== clusterId) return { kind: "refused", reason: "cluster-mismatch" };
     if (hello.to !== ownId) return { kind: "refused", reason: "wrong-member" };
@@ -167,8 +188,8 @@ export class PeerListener {
     return { kind: "welcome", directoryId, historyId, versions: versions.own };
   }
 
-  #serveStream(socket: Socket, rest: Buffer, { from }: Hello): void {
-    const { handler, logger, ownId } = this.#options;
+  #serveStream(options: PeerListenerOptions, socket: Socket, rest: Buffer, { from }: Hello): void {
+    const { handler, logger, ownId } = options;
     const received = this.#receivedBytesOf(from);
     const framed: FramedSocket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {
@@ -177,7 +198,7 @@ export class PeerListener {
         if (handler.isRemoved(from)) framed.close(new Error("peer was removed from the cluster"));
         else if (kind === "ping")
           framed.send("pong", (writer) => writer.number(Math.max(0, Math.floor(this.#options.clock.wallMs()))));
-        else if (kind === "request") this.#answerRequest(framed, payload);
+        else if (kind === "request") this.#answerRequest(handler, framed, payload);
         else if (kind === "messages") {
           const reader = new ByteReader(payload);
           while (reader.hasMore) {
@@ -193,10 +214,10 @@ export class PeerListener {
     });
   }
 
-  #answerRequest(framed: FramedSocket, payload: Buffer): void {
+  #answerRequest(handler: PeerHandler, framed: FramedSocket, payload: Buffer): void {
     const reader = new ByteReader(payload);
     const id = reader.uint32();
-    this.#options.handler.onRequest(readRequest(reader)).then(
+    handler.onRequest(readRequest(reader)).then(
       (response) =>
         framed.send("response", (writer) => {
           writer.uint32(id);

@@ -128,6 +128,12 @@ export class PeerVerifier {
     this.#checkRegistration();
   }
 
+  /** Whether a data directory is known for the member, so that it cannot start with a new one. */
+  knowsDirectoryOf(memberId: bigint): boolean {
+    const { directories, publishedDirectoryOf } = this.#options;
+    return publishedDirectoryOf(memberId) !== 0n || directories.of(memberId) !== undefined;
+  }
+
   /** Verifies a peer's IDs. Returns `unknown` if its directory ID has to be recorded first. */
   verify({ memberId, directoryId, historyId }: PeerIdentity): "welcome" | "unknown" | PeerRejection {
     const { directories, publishedDirectoryOf } = this.#options;

@@ -450,8 +450,8 @@ export class Replica {
   }
 
   /** See {@link MembershipChanges.change}. */
-  changeMembership(command: MembershipCommand, author?: Principal): Promise<ApplyOutcome> {
-    return this.#membership.change(command, author);
+  changeMembership(command: MembershipCommand, author?: Principal, check?: () => void): Promise<ApplyOutcome> {
+    return this.#membership.change(command, author, check);
   }
 
   #onRoleState(state: RoleState): void {

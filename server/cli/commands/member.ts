@@ -1,11 +1,13 @@
-// `member list|add|remove|update|promote`.
+// `member list|add|remove|update|promote|resize`.
 
-import { methods, type wire } from "../../../sdk/index.ts";
+import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
+import { ClientError, methods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseMemberId } from "../client/ids.ts";
+import { print } from "../config/output.ts";
 
 const onlyId = (context: CommandContext): bigint =>
   parseMemberId(context.onlyArgument("member ID is not provided"), "bad member ID arg");
@@ -80,6 +82,31 @@ const promote: Command = {
   },
 };
 
+const resize: Command = {
+  name: "member resize",
+  usage: "[voters]",
+  summary: "Shows or sets the number of voters that automatic removal must keep",
+  details:
+    "Adds and removes no member. To scale down, lower the size and then stop the surplus members, fewer than half at a " +
+    "time. The leader removes them after --auto-remove-members-after. The size rises when a member joins.",
+  async run(context) {
+    context.expectAtMost(1, "member resize takes at most one argument");
+    const [text] = context.args;
+    if (text !== undefined && !/^[1-9]\d?$/.test(text))
+      throw badArguments(`invalid size "${text}": expected an integer from 1 to 99`);
+    const { name, requestType: request, responseType: response } = MembershipDefinition.methods.resize;
+    const path = `/${MembershipDefinition.fullName}/${name}`;
+    const { size, voters } = await context
+      .call({ path, kind: text === undefined ? "read" : "write", request, response }, { size: Number(text ?? 0) })
+      .catch((error: unknown) => {
+        if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+        throw new CommandError("failed to resize the cluster: this command requires Quorate 0.3 or later");
+      });
+    const summary = `Configured size: ${size || "none"}\nVoting members: ${voters}\n`;
+    await print(context, { size: size || null, voters }, () => summary);
+  },
+};
+
 function peerUrlsOf(context: CommandContext): string[] {
   const urls = [...context.flags.list("peer-urls")];
   if (urls.length === 0) throw badArguments("member peer urls not provided");
@@ -111,4 +138,4 @@ function addedText(name: string, { member, members, header }: wire.MemberAddResp
   ].join("\n");
 }
 
-export const commands: readonly Command[] = [list, add, remove, update, promote];
+export const commands: readonly Command[] = [list, add, remove, update, promote, resize];

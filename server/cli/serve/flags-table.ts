@@ -172,6 +172,21 @@ export const flagGroups: readonly FlagGroup[] = [
         "true",
         "Enable Raft pre-vote, so that a partitioned member cannot disrupt the leader.",
       ),
+      used("join", "list", "", "Comma-separated peer URLs of a cluster to join if the data directory is empty."),
+      used("token", "string", "", "Join token for --join; required if the cluster uses auth or TLS."),
+      used("token-file", "string", "", "Path of a file that contains the join token."),
+      used(
+        "rejoin-file",
+        "string",
+        "",
+        'File outside the data volume with which a wiped member rejoins, or "none"; by default in ~/.local/state/quorate.',
+      ),
+      used(
+        "auto-remove-members-after",
+        "duration",
+        "0s",
+        "Remove a voter that is unreachable for this long, down to the size set by `member resize`; 0 means never.",
+      ),
       used("max-learners", "integer", "1", "Maximum number of learners in the cluster."),
       used(
         "max-feature-version",

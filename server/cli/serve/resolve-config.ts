@@ -21,6 +21,7 @@ import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
+import { resolveJoin } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
@@ -154,9 +155,10 @@ function resolveMember(
     });
   }
   const progressMs = table.durationMs("watch-progress-notify-interval");
+  const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
   return {
     name,
-    dataDir: table.setting("data-dir")?.text ?? `${name}.quorate`,
+    dataDir,
     walDir: table.string("wal-dir") === "" ? undefined : table.string("wal-dir"),
     listenClientUrls: table.list("listen-client-urls"),
     listenClientHttpUrls: table.list("listen-client-http-urls"),
@@ -167,6 +169,7 @@ function resolveMember(
     initialCluster,
     initialClusterState: table.string("initial-cluster-state") === "existing" ? "existing" : "new",
     initialClusterToken: table.string("initial-cluster-token"),
+    ...resolveJoin(table, dataDir, environment, problems),
     forceNewCluster: table.boolean("force-new-cluster"),
     strictReconfigCheck: table.boolean("strict-reconfig-check"),
     authToken: resolveAuthToken(table, problems),
@@ -233,8 +236,9 @@ function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluste
   const own = cluster.find((member) => member.name === name);
   if (cluster.length === 0 || cluster.some((member) => member.name === "")) {
     report(`"${text}"`, "comma-separated name=url pairs");
-  } else if (own === undefined) report(`no member named "${name}"`, "an entry for this member's --name");
-  else if ([...own.peerUrls].sort().join() !== [...advertised].sort().join()) {
+  } else if (own === undefined) {
+    if (table.list("join").length === 0) report(`no member named "${name}"`, "an entry for this member's --name");
+  } else if ([...own.peerUrls].sort().join() !== [...advertised].sort().join()) {
     const expected = `the URLs of --initial-advertise-peer-urls, ${advertised.join(",")}`;
     report(`${own.peerUrls.join(",")} for this member`, expected);
   }

@@ -195,6 +195,7 @@ function settingsOf(member: MemberConfig): { readonly [flag: string]: unknown } 
     "initial-cluster": member.initialCluster
       .flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`))
       .join(),
+    ...(member.join === undefined ? {} : { join: member.join.urls }),
     "initial-cluster-state": member.initialClusterState,
     "initial-cluster-token": member.initialClusterToken,
     "heartbeat-interval": `${member.heartbeatIntervalMs}ms`,

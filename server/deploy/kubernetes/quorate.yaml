@@ -1,5 +1,5 @@
 # Three members: kubectl apply -f server/deploy/kubernetes/quorate.yaml
-# Clients use http://quorate:2379. No TLS: see ../README.md.
+# Clients use http://quorate:2379. For TLS and scaling, see ../README.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,6 +44,8 @@ spec:
   serviceName: quorate-members
   # Start all pods at once: no member is ready without a quorum.
   podManagementPolicy: Parallel
+  # A removed member cannot reuse its data, so a later scale-up needs an empty volume.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Delete, whenDeleted: Retain }
   selector:
     matchLabels: { app.kubernetes.io/name: quorate }
   template:
@@ -54,6 +56,8 @@ spec:
         prometheus.io/port: "2381"
     spec:
       terminationGracePeriodSeconds: 30
+      # Otherwise the Service sets QUORATE_* variables, which look like settings.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -79,9 +83,18 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster=quorate-0=http://quorate-0.quorate-members:2380,quorate-1=http://quorate-1.quorate-members:2380,quorate-2=http://quorate-2.quorate-members:2380
             - --initial-cluster-token=quorate
+            # The first three pods bootstrap only if none of these knows them. Any other pod with an empty volume joins.
+            - --join=http://quorate-0.quorate-members:2380,http://quorate-1.quorate-members:2380,http://quorate-2.quorate-members:2380,http://quorate-3.quorate-members:2380,http://quorate-4.quorate-members:2380
+            # A pod has no storage that outlives its volume. Its credential is the token.
+            - --rejoin-file=none
+            # Removes only voters above the size set by `quorate member resize`.
+            - --auto-remove-members-after=1m
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # Required once auth or TLS is enabled.
+            - name: QUORATE_TOKEN
+              valueFrom: { secretKeyRef: { name: quorate-join, key: token, optional: true } }
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }

@@ -67,13 +67,15 @@ export class MembershipChanges {
   /**
    * Proposes a membership change. If another change is in flight, waits for it.
    *
+   * @param check Called immediately before each attempt. It cancels the change by throwing.
    * @throws ReplicaError
    */
-  async change(command: MembershipCommand, author: Principal): Promise<ApplyOutcome> {
+  async change(command: MembershipCommand, author: Principal, check?: () => void): Promise<ApplyOutcome> {
     const { clock, machine, memberId: ownId, transport, isStrict } = this.#options;
     checkReconfiguration(command, { ownId, members: machine.members.list(), transport, isStrict });
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
     for (;;) {
+      check?.();
       const id = this.#options.nextId();
       const context = encodeInternalCommand(id, machine.auth.principalToLog(author), command);
       const change = { transition: "auto", steps: stepsOf(command), context } as const;

@@ -58,6 +58,7 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Cluster/MemberUpdate": "root",
   "/etcdserverpb.Cluster/MemberPromote": "root",
   "/etcdserverpb.Cluster/MemberList": "user",
+  "/quoratepb.Membership/Resize": "root",
 
   "/quoratepb.JoinTokens/TokenCreate": "root",
   "/quoratepb.JoinTokens/TokenList": "root",

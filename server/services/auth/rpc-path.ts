@@ -11,6 +11,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
+import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -20,6 +21,7 @@ export const serviceDefinitions = [
   WatchDefinition,
   LeaseDefinition,
   ClusterDefinition,
+  MembershipDefinition,
   MaintenanceDefinition,
   AuthDefinition,
   JoinTokensDefinition,

@@ -77,7 +77,7 @@ function levelIn(text: string): string | undefined {
 /** Matches loopback addresses and Unix sockets, whose peer is `unknown`. */
 const isLoopback = (peer: string): boolean => /^(127\.|\[::1\]:|\[::ffff:127\.|unknown$)/.test(peer);
 
-const secretFlag = /^(--?discovery-(?:password|user)|--?discovery)(=|$)/;
+const secretFlag = /^(--?discovery-(?:password|user)|--?discovery|--?token)(=|$)/;
 
 /** Returns the command line with secrets redacted. */
 export function redactedArguments(args: readonly string[] = process.argv): readonly string[] {

@@ -1,8 +1,10 @@
 // The Cluster service: lists members and changes the membership.
 import type { ServiceImplementation } from "nice-grpc";
+import { ServerError, Status } from "nice-grpc-common";
 import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ReplicaError } from "../../replica/errors.ts";
+import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
@@ -21,6 +23,8 @@ export interface ClusterServiceOptions {
   /** Used to derive the IDs of new members. */
   readonly initialClusterToken: string;
   readonly maxLearners: number;
+  /** Returns the reason why a new member could not work with these peer URLs, if any. Default: no check. */
+  readonly checkPeerUrls?: (peerUrls: readonly string[]) => Promise<string | undefined>;
 }
 
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;
@@ -43,6 +47,9 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     }),
     memberAdd: interceptor.unary(path("MemberAdd"), async ({ peerURLs, isLearner }, _context, caller) => {
       const peerUrls = checkedPeerUrls(peerURLs);
+      const problem = await options.checkPeerUrls?.(peerUrls);
+      if (problem !== undefined)
+        throw new ServerError(Status.FAILED_PRECONDITION, `etcdserver: failed to add the member: ${problem}`);
       const id = memberIdOf(peerUrls, options.initialClusterToken, Math.floor(clock.wallMs() / 1000));
       const { maxLearners: learnersMax } = options;
       await change({ kind: "member-add", member: { id, peerUrls, isLearner }, learnersMax }, caller);
@@ -76,9 +83,8 @@ function toWireMember(member: Member): WireMember {
   };
 }
 
-/** Validates and sorts peer URLs. As in etcd, each must be http or https, with a host and port and no path. */
+/** Validates and sorts peer URLs. */
 function checkedPeerUrls(urls: readonly string[]): readonly string[] {
-  const isValid = (url: string): boolean => /^https?:\/\/[^/?#@\s]+:\d{1,5}$/.test(url) && URL.canParse(url);
-  if (urls.length === 0 || !urls.every(isValid)) throw new ReplicaError("member-urls-invalid");
+  if (urls.length === 0 || !urls.every(isValidPeerUrl)) throw new ReplicaError("member-urls-invalid");
   return [...urls].sort();
 }

@@ -3,6 +3,7 @@
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
+import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -38,6 +39,7 @@ import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveServic
 import { createLockService } from "./lock-service.ts";
 import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
+import { createMembershipService } from "./membership-service.ts";
 import { RangeReads } from "./range-reads.ts";
 import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
@@ -125,6 +127,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
   const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
+  all.push(bindService(MembershipDefinition, createMembershipService(shared)));
   all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
   all.push(bindService(HistoryDefinition, createHistoryService(shared)));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));

@@ -22,6 +22,13 @@ export function clusterIdOf(memberIds: readonly bigint[], origin: Uint8Array = n
   return firstEightBytes(Buffer.concat([bytes, origin]));
 }
 
+/** Hashes a rejoin credential together with its member's peer URLs, so that it can replace no other member. */
+export function credentialDigest(credential: string, peerUrls: readonly string[]): string {
+  return createHash("sha256")
+    .update(JSON.stringify([credential, [...peerUrls].sort()]))
+    .digest("hex");
+}
+
 function firstEightBytes(input: Uint8Array): bigint {
   return createHash("sha1").update(input).digest().readBigUInt64BE(0);
 }

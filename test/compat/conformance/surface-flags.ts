@@ -82,6 +82,12 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     inFile("robustness/upgrade/feature-versions", "stress-test")("rolling upgrade, rollback within the window"),
   ],
   ["memory-budget-bytes", inFile("server/limits/budget")("large responses stay within the budget")],
+  ["join rejoin-file", inFile("server/member/join")("a single member grows to three and heals without commands")],
+  ["token token-file", inFile("server/member/join")("with auth enabled, joining requires a valid credential")],
+  [
+    "auto-remove-members-after",
+    inFile("e2e/cli/stateful-set")("the StatefulSet survives a lost volume and scales from 3 to 5 to 3"),
+  ],
   [
     "max-learners",
     inFile("server/services/learner")(

@@ -53,6 +53,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
+  own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
 });
@@ -71,6 +72,7 @@ test("every default is valid, and every deprecated alias refers to an existing f
 
 test("defaults match etcd's, except for the data directory", async () => {
   const { member, log, warnings } = await configOf([]);
+  assert.match(member.defaultRejoinFile ?? "", /state.quorate.rejoin-[0-9a-f]{16}\.json$/);
   assert.deepEqual(member, {
     name: "default",
     dataDir: "default.quorate",
@@ -84,6 +86,7 @@ test("defaults match etcd's, except for the data directory", async () => {
     initialCluster: [{ name: "default", peerUrls: ["http://localhost:2380"] }],
     initialClusterState: "new",
     initialClusterToken: "etcd-cluster",
+    defaultRejoinFile: member.defaultRejoinFile,
     forceNewCluster: false,
     strictReconfigCheck: true,
     maxLearners: 1,

@@ -254,6 +254,8 @@ export const phases: readonly (readonly Row[])[] = [
 /** These RPCs have no harmless request, so they are tested separately. */
 export const rowsTestedElsewhere: readonly RpcPath[] = [
   `${auth}AuthDisable`,
+  // In test/server/member/join.test.ts.
+  "/quoratepb.Membership/Resize",
   // In test/server/pki/tokens.test.ts.
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",

@@ -1,0 +1,203 @@
+// Decides what a member with an empty data directory does: bootstrap from its flags, or join a running cluster under a
+// new ID. A member that has any sign of an existing cluster never bootstraps; it waits until it can join.
+import { join } from "node:path";
+import type { MemberConfig } from "../config.ts";
+import { type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
+import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Disk } from "../lib/disk.ts";
+import type { Logger } from "../lib/logger.ts";
+import { sleep } from "../lib/sleep.ts";
+import { hasDirectoryId } from "../peers/known-directories.ts";
+import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
+import { memberIdOf } from "../state/cluster/member-id.ts";
+import { acceptedFeatureVersions } from "../state/feature-version.ts";
+import { type RejoinFile, type RejoinRecord, readRejoinFile } from "./rejoin-file.ts";
+
+export type JoinConfig = Pick<
+  MemberConfig,
+  | "name"
+  | "dataDir"
+  | "join"
+  | "initialCluster"
+  | "initialClusterState"
+  | "initialClusterToken"
+  | "initialAdvertisePeerUrls"
+  | "maxFeatureVersion"
+>;
+
+export interface JoinOptions {
+  readonly config: JoinConfig;
+  readonly disk: Disk;
+  /** The member directory. */
+  readonly dir: string;
+  readonly rejoinFile: RejoinFile | undefined;
+  /** Sends a request to a peer URL. Rejects if there is no response within a timeout. */
+  readonly send: (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
+  /** Responds to other new members on the peer URLs, until the returned function is called. */
+  readonly listen: (respond: (request: NewMemberRequest) => NewMemberResponse) => Promise<() => Promise<void>>;
+  readonly randomId: () => bigint;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+const retryMs = 500;
+/** Interval at which an unchanged reason for waiting is logged again. */
+const reminderMs = 60_000;
+const pendingFileName = "join.json";
+
+/**
+ * Joins the cluster as a learner, waiting for as long as necessary. Resolves to undefined if the member should
+ * bootstrap from its flags instead. Call it only if the member has no identity.
+ *
+ * @throws StartError if the cluster rejects a member that has never belonged to it.
+ */
+export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
+  const { config, rejoinFile, disk, dir } = options;
+  if (config.join === undefined && config.initialClusterState === "existing") return undefined;
+  const record = rejoinFile && readRejoinFile(rejoinFile);
+  if (config.join === undefined && record === undefined) return undefined;
+  if (hasDirectoryId(disk, dir)) {
+    throw new StartError(
+      `failed to join the cluster: ${config.dataDir} has data but no identity.json; restore that file, or empty the directory`,
+    );
+  }
+  const { name, initialCluster, initialClusterState } = config;
+  const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
+  let mayBootstrap = isListed && initialClusterState === "new" && record === undefined;
+  const close = await options.listen(({ kind }) =>
+    kind === "bootstrap-check" && mayBootstrap
+      ? { kind: "id-unused" }
+      : { kind: "wait", reason: "it has no data and is waiting to join too" },
+  );
+  try {
+    const joiner = new Joiner(options, record);
+    mayBootstrap &&= await joiner.isNewCluster();
+    return mayBootstrap ? undefined : await joiner.join();
+  } finally {
+    await close();
+  }
+}
+
+class Joiner {
+  readonly #options: JoinOptions;
+  readonly #record: RejoinRecord | undefined;
+  /** The peer URLs to contact, in order. */
+  readonly #urls: readonly string[];
+  #logged = { reason: "", atMs: 0 };
+
+  constructor(options: JoinOptions, record: RejoinRecord | undefined) {
+    const { config } = options;
+    this.#options = options;
+    this.#record = record;
+    const urls = new Set([...(config.join?.urls ?? []), ...(record?.peerUrls ?? []), ...otherPeerUrls(config)]);
+    this.#urls = [...urls].filter((url) => !config.initialAdvertisePeerUrls.includes(url));
+    if (this.#urls.length > 0) return;
+    throw new StartError(
+      "failed to join the cluster: --join lists only this member's own peer URL; give it the URL of a running member, " +
+        "and this member its own --listen-peer-urls and --initial-advertise-peer-urls",
+    );
+  }
+
+  /** Resolves to true once all other initial members confirm that this member's initial ID is unused. */
+  async isNewCluster(): Promise<boolean> {
+    const { config } = this.#options;
+    const memberId = memberIdOf(config.initialAdvertisePeerUrls, config.initialClusterToken);
+    const others = config.initialCluster.filter(({ name }) => name !== config.name);
+    for (;;) {
+      const responses = await Promise.all(
+        this.#urls.map((url) => this.#send(url, { kind: "bootstrap-check", memberId })),
+      );
+      if (responses.some(({ kind }) => kind === "id-unavailable")) return false;
+      const confirmed = this.#urls.filter((_, index) => responses[index]?.kind === "id-unused");
+      const missing = others.filter(({ peerUrls }) => !peerUrls.some((url) => confirmed.includes(url)));
+      if (missing.length === 0) return true;
+      const names = missing.map(({ name }) => name).join(", ");
+      await this.#wait(`no running cluster has responded, and bootstrapping a new one requires ${names}`);
+    }
+  }
+
+  async join(): Promise<JoinedCluster> {
+    const { config, logger } = this.#options;
+    let memberId = this.#readPendingId() ?? (await this.#createPendingId());
+    for (;;) {
+      const response = await this.#sendToLeader({
+        kind: "join",
+        memberId,
+        peerUrls: [...config.initialAdvertisePeerUrls].sort(),
+        clusterId: BigInt(`0x${this.#record?.clusterId ?? 0}`),
+        maxFeatureVersion: acceptedFeatureVersions(config).max,
+        token: config.join?.token,
+        credential: this.#record?.credential,
+      });
+      if (response.kind === "joined") {
+        logger.log("info", "joined the cluster as a learner", { "local-member-id": memberId.toString(16) });
+        return { ...response, memberId };
+      }
+      if (response.kind === "rejected" && this.#record === undefined)
+        throw new StartError(`failed to join the cluster: ${response.reason}`);
+      if (response.kind === "id-unavailable") memberId = await this.#createPendingId();
+      await this.#wait("reason" in response ? response.reason : "this member was removed while it was joining");
+    }
+  }
+
+  /** Tries each URL, following one redirect. If no response is final, the result lists the reasons for waiting. */
+  async #sendToLeader(request: JoinRequest): Promise<NewMemberResponse> {
+    const reasons = new Map<string, string>();
+    for (let url of this.#urls) {
+      if (reasons.has(url)) continue;
+      let response = await this.#send(url, request);
+      for (const leaderUrl of response.kind === "redirect" ? response.peerUrls : []) {
+        if (reasons.has(leaderUrl)) continue;
+        url = leaderUrl;
+        response = await this.#send(url, request);
+        if (response.kind !== "wait") break;
+        reasons.set(url, response.reason);
+      }
+      if (response.kind === "wait") reasons.set(url, response.reason);
+      else if (response.kind !== "redirect") return response;
+    }
+    const reason = [...reasons].map(([url, cause]) => `${url}: ${cause}`).join("; ");
+    return { kind: "wait", reason: reason === "" ? "the leader is changing" : reason };
+  }
+
+  #send(url: string, request: NewMemberRequest): Promise<NewMemberResponse> {
+    return this.#options.send(url, request).catch((error: unknown) => ({
+      kind: "wait",
+      reason: (error as Error).message,
+    }));
+  }
+
+  async #wait(reason: string): Promise<void> {
+    const { clock, logger, signal, rejoinFile } = this.#options;
+    if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
+      this.#logged = { reason, atMs: clock.nowMs() };
+      const advice = `This member has lost its data. To leave its former cluster instead, delete ${rejoinFile?.path}.`;
+      logger.log("warn", "waiting to join the cluster", { reason, ...(this.#record && { advice }) });
+    }
+    await sleep(clock, retryMs, signal);
+    signal.throwIfAborted();
+  }
+
+  /** Returns the ID from an interrupted join with the same peer URLs. The cluster may have added it already. */
+  #readPendingId(): bigint | undefined {
+    const { disk, dir, config } = this.#options;
+    if (!disk.list(dir).includes(pendingFileName)) return undefined;
+    const path = join(dir, pendingFileName);
+    try {
+      const { memberId, peerUrls } = readCheckedJson(disk, path) as { memberId: string; peerUrls: string[] };
+      return peerUrls.join() === config.initialAdvertisePeerUrls.join() ? BigInt(`0x${memberId}`) : undefined;
+    } catch (cause) {
+      throw new StartError(`failed to read ${path}: ${(cause as Error).message}; delete it`, { cause });
+    }
+  }
+
+  async #createPendingId(): Promise<bigint> {
+    const { disk, dir, config, randomId } = this.#options;
+    const memberId = randomId();
+    const content = { memberId: memberId.toString(16), peerUrls: config.initialAdvertisePeerUrls };
+    await writeCheckedJson(disk, dir, join(dir, pendingFileName), content);
+    return memberId;
+  }
+}

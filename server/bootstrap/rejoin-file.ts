@@ -1,0 +1,145 @@
+// The rejoin file outlives a member's data directory. It tells a wiped member that its cluster exists and where, and
+// holds the credential with which it may replace its former self.
+import { basename, dirname } from "node:path";
+import { StartError } from "../datadir/identity.ts";
+import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import type { Disk } from "../lib/disk.ts";
+import { credentialSetting, putSetting, sizeSetting } from "../replica/membership/records.ts";
+import type { Replica } from "../replica/replica.ts";
+import { credentialDigest } from "../state/cluster/member-id.ts";
+import { requiredFeatureVersions } from "../state/feature-version.ts";
+
+/** IDs are hexadecimal. */
+export interface RejoinRecord {
+  readonly format: 1;
+  readonly clusterId: string;
+  readonly memberId: string;
+  readonly credential: string;
+  /** The peer URLs of the other members. */
+  readonly peerUrls: readonly string[];
+}
+
+export interface RejoinFile {
+  readonly disk: Disk;
+  readonly path: string;
+  /** Whether the location is the default. The file is then kept only in clusters that have used `--join`. */
+  readonly isDefault: boolean;
+}
+
+/**
+ * Returns undefined if the file does not exist.
+ *
+ * @throws StartError if it cannot be read. A member must not take that for a first start.
+ */
+export function readRejoinFile({ disk, path, isDefault }: RejoinFile): RejoinRecord | undefined {
+  try {
+    if (!disk.list(dirname(path)).includes(basename(path))) return undefined;
+  } catch (cause) {
+    // A service account may have no usable home directory. It cannot have written the file there either.
+    if (isDefault || (cause as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw new StartError(`failed to read the rejoin file ${path}: ${(cause as Error).message}`, { cause });
+  }
+  try {
+    const record = readCheckedJson(disk, path) as RejoinRecord;
+    if (record.format !== 1) throw new Error(`it was written by a newer version (format ${record.format})`);
+    return record;
+  } catch (cause) {
+    const remedy = "delete it and start this member with --join";
+    throw new StartError(`failed to read the rejoin file ${path}: ${(cause as Error).message}; ${remedy}`, { cause });
+  }
+}
+
+export interface RejoinFileWriterOptions {
+  readonly file: RejoinFile;
+  readonly replica: Replica;
+  readonly clusterId: bigint;
+  /** Whether this member was started with `--join`. */
+  readonly hasJoinFlag: boolean;
+  /** Returns an unpredictable 64-bit number. */
+  readonly randomId: () => bigint;
+}
+
+/** Keeps a running member's rejoin file current. Create it after the member has caught up with the cluster. */
+export class RejoinFileWriter {
+  readonly #options: RejoinFileWriterOptions;
+  #record: RejoinRecord | undefined;
+  #writing: Promise<unknown> = Promise.resolve();
+
+  constructor(options: RejoinFileWriterOptions) {
+    this.#options = options;
+    try {
+      this.#record = readRejoinFile(options.file);
+    } catch (error) {
+      // The data directory is intact, so an unreadable file is replaced.
+      if (!(error instanceof StartError)) throw error;
+    }
+  }
+
+  /**
+   * Updates the file, then registers its credential with the cluster.
+   *
+   * @throws ReplicaError, StateError, or the file system's error
+   */
+  async update(): Promise<void> {
+    const { replica, file, hasJoinFlag } = this.#options;
+    const { members, settings, featureVersion } = replica.machine;
+    const own = members.get(replica.memberId);
+    const isUsed =
+      !file.isDefault || hasJoinFlag || this.#record !== undefined || settings.get(sizeSetting) !== undefined;
+    if (!isUsed || own === undefined || members.list().length < 2) return;
+    const { credential } = await this.write([]);
+    if (featureVersion < requiredFeatureVersions.setting) return;
+    await putSetting(replica, { name: credentialSetting(own.id), value: credentialDigest(credential, own.peerUrls) });
+  }
+
+  /** Durably records the other members and one that is about to be added. Writes only if the content changes. */
+  write(addedPeerUrls: readonly string[]): Promise<RejoinRecord> {
+    const writing = this.#writing.then(async () => {
+      const { replica, clusterId, file } = this.#options;
+      const others = replica.machine.members.list().filter(({ id }) => id !== replica.memberId);
+      const record: RejoinRecord = {
+        format: 1,
+        clusterId: clusterId.toString(16),
+        memberId: replica.memberId.toString(16),
+        credential: this.#credential(),
+        peerUrls: [...new Set([...others.flatMap(({ peerUrls }) => peerUrls), ...addedPeerUrls])].sort(),
+      };
+      if (JSON.stringify(record) === JSON.stringify(this.#record)) return record;
+      await makeDirDurably(file.disk, dirname(file.path));
+      await writeCheckedJson(file.disk, dirname(file.path), file.path, record);
+      this.#record = record;
+      return record;
+    });
+    // The error is reported to the caller and does not block later writes.
+    this.#writing = writing.catch(() => undefined);
+    return writing;
+  }
+
+  /** Keeps this member's credential, including one inherited from the member that it replaced, but no revoked one. */
+  #credential(): string {
+    const { replica, clusterId, randomId } = this.#options;
+    const { members, settings } = replica.machine;
+    const record = this.#record;
+    if (record?.clusterId === clusterId.toString(16)) {
+      const digest = credentialDigest(record.credential, members.get(replica.memberId)?.peerUrls ?? []);
+      const isInherited = settings.get(credentialSetting(replica.memberId)) === digest;
+      if (isInherited || record.memberId === replica.memberId.toString(16)) return record.credential;
+    }
+    return Array.from({ length: 4 }, () => randomId().toString(16).padStart(16, "0")).join("");
+  }
+
+  /** Waits for pending writes. */
+  async close(): Promise<void> {
+    await this.#writing;
+  }
+}
+
+async function makeDirDurably(disk: Disk, dir: string): Promise<void> {
+  disk.makeDir(dir);
+  for (let child = dir; dirname(child) !== child; child = dirname(child)) {
+    await disk.syncDir(dirname(child)).catch((error: NodeJS.ErrnoException) => {
+      // An ancestor that is unreadable, or on a read-only file system, was not changed here.
+      if (!["EACCES", "EPERM", "EINVAL", "EROFS"].includes(error.code ?? "")) throw error;
+    });
+  }
+}

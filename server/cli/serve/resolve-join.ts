@@ -1,0 +1,74 @@
+// Resolves the flags for joining a cluster and for automatic membership changes.
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { userInfo } from "node:os";
+import { join, relative, resolve } from "node:path";
+import type { MemberConfig } from "../../config.ts";
+import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
+import type { Environment } from "../client/flag-values.ts";
+import type { Problem } from "./setting.ts";
+import { type SettingsTable, typedAs } from "./settings-table.ts";
+
+type JoinSettings = Pick<MemberConfig, "join" | "rejoinFile" | "defaultRejoinFile" | "autoRemoveAfterMs">;
+
+export function resolveJoin(
+  table: SettingsTable,
+  dataDir: string,
+  environment: Environment,
+  problems: Problem[],
+): JoinSettings {
+  const report = (name: string, found: string, expected: string, example: string): void => {
+    problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
+  };
+  const urls = table.list("join");
+  for (const url of urls.filter((each) => !isValidPeerUrl(each)))
+    report("join", url, "the peer URL of a running member", "http://10.0.0.1:2380");
+  for (const name of ["discovery-srv", "discovery-endpoints"]) {
+    if (urls.length === 0 || table.string(name) === "") continue;
+    const label = `${table.label("join")} and ${table.label(name)}`;
+    problems.push({ label, found: "conflicting bootstrap flags", expected: "only one", type: "removing one of them" });
+  }
+
+  let token = table.string("token");
+  const tokenFile = table.string("token-file");
+  if (token !== "" && tokenFile !== "") report("token-file", "both a token and a token file", "only one", "FILE");
+  try {
+    if (tokenFile !== "") token = readFileSync(tokenFile, "utf8").trim();
+  } catch (error) {
+    report("token-file", (error as Error).message, "a readable file", "/etc/quorate/token");
+  }
+
+  const path = table.string("rejoin-file");
+  if (path !== "" && path !== "none" && !relative(dataDir, path).startsWith(".."))
+    report("rejoin-file", path, "a path outside the data directory", "/etc/quorate/rejoin.json");
+  const defaultRejoinFile = path === "" ? defaultRejoinFileOf(dataDir, environment) : undefined;
+
+  const autoRemoveAfterMs = table.durationMs("auto-remove-members-after");
+  const minMs = 5 * table.integer("election-timeout");
+  if (autoRemoveAfterMs !== 0 && autoRemoveAfterMs < minMs) {
+    const name = "auto-remove-members-after";
+    report(name, `"${table.string(name)}"`, `0, or at least ${minMs}ms (five times --election-timeout)`, "10m");
+  }
+  return {
+    ...(urls.length > 0 && { join: { urls, token: token === "" ? undefined : token } }),
+    ...(path !== "" && path !== "none" && { rejoinFile: resolve(path) }),
+    ...(defaultRejoinFile !== undefined && { defaultRejoinFile }),
+    ...(autoRemoveAfterMs > 0 && { autoRemoveAfterMs }),
+  };
+}
+
+/** In the user's state directory (XDG Base Directory Specification), named after the data directory's path. */
+function defaultRejoinFileOf(dataDir: string, environment: Environment): string {
+  const base = environment["XDG_STATE_HOME"] || join(environment["HOME"] || accountHome(), ".local", "state");
+  const hash = createHash("sha256").update(resolve(dataDir)).digest("hex").slice(0, 16);
+  return resolve(base, "quorate", `rejoin-${hash}.json`);
+}
+
+function accountHome(): string {
+  try {
+    return userInfo().homedir;
+  } catch {
+    // A container may run under a user ID that has no account.
+    return "/";
+  }
+}

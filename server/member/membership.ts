@@ -1,0 +1,121 @@
+// Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
+// and the simulator both use it.
+import type { JoinConfig } from "../bootstrap/join.ts";
+import { type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
+import type { MemberConfig } from "../config.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
+import { sleep } from "../lib/sleep.ts";
+import { ReplicaError } from "../replica/errors.ts";
+import { Autopilot } from "../replica/membership/autopilot.ts";
+import { JoinHandler, type JoinHandlerOptions } from "../replica/membership/join-handler.ts";
+import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
+import { StateError } from "../state/errors.ts";
+import type { MemberCore } from "./core.ts";
+
+export interface MembershipOptions
+  extends Pick<JoinHandlerOptions, "clusterId" | "hasTls" | "verifyToken" | "checkPeerUrls"> {
+  readonly config: JoinConfig &
+    Pick<MemberConfig, "maxLearners" | "heartbeatIntervalMs" | "electionTimeoutMs" | "autoRemoveAfterMs">;
+  readonly core: MemberCore;
+  readonly rejoinFile: RejoinFile | undefined;
+  /** Returns an unpredictable 64-bit number. */
+  readonly randomId: () => bigint;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onFailed: (error: unknown) => void;
+}
+
+const heartbeatsPerTick = 5;
+/** Delay before another attempt to write the rejoin file. */
+const writeRetryMs = 60_000;
+
+export class Membership {
+  readonly #options: MembershipOptions;
+  readonly #autopilot: Autopilot;
+  readonly #handler: JoinHandler;
+  readonly #closed = new AbortController();
+  readonly #intervalMs: number;
+  #writer: RejoinFileWriter | undefined;
+  #isStarted = false;
+
+  constructor(options: MembershipOptions) {
+    const { config, core } = options;
+    this.#options = options;
+    this.#intervalMs = config.heartbeatIntervalMs * heartbeatsPerTick;
+    const shared = { ...config, ...options, replica: core.replica };
+    this.#autopilot = new Autopilot({ ...shared, transport: core.transport, intervalMs: this.#intervalMs });
+    this.#handler = new JoinHandler({
+      ...shared,
+      autopilot: this.#autopilot,
+      beforeAdd: (peerUrls) => this.#protectFounder(peerUrls),
+    });
+  }
+
+  /** Call once the member has caught up with the cluster. */
+  start(): void {
+    const { config, core, rejoinFile: file, onFailed } = this.#options;
+    this.#isStarted = true;
+    this.#autopilot.start();
+    if (file === undefined) return;
+    const hasJoinFlag = config.join !== undefined;
+    this.#writer = new RejoinFileWriter({ ...this.#options, replica: core.replica, file, hasJoinFlag });
+    this.#updateRejoinFile(this.#writer).catch(onFailed);
+  }
+
+  async handle(request: NewMemberRequest): Promise<NewMemberResponse> {
+    const { replica, peerVerifier } = this.#options.core;
+    if (request.kind === "join") {
+      if (this.#isStarted || replica.roleState.role !== "leader") return this.#handler.handle(request);
+      return { kind: "wait", reason: "the leader is starting" };
+    }
+    await peerVerifier.ready;
+    const { memberId } = request;
+    const isUnused = replica.machine.members.get(memberId) !== undefined && !peerVerifier.knowsDirectoryOf(memberId);
+    return { kind: isUnused ? "id-unused" : "id-unavailable" };
+  }
+
+  /** If this member's flags would found a cluster after a wipe, only the rejoin file prevents a second one. */
+  async #protectFounder(addedPeerUrls: readonly string[]): Promise<string | undefined> {
+    const { config, rejoinFile } = this.#options;
+    const isFounder =
+      config.join === undefined && config.initialClusterState === "new" && config.initialCluster.length === 1;
+    try {
+      if (isFounder) await this.#writer?.write(addedPeerUrls);
+      return undefined;
+    } catch (error) {
+      if (!isFileError(error)) throw error;
+      return `the founding member failed to write ${rejoinFile?.path}: ${error.code}; ${rejoinFileRemedy}`;
+    }
+  }
+
+  async #updateRejoinFile(writer: RejoinFileWriter): Promise<void> {
+    const { clock, logger } = this.#options;
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      let delayMs = this.#intervalMs;
+      try {
+        await writer.update();
+      } catch (error) {
+        if (error instanceof ReplicaError || error instanceof StateError) {
+          logger.log("debug", "failed to register the rejoin credential; retrying", { error: error.code });
+        } else if (isFileError(error)) {
+          logger.log("warn", `failed to write the rejoin file; ${rejoinFileRemedy}`, { error: error.message });
+          delayMs = writeRetryMs;
+        } else throw error;
+      }
+      await sleep(clock, delayMs, signal);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort();
+    this.#autopilot.close();
+    await this.#writer?.close();
+  }
+}
+
+const rejoinFileRemedy = "set --rejoin-file to a writable path outside the data volume";
+
+const isFileError = (error: unknown): error is NodeJS.ErrnoException =>
+  /^E[A-Z]+$/.test((error as NodeJS.ErrnoException).code ?? "");

@@ -1,0 +1,163 @@
+// Connects joining and automatic membership to real sockets, host names and tokens.
+import { randomBytes } from "node:crypto";
+import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
+import { joinIfNeeded } from "../bootstrap/join.ts";
+import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
+import type { MemberConfig } from "../config.ts";
+import { type JoinedCluster, StartError } from "../datadir/identity.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { Metrics } from "../lib/metrics.ts";
+import { isLocalHost } from "../lib/system-hosts.ts";
+import type { DialOptions } from "../peers/dial.ts";
+import { sendNewMemberRequest } from "../peers/join-exchange.ts";
+import { PeerListener } from "../peers/peer-listener.ts";
+import { verifyJoinToken } from "../pki/join-token.ts";
+import {
+  areLoopback,
+  areRemote,
+  findPeerUrlProblem,
+  isValidPeerUrl,
+  reachableFlags,
+} from "../replica/membership/peer-urls.ts";
+import type { Replica } from "../replica/replica.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
+import type { TlsContext } from "../transport/tls/tls-context.ts";
+import type { MemberCore } from "./core.ts";
+import type { DisposableStack } from "./disposable-stack.ts";
+import type { Env } from "./env.ts";
+import { Membership } from "./membership.ts";
+
+export interface MembershipContext {
+  readonly env: Env;
+  readonly config: MemberConfig;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly parts: DisposableStack;
+  readonly onFailed: (error: unknown) => void;
+}
+
+/** Longer than the leader's request timeout at the default election timeout. */
+const requestTimeoutMs = 8000;
+const maxConnections = 64;
+/** How long a new member waits for its first message from the leader before it logs a warning. */
+const firstContactMs = 15_000;
+
+export const randomId = (): bigint => randomBytes(8).readBigUInt64BE();
+
+function rejoinFileOf({ disk }: Env, { rejoinFile, defaultRejoinFile }: MemberConfig): RejoinFile | undefined {
+  const path = rejoinFile ?? defaultRejoinFile;
+  return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
+}
+
+/** See {@link joinIfNeeded}. */
+export async function joinOverNetwork(
+  { env, config, logger, metrics, parts }: MembershipContext,
+  dir: string,
+  dialing: Pick<DialOptions, "tls">,
+  listening: { readonly tls?: TlsContext },
+): Promise<JoinedCluster | undefined> {
+  const { clock, disk } = env;
+  await checkOwnPeerUrls(config);
+  const stopped = new AbortController();
+  parts.add(() => stopped.abort());
+  return joinIfNeeded({
+    config,
+    disk,
+    dir,
+    rejoinFile: rejoinFileOf(env, config),
+    send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: requestTimeoutMs }),
+    // This also finds a port that is in use before the cluster has added the member.
+    listen: async (respond) => {
+      const listener = new PeerListener({
+        ...listening,
+        reusePort: config.reusePort,
+        checksAddresses: config.verifyPeerAddresses,
+        connectionsMax: maxConnections,
+        onNewMember: async (request) => respond(request),
+        clock,
+        metrics,
+        logger: logger.child("peers/peer-listener"),
+      });
+      parts.add(() => listener.close());
+      for (const url of config.listenPeerUrls) await listener.listen(url);
+      return () => listener.close();
+    },
+    randomId,
+    clock,
+    logger: logger.child("bootstrap/join"),
+    signal: stopped.signal,
+  });
+}
+
+/** @throws StartError if the members in `--join` could not dial this one. */
+async function checkOwnPeerUrls(config: MemberConfig): Promise<void> {
+  const { join, initialAdvertisePeerUrls: advertised, listenPeerUrls, peerTls } = config;
+  if (join === undefined) return;
+  const fail = (cause: string): StartError => {
+    const flags = reachableFlags(peerTls === undefined ? "http" : "https");
+    return new StartError(`failed to join the cluster: ${cause}; start this member with ${flags}`);
+  };
+  if (!advertised.every(isValidPeerUrl)) throw fail(`${advertised.join()} is not an http or https URL with a port`);
+  if (areLoopback(advertised) && (await areRemote(join.urls, isLocalHost)))
+    throw fail(`this member advertises ${advertised.join()}, which ${join.urls.join()} cannot reach`);
+  // A proxy may forward the advertised URL to a loopback listener, but hardly to the default one.
+  if (listenPeerUrls.join() === "http://localhost:2380" && !areLoopback(advertised))
+    throw fail(`this member advertises ${advertised.join()}, but listens only on ${listenPeerUrls.join()}`);
+}
+
+/** Returns a function that finds out why a new member could not work with the given peer URLs. */
+export function peerUrlChecker(
+  { strictReconfigCheck, peerTls }: MemberConfig,
+  { machine }: Replica,
+): (peerUrls: readonly string[]) => Promise<string | undefined> {
+  const hasPeerTls = peerTls !== undefined;
+  return async (peerUrls) =>
+    strictReconfigCheck
+      ? findPeerUrlProblem(peerUrls, { members: machine.members.list(), hasPeerTls, isLocalHost })
+      : undefined;
+}
+
+export function openMembership(context: MembershipContext, core: MemberCore, clusterId: bigint): Membership {
+  const { env, config, parts, onFailed } = context;
+  const { clock } = env;
+  const { replica } = core;
+  const logger = context.logger.child("replica/membership");
+  const membership = new Membership({
+    config,
+    core,
+    clusterId,
+    rejoinFile: rejoinFileOf(env, config),
+    hasTls: config.clientTls !== undefined || config.peerTls !== undefined,
+    verifyToken: (token) => {
+      const result = verifyJoinToken(replica.machine.settings, token, { nowMs: clock.wallMs() });
+      return result.ok ? undefined : result.reason;
+    },
+    checkPeerUrls: peerUrlChecker(config, replica),
+    randomId,
+    clock,
+    logger,
+    onFailed,
+  });
+  parts.add(() => membership.close());
+  if (replica.machine.members.list().length > 0) return membership;
+  const timer = clock.setTimer(firstContactMs, () => {
+    if (replica.roleState.term > 0) return;
+    logger.log(
+      "warn",
+      "no leader has contacted this new member; check that the other members can reach its peer URLs",
+      {
+        "peer-urls": config.initialAdvertisePeerUrls,
+      },
+    );
+  });
+  parts.add(() => timer.cancel());
+  return membership;
+}
+
+/** See {@link shouldAdoptPeerUrls}. */
+export async function adoptPeerUrls({ config, logger }: MembershipContext, replica: Replica): Promise<void> {
+  if (!shouldAdoptPeerUrls(config, replica.machine.members.list())) return;
+  const peerUrls = [...config.initialAdvertisePeerUrls].sort();
+  await replica.changeMembership({ kind: "member-update", id: replica.memberId, peerUrls }, systemUser);
+  logger.log("info", "changed the peer URLs of this single member", { "peer-urls": peerUrls });
+}

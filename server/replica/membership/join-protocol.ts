@@ -1,0 +1,42 @@
+// Requests from a member that has no ID yet, and their responses. peers/join-exchange.ts carries them.
+import type { Member } from "../../state/cluster/member-codec.ts";
+
+/** Asks the leader to add the sender as a learner. Idempotent. */
+export interface JoinRequest {
+  readonly kind: "join";
+  /** Chosen at random by the sender, which stores it before its first request. */
+  readonly memberId: bigint;
+  readonly peerUrls: readonly string[];
+  /** The cluster that a wiped member belonged to, or 0n. */
+  readonly clusterId: bigint;
+  readonly maxFeatureVersion: number;
+  readonly token: string | undefined;
+  /** The secret from the rejoin file. */
+  readonly credential: string | undefined;
+}
+
+/** Asks whether the sender may bootstrap under the ID that `--initial-cluster` gives it. Any member can respond. */
+export interface BootstrapCheck {
+  readonly kind: "bootstrap-check";
+  readonly memberId: bigint;
+}
+
+export type NewMemberRequest = JoinRequest | BootstrapCheck;
+
+export type NewMemberResponse =
+  | {
+      readonly kind: "joined";
+      readonly clusterId: bigint;
+      readonly members: readonly Member[];
+      readonly featureVersion: number;
+    }
+  /** The responder is not the leader. */
+  | { readonly kind: "redirect"; readonly peerUrls: readonly string[] }
+  /** The same request may succeed later. */
+  | { readonly kind: "wait"; readonly reason: string }
+  /** The sender's credentials or flags are wrong. */
+  | { readonly kind: "rejected"; readonly reason: string }
+  /** The member ID was removed, has had another data directory, or is not one of the initial members. */
+  | { readonly kind: "id-unavailable" }
+  /** The responder knows of no earlier use of the ID in a {@link BootstrapCheck}. */
+  | { readonly kind: "id-unused" };
