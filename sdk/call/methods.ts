@@ -28,7 +28,8 @@ interface Definition<Request, Response> {
   readonly responseType: MessageType<Response>;
 }
 
-function method<Request, Response>(
+/** Describes a method of a generated service definition. */
+export function method<Request, Response>(
   service: { readonly fullName: string },
   definition: Definition<Request, Response>,
   kind: CallKind,

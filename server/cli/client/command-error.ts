@@ -2,7 +2,7 @@
 
 /**
  * etcdctl's exit statuses. `unsupported`: invalid flag value or output format. `interrupted`: the server canceled a
- * watch. Statuses 7 to 9 belong to `config`, which etcdctl does not have.
+ * watch. Statuses 7 to 9 belong to `config` and `undo`, which etcdctl does not have.
  */
 export const exitStatus = {
   error: 1,

@@ -11,6 +11,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["watch", () => import("../commands/watch.ts")],
   ["lease", () => import("../commands/lease.ts")],
   ["compaction", () => import("../commands/compaction.ts")],
+  ["undo", () => import("../commands/undo.ts")],
   ["lock", () => import("../commands/lock.ts")],
   ["elect", () => import("../commands/elect.ts")],
   ["endpoint", () => import("../commands/endpoint.ts")],

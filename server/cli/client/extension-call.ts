@@ -1,0 +1,24 @@
+// Calls the RPCs that Quorate adds to etcd's API.
+import { ClientError, type Method } from "../../../sdk/index.ts";
+import type { Done } from "../printers/printable.ts";
+import { CommandError } from "./command-error.ts";
+import type { CommandContext } from "./context.ts";
+
+/**
+ * Makes a unary call with the shared client.
+ * @param feature The subject of the error message for a server without the RPC, such as "join tokens".
+ * @throws CommandError if the server is etcd or an earlier release.
+ */
+export async function callExtension<Request, Response extends Done>(
+  context: CommandContext,
+  feature: string,
+  method: Method<Request, Response>,
+  request: Request,
+): Promise<Response> {
+  try {
+    return await context.call(method, request);
+  } catch (error) {
+    if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
+    throw new CommandError(`failed to use ${feature}: the server is not Quorate 0.3 or later`);
+  }
+}

@@ -1,0 +1,187 @@
+// `undo`: returns the keys under a prefix to an earlier revision, after a preview.
+
+import { rm } from "node:fs/promises";
+import { ClientError } from "../../../sdk/index.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { adviceWithFlags } from "../client/diagnosis-output.ts";
+import { toBytes } from "../client/raw-text.ts";
+import { onStop } from "../client/until-signal.ts";
+import { isJsonOutput, lines, print, table } from "../config/output.ts";
+import { withNpxPrefix } from "../program-name.ts";
+import { type Action, applyBatch, batchesOf, type Difference, differences, type UndoRange } from "../undo/changes.ts";
+import { PlanFile } from "../undo/plan-file.ts";
+import { resolveTarget } from "../undo/target.ts";
+
+export const commands: readonly Command[] = [
+  {
+    name: "undo",
+    usage: "",
+    summary: "Returns the keys under a prefix to an earlier revision or time",
+    details:
+      "Prints a preview and the command that applies it. Keys that another client changes after the preview are kept " +
+      "and reported, with exit status 7. Keys that are attached to a lease are never deleted or overwritten. " +
+      "To resume an interrupted undo, run the same command again.",
+    flags: [
+      flag.string("prefix", 'Key prefix to undo; "" for all keys'),
+      flag.string("to", "Revision to return to, or a time such as 2026-01-31T09:30:00Z or 10m (ago)"),
+      flag.integer("from", "Undo the changes up to this revision; 0 for the current one"),
+      flag.boolean("leased", "Also restore deleted keys whose lease is still alive"),
+      flag.boolean("apply", "Write the changes; requires the --from that the preview printed"),
+      flag.string(
+        "plan-file",
+        "File that holds the changes until all are applied (default: quorate-undo-TO-FROM.jsonl)",
+      ),
+    ],
+    run,
+  },
+];
+
+/** Maximum number of keys that are listed by name. */
+const maxListedKeys = 20;
+
+const actionTexts: { readonly [A in Action]: string } = {
+  restore: "restore (deleted)",
+  revert: "revert (modified)",
+  delete: "delete (created)",
+  skipLeased: "skip (attached to a lease)",
+  skipExpired: "skip (lease expired)",
+};
+
+const keyText = (key: Uint8Array): string => Buffer.from(key).toString();
+
+async function run(context: CommandContext): Promise<void> {
+  const { flags } = context;
+  context.expectAtMost(0, "undo takes no arguments");
+  if (!flags.isTyped("prefix") || flags.string("to") === "")
+    throw badArguments("undo requires --prefix and --to, for example: undo --prefix /app/ --to 10m");
+  const isApplying = flags.boolean("apply");
+  if (isApplying && flags.integer("from") === 0n)
+    throw badArguments("--apply requires --from: run the command without --apply to get a preview and that revision");
+  // Rejects an unsupported output format before the first write.
+  isJsonOutput(context);
+
+  using stop = onStop();
+  const client = await context.client();
+  const prefix = toBytes(flags.string("prefix"));
+  const probe = prefix.length === 0 ? new Uint8Array(1) : prefix;
+  const { revision: current } = await client.kv.list(probe, { limit: 1, ...context.callOptions });
+  const from = flags.integer("from") || current;
+  const to = await resolveTarget(context, flags.string("to"));
+  if (from > current) throw badArguments(`invalid --from: revision ${from} is after the current revision ${current}`);
+  if (to > from) throw badArguments(`invalid --to: revision ${to} is after revision ${from}`);
+
+  const range = { prefix, from, to, includesLeased: flags.boolean("leased") };
+  const bar = context.progressBar("undo");
+  async function* found(): AsyncGenerator<Difference> {
+    let count = 0;
+    try {
+      for await (const difference of differences(client, range, stop.signal)) {
+        bar.update(0, `found ${++count} changed keys`);
+        yield difference;
+      }
+    } catch (error) {
+      if (!(error instanceof ClientError) || error.code !== "COMPACTED") stop.rethrow(error);
+      throw new CommandError(
+        `failed to undo to revision ${to}: it has been compacted, and nothing was written. ` +
+          "Choose a later revision, or copy the keys from a restored backup with make-mirror.",
+      );
+    } finally {
+      bar.clear();
+    }
+  }
+  await (isApplying ? apply(context, range, found(), stop.signal) : preview(context, range, found()));
+}
+
+async function preview(context: CommandContext, range: UndoRange, found: AsyncIterable<Difference>): Promise<void> {
+  const { from, to } = range;
+  const counts = { restore: 0, revert: 0, delete: 0, skipLeased: 0, skipExpired: 0 };
+  const examples: { action: Action; key: string }[] = [];
+  for await (const { action, key } of found) {
+    if (++counts[action] <= maxListedKeys) examples.push({ action, key: keyText(key) });
+  }
+  const command = counts.restore + counts.revert + counts.delete === 0 ? undefined : applyCommand(context, range);
+  await print(context, { to: Number(to), from: Number(from), counts, examples, command }, () => {
+    const actions = Object.entries(counts).filter(([, count]) => count > 0) as [Action, number][];
+    const rows = actions.flatMap(([action, count]) => {
+      const keys = examples.filter((example) => example.action === action).map(({ key }) => key);
+      if (count > keys.length) keys.push(`... and ${count - keys.length} more`);
+      return keys.map((key, index) => (index === 0 ? [actionTexts[action], count, key] : ["", "", key]));
+    });
+    return (
+      lines([`Preview: undo revisions ${to + 1n} to ${from}. Nothing was written.`]) +
+      (rows.length === 0 ? "" : table(["Action", "Keys", "Key"], rows)) +
+      lines(command === undefined ? ["There is nothing to undo."] : ["To apply these changes, run:", `  ${command}`])
+    );
+  });
+}
+
+/** Returns the command that applies the previewed changes, with the same connection flags. */
+function applyCommand(context: CommandContext, { from, to, includesLeased }: UndoRange): string {
+  const { flags, io } = context;
+  const words = [
+    withNpxPrefix(adviceWithFlags(context, "quorate undo"), io.environment),
+    `--prefix=${shellQuote(flags.string("prefix"))} --to=${to} --from=${from}`,
+    ...(includesLeased ? ["--leased"] : []),
+    ...(flags.isTyped("plan-file") ? [`--plan-file=${shellQuote(flags.string("plan-file"))}`] : []),
+  ];
+  return `${words.join(" ")} --apply`;
+}
+
+async function apply(
+  context: CommandContext,
+  range: UndoRange,
+  found: AsyncIterable<Difference>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { prefix, from, to, includesLeased } = range;
+  const client = await context.client();
+  const path = context.flags.string("plan-file") || `quorate-undo-${to}-${from}.jsonl`;
+  const header = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased];
+  async function* writes(): AsyncGenerator<Difference> {
+    for await (const difference of found) if (!difference.action.startsWith("skip")) yield difference;
+  }
+  await using plan = await PlanFile.open(path, JSON.stringify(header.map(String)), writes());
+  const { progress } = plan;
+  if (plan.processed > 0) context.warn(`resuming from ${path}: ${plan.processed} of ${progress.total} keys are done`);
+
+  const bar = context.progressBar("undo");
+  const skipped: { key: string; reason: string }[] = [];
+  try {
+    for await (const batch of batchesOf(plan.remaining())) {
+      const outcomes = await applyBatch(client, batch, { name: "cluster", signal, log: (text) => bar.log(text) });
+      await plan.record(outcomes);
+      for (const [index, reason] of outcomes.entries()) {
+        if (reason !== "undone" && skipped.length < maxListedKeys)
+          skipped.push({ key: keyText(batch[index]!.key), reason });
+      }
+      bar.update(plan.processed / progress.total, `${plan.processed} of ${progress.total} keys`);
+    }
+  } catch (error) {
+    throw new CommandError(
+      `failed to finish the undo after ${plan.processed} of ${progress.total} keys: ${(error as Error).message}. ` +
+        `The plan is saved in ${path}. To resume, run: ${applyCommand(context, range)}`,
+      exitStatus.error,
+      { cause: error },
+    );
+  } finally {
+    bar.clear();
+  }
+  await rm(path);
+  const { total, undone, conflict, expired, tooLarge } = progress;
+  await print(context, { to: Number(to), from: Number(from), ...progress, skipped }, () =>
+    lines([
+      `Returned ${undone} of ${total} keys to revision ${to}.`,
+      ...(conflict === 0 ? [] : [`Kept ${conflict} keys that were changed after revision ${from}.`]),
+      ...(expired === 0 ? [] : [`Skipped ${expired} keys whose lease has expired.`]),
+      ...(tooLarge === 0
+        ? []
+        : [`Skipped ${tooLarge} keys that exceed the request size limit; restore them with put.`]),
+      ...skipped.map(({ key, reason }) => `  ${key} (${reason})`),
+    ]),
+  );
+  if (conflict + tooLarge > 0) throw new SilentExit(exitStatus.conflict);
+}

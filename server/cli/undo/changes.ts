@@ -1,0 +1,155 @@
+// Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's KV and Lease APIs.
+import { bytes, type Client, ClientError, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { type RetryOptions, retry } from "../mirror/retry.ts";
+
+export interface UndoRange {
+  /** Empty for all keys. */
+  readonly prefix: Uint8Array;
+  /** The revision whose changes are the last to be undone. */
+  readonly from: bigint;
+  /** The revision to return to. */
+  readonly to: bigint;
+  /** Whether to restore deleted keys whose lease is still alive. */
+  readonly includesLeased: boolean;
+}
+
+/** A write that returns one key to its state at `to`. */
+export interface Change {
+  readonly key: Uint8Array;
+  /** Undefined to delete the key. */
+  readonly value: Uint8Array | undefined;
+  readonly leaseId: bigint;
+  /** The key's mod revision at `from`, or 0n if it did not exist. The write requires that it is unchanged. */
+  readonly modRevision: bigint;
+}
+
+/**
+ * - `restore`, `revert`, `delete`: the key was deleted, modified or created after `to`.
+ * - `skipLeased`: the key belongs to a running process, such as the holder of a lock.
+ * - `skipExpired`: the key was attached to a lease that has expired or was revoked.
+ */
+export type Action = "restore" | "revert" | "delete" | "skipLeased" | "skipExpired";
+
+export interface Difference extends Change {
+  readonly action: Action;
+}
+
+type Version = KeyValue<Uint8Array> | undefined;
+
+const maxCachedLeases = 10_000;
+
+/**
+ * Yields the keys that differ between the two revisions, in key order, with constant memory.
+ * @throws ClientError `COMPACTED` if `to` is compacted before the last key has been read.
+ */
+export async function* differences(
+  client: Client,
+  { prefix, from, to, includesLeased }: UndoRange,
+  signal: AbortSignal,
+): AsyncGenerator<Difference, void, undefined> {
+  const keys = prefix.length === 0 ? ({ all: true } as const) : { prefix };
+  const older = client.kv.scan(keys, { codec: bytes, revision: to, signal });
+  const newer = client.kv.scan(keys, { codec: bytes, revision: from, signal });
+  const next = async (scan: typeof older): Promise<Version> => (await scan.next()).value ?? undefined;
+  const isLeaseAlive = new Map<bigint, boolean>();
+
+  async function actionFor(target: Version, current: Version): Promise<Action> {
+    // Deleting or overwriting a lock's key would give the lock a second holder.
+    if (current !== undefined && current.leaseId !== 0n) return "skipLeased";
+    if (target === undefined) return "delete";
+    const { leaseId } = target;
+    if (leaseId !== 0n) {
+      if (isLeaseAlive.size >= maxCachedLeases) isLeaseAlive.clear();
+      if (!isLeaseAlive.has(leaseId))
+        isLeaseAlive.set(leaseId, (await client.lease.timeToLive(leaseId, { signal })) !== undefined);
+      if (!isLeaseAlive.get(leaseId)) return "skipExpired";
+      // The key may be that of a released lock, which would stay locked until its session ends.
+      if (!includesLeased) return "skipLeased";
+    }
+    return current === undefined ? "restore" : "revert";
+  }
+
+  let left = await next(older);
+  let right = await next(newer);
+  while (left !== undefined || right !== undefined) {
+    const order = left === undefined ? 1 : right === undefined ? -1 : Buffer.compare(left.keyBytes, right.keyBytes);
+    const target = order <= 0 ? left : undefined;
+    const current = order >= 0 ? right : undefined;
+    const change: Change = {
+      key: (target ?? current)!.keyBytes,
+      value: target?.value,
+      leaseId: target?.leaseId ?? 0n,
+      modRevision: current?.modRevision ?? 0n,
+    };
+    if (!isSatisfiedBy(change, current)) yield { ...change, action: await actionFor(target, current) };
+    if (order <= 0) left = await next(older);
+    if (order >= 0) right = await next(newer);
+  }
+}
+
+function isSatisfiedBy({ value, leaseId }: Change, current: Version): boolean {
+  if (value === undefined || current === undefined) return value === current;
+  return leaseId === current.leaseId && Buffer.compare(value, current.value) === 0;
+}
+
+/**
+ * - `undone`: the key has its earlier state.
+ * - `conflict`: another client has changed the key since `from`.
+ * - `expired`: the key's lease has expired since the plan was made.
+ * - `tooLarge`: the key and its guard exceed the server's request size limit.
+ */
+export type Outcome = "undone" | "conflict" | "expired" | "tooLarge";
+
+/** Leaves room for the nested operations within etcd's default `--max-txn-ops` of 128. */
+const maxBatchChanges = 120;
+/** Well below the default request size limit. A larger change is sent alone. */
+const maxBatchBytes = 512 * 1024;
+
+/** Groups changes into batches that fit into one txn. */
+export async function* batchesOf(changes: AsyncIterable<Change>): AsyncGenerator<readonly Change[], void, undefined> {
+  let batch: Change[] = [];
+  let batchBytes = 0;
+  for await (const change of changes) {
+    // The key occurs in the comparison and in both branches.
+    const changeBytes = 3 * change.key.length + (change.value?.length ?? 0);
+    if (batch.length === maxBatchChanges || (batch.length > 0 && batchBytes + changeBytes > maxBatchBytes)) {
+      yield batch;
+      batch = [];
+      batchBytes = 0;
+    }
+    batch.push(change);
+    batchBytes += changeBytes;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+/** Applies each change under its own guard, and returns the outcomes in order. Idempotent, so it retries during outages. */
+export async function applyBatch(client: Client, batch: readonly Change[], options: RetryOptions): Promise<Outcome[]> {
+  const guarded = batch.map(({ key, value, leaseId, modRevision }) =>
+    client
+      .txn()
+      .if(compare(key).modRevision("==", modRevision))
+      .then(value === undefined ? op.delete(key) : op.put(key, value, { codec: bytes, leaseId }))
+      .else(op.get(key, { codec: bytes }))
+      .asOp(),
+  );
+  const txn = client.txn().then(...guarded);
+  try {
+    const { responses } = await retry(() => txn.commit({ signal: options.signal }), options);
+    return responses.map((result, index) =>
+      result.succeeded || isSatisfiedBy(batch[index]!, result.responses[0]) ? "undone" : "conflict",
+    );
+  } catch (error) {
+    if (!(error instanceof ClientError) || (error.code !== "LEASE_NOT_FOUND" && error.code !== "INVALID_ARGUMENT"))
+      throw error;
+    if (batch.length === 1) {
+      if (error.code === "LEASE_NOT_FOUND") return ["expired"];
+      if (error.message.includes("request is too large")) return ["tooLarge"];
+      throw error;
+    }
+    // The server rejected the whole txn, because of one change or because its limits are below the defaults.
+    const middle = batch.length >> 1;
+    const first = await applyBatch(client, batch.slice(0, middle), options);
+    return [...first, ...(await applyBatch(client, batch.slice(middle), options))];
+  }
+}
