@@ -68,6 +68,10 @@ export interface MemberConfig {
   readonly maxRequestBytes: number;
   /** Unary calls that take this many milliseconds are logged. `--warning-unary-request-duration`, default 300. */
   readonly slowCallMs: number;
+  /** Where audit events go: `default` for the server log, `off`, `stdout`, `stderr` or a file path. */
+  readonly auditLog?: string;
+  /** Whether writes of keys and leases are audited too. Default: false. */
+  readonly auditLogWrites?: boolean;
   /** Applies that take this many milliseconds are logged. `--warning-apply-duration`, default 100. */
   readonly slowApplyMs: number;
   /** Defragments at startup if this many MiB of the store file are free. Default 0: never. */

@@ -18,11 +18,11 @@ import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { createRandom } from "./lib/random.ts";
-import { createSampledLogger } from "./lib/sampled-logger.ts";
 import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
+import { openAudit } from "./member/audit.ts";
 import { certificatesOf } from "./member/certificates.ts";
 import { createClientHttpHandler } from "./member/client-http-handler.ts";
 import { connectionLimits } from "./member/connection-limits.ts";
@@ -62,7 +62,6 @@ import { systemUser } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
-import { reportSlowCalls } from "./transport/grpc/slow-calls.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
 import { TlsContext } from "./transport/tls/tls-context.ts";
 
@@ -181,10 +180,12 @@ async function buildMember(
   parts: DisposableStack,
 ): Promise<OpenMember> {
   const { clock, disk } = env;
-  const logger = createSampledLogger(everyLine, clock);
   const random = createRandom(randomInt(2 ** 32));
   const metrics = new PrometheusMetrics({ hasOwnProcess: env.hasOwnProcess });
   parts.add(() => metrics.close());
+  const audit = openAudit(config, everyLine, clock, metrics);
+  parts.add(() => audit.close());
+  const { logger } = audit;
 
   const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened });
@@ -331,7 +332,7 @@ async function buildMember(
   const sent = metrics.counter("etcd_network_client_grpc_sent_bytes_total");
   const callMetrics = createCallMetrics(metrics);
   metrics.beforeScrape(callMetrics.initializeSeries);
-  const observer = reportSlowCalls(callMetrics, config.slowCallMs, logger.child("transport/slow-calls"));
+  const observer = audit.observe(callMetrics);
   const site = createClientHttpHandler({
     config,
     memory,

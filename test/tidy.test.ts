@@ -179,6 +179,7 @@ const rules: readonly Rule[] = [
       "node:",
     ],
   },
+  { prefix: "server/diagnostics/attribution.ts", may: ["server/diagnostics/", "sdk/", "proto/gen/"] },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/index.ts", "node:"] },
   {

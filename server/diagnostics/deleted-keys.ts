@@ -1,6 +1,14 @@
 // Finds recently deleted keys. A read at a past revision requires knowing when the key existed, so the deletions are
 // collected with a watch that starts in the past.
-import { bytes, type Client, CompactedError, type KeyOrRange, type KeyValue, type Watch } from "../../sdk/index.ts";
+import {
+  bytes,
+  type Client,
+  CompactedError,
+  type KeyOrRange,
+  type KeyValue,
+  type Watch,
+  type WatchEvent,
+} from "../../sdk/index.ts";
 import { sleep } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";
 
@@ -40,18 +48,20 @@ export interface DeparturesOptions {
  */
 const progressIntervalMs = 40;
 
+/** Returns the most recent deletions in a range. Rejects if the watch does not catch up within the timeout. */
+export function readDepartures(client: Client, keys: KeyOrRange, options: DeparturesOptions = {}): Promise<Departures> {
+  return withOwnClient(client, options, (own, signal) => lookBack(own, keys, options, signal));
+}
+
 /**
- * Returns the most recent deletions in a range. Rejects if the watch does not catch up within the timeout.
- *
- * Uses its own connection: progress is reported per watch stream, and etcd reports none while any watch on the stream
+ * Runs `work` with a timeout, on its own connection: progress is reported per watch stream, and etcd reports none while any watch on the stream
  * starts at a future revision.
  */
-export async function readDepartures(
+export async function withOwnClient<T>(
   client: Client,
-  keys: KeyOrRange,
-  options: DeparturesOptions = {},
-): Promise<Departures> {
-  const { signal, timeoutMs = 5000 } = options;
+  { signal, timeoutMs = 5000 }: Pick<DeparturesOptions, "signal" | "timeoutMs">,
+  work: (own: Client, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
   signal?.throwIfAborted();
   const over = new AbortController();
   const end = (): void => over.abort(signal?.reason);
@@ -61,7 +71,7 @@ export async function readDepartures(
   );
   const own = client.clone({ connectTimeout: timeoutMs });
   try {
-    return await lookBack(own, keys, options, over.signal);
+    return await work(own, over.signal);
   } finally {
     timer.cancel();
     signal?.removeEventListener("abort", end);
@@ -99,18 +109,39 @@ async function collect(
 ): Promise<Omit<Departures, "isCompactedBefore">> {
   const departures: Departure[] = [];
   let sinceRevision = startRevision;
-  const options = { codec: bytes, only: "delete", previous: true, progress: true, resync: "error" } as const;
-  await using watch = client.watch<Uint8Array>(keys, { ...options, startRevision, signal });
-  void pollProgress(watch, signal);
+  await replayEvents(client, keys, { first: startRevision, last, signal, only: "delete", previous: true }, (event) => {
+    if (event.type !== "delete") return;
+    departures.push({ key: event.key, revision: event.modRevision, last: event.previous });
+    if (departures.length > most) sinceRevision = departures.shift()!.revision + 1n;
+  });
+  return { departures: departures.reverse(), sinceRevision };
+}
+
+interface ReplayOptions {
+  readonly first: bigint;
+  readonly last: bigint;
+  readonly signal: AbortSignal;
+  readonly only?: "delete";
+  readonly previous?: boolean;
+}
+
+/**
+ * Calls `onEvent` for the events from revision `first` to `last`, in order. Use a client from {@link withOwnClient}.
+ * @throws CompactedError
+ */
+export async function replayEvents(
+  client: Client,
+  keys: KeyOrRange,
+  { first, last, ...filters }: ReplayOptions,
+  onEvent: (event: WatchEvent<Uint8Array>) => void,
+): Promise<void> {
+  const options = { ...filters, codec: bytes, startRevision: first, progress: true, resync: "error" } as const;
+  await using watch = client.watch<Uint8Array>(keys, options);
+  void pollProgress(watch, filters.signal);
   for await (const { revision, events } of watch) {
-    for (const event of events) {
-      if (event.type !== "delete" || event.modRevision > last) continue;
-      departures.push({ key: event.key, revision: event.modRevision, last: event.previous });
-      if (departures.length > most) sinceRevision = departures.shift()!.revision + 1n;
-    }
+    for (const event of events) if (event.modRevision <= last) onEvent(event);
     if (revision >= last) break;
   }
-  return { departures: departures.reverse(), sinceRevision };
 }
 
 async function pollProgress(watch: Watch<Uint8Array>, signal: AbortSignal): Promise<void> {

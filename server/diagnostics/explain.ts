@@ -1,6 +1,8 @@
 // Implements `quorate explain`: the current and recent state of a lock, election, queue, service, lease or key.
+
 import type { Client } from "../../sdk/index.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
+import { attributed, readAttributions } from "./attribution.ts";
 import { explainElection } from "./explain/election.ts";
 import { type ExplainContext, type Explanation, isDenied, type Kind } from "./explain/explanation.ts";
 import { explainKey } from "./explain/key.ts";
@@ -46,7 +48,7 @@ export async function explain(
   const nothing = { kind, name, isThere: false, parties: [] };
   try {
     const found = await explainers[kind](context);
-    if (found !== undefined) return found;
+    if (found !== undefined) return await attribute(context, found);
     // The election of a singleton or schedule has the keys and values of a lock, and its leader is the holder.
     const lock = kind === "election" ? await explainLock(context) : undefined;
     if (lock?.parties.some(({ role }) => role === "present")) return lock;
@@ -56,6 +58,22 @@ export async function explain(
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
     return { ...nothing, findings: grants(kind, name, role) };
   }
+}
+
+/** Adds who made the change to each finding about a version of a key or about a past participant. */
+async function attribute({ client, signal }: ExplainContext, explanation: Explanation): Promise<Explanation> {
+  const { findings, parties, history } = explanation;
+  const revisions = new Set(findings.map(({ values }) => values["revision"]));
+  const departures = parties.flatMap(({ key, untilRevision: revision }) =>
+    revision !== undefined && revisions.has(revision) ? [{ key, revision }] : [],
+  );
+  const found = await readAttributions(client, departures, signal);
+  const attributionAt = (revision: number) =>
+    found.get(revision) ?? history?.versions.find((version) => version.revision === revision)?.attribution;
+  return {
+    ...explanation,
+    findings: findings.map((one) => attributed(one, attributionAt(Number(one.values["revision"])))),
+  };
 }
 
 function absence(kind: Kind, name: string): Finding {

@@ -12,6 +12,8 @@ export interface Finding {
   readonly text: string;
   /** A complete shell command to run next, if there is one. */
   readonly advice?: string;
+  /** A further sentence, which `text` includes. */
+  readonly detail?: Finding;
 }
 
 /** `problem`: something is failing or about to fail. `warning`: it works, but needs attention. */
@@ -47,8 +49,11 @@ const languages = {
 export type LanguageName = keyof typeof languages;
 
 /** Renders a finding's message in the given language. */
-export const translate = ({ code, values }: Pick<Finding, "code" | "values">, language: LanguageName): string =>
-  sentence(code, values, languages[language]);
+export const translate = (
+  { code, values, detail }: Pick<Finding, "code" | "values" | "detail">,
+  language: LanguageName,
+): string =>
+  sentence(code, values, languages[language]) + (detail === undefined ? "" : ` ${translate(detail, language)}`);
 
 function sentence(code: Code, values: Values, { texts: table, units }: Language = languages.en): string {
   return table[code].replace(/\{(\w+)\}/g, (_, name: string) => {

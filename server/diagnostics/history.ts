@@ -1,5 +1,7 @@
 // Reads the history of a key, back to the last compaction. The result is JSON-serializable.
+
 import { bytes, type Client, CompactedError, formatLeaseId, type Key, type KeyValue } from "../../sdk/index.ts";
+import { type Attribution, withAttributions } from "./attribution.ts";
 import { type Departure, readDepartures } from "./deleted-keys.ts";
 
 /** A value as UTF-8 text, or as base64 if it is not valid UTF-8. */
@@ -10,7 +12,7 @@ export interface StoredValue {
 }
 
 /** A put or deletion of the key. */
-export type KeyVersion =
+export type KeyVersion = { readonly attribution?: Attribution } & (
   | {
       readonly kind: "put";
       readonly revision: number;
@@ -20,7 +22,8 @@ export type KeyVersion =
       /** Hexadecimal; `undefined` for none. */
       readonly leaseId: string | undefined;
     }
-  | { readonly kind: "delete"; readonly revision: number };
+  | { readonly kind: "delete"; readonly revision: number }
+);
 
 export interface KeyHistory {
   readonly key: string;
@@ -47,11 +50,20 @@ export interface HistoryOptions {
    * false.
    */
   readonly onlySinceCreation?: boolean;
+  /** Start at this revision. Default, or 0: the current revision. */
+  readonly until?: bigint;
+  /** If set, all history is searched for deletions, within this time. Default: only the last 10,000 revisions. */
+  readonly fullSearchTimeoutMs?: number;
 }
 
 /** Reads the versions of a key, including deletions and the versions before them. */
 export async function readHistory(client: Client, key: Key, options: HistoryOptions = {}): Promise<KeyHistory> {
-  const { signal, maxVersions = 50, maxBytes = 1024 * 1024, onlySinceCreation = false } = options;
+  const history = await readVersions(client, key, options);
+  return { ...history, versions: await withAttributions(client, history.versions, () => key, options.signal) };
+}
+
+async function readVersions(client: Client, key: Key, options: HistoryOptions): Promise<KeyHistory> {
+  const { signal, until, maxVersions = 50, maxBytes = 1024 * 1024, onlySinceCreation = false } = options;
   const versions: KeyVersion[] = [];
   let size = 0;
   const result = (before: KeyHistory["before"]): KeyHistory => ({ key: textOf(key), versions, before });
@@ -63,10 +75,14 @@ export async function readHistory(client: Client, key: Key, options: HistoryOpti
     return fits;
   };
 
-  const { items, revision: now } = await client.kv.list(key, { codec: bytes, signal });
+  const { items, revision } = await client.kv.list(key, {
+    codec: bytes,
+    signal,
+    ...(until ? { revision: until } : {}),
+  });
   let current = items[0];
   /** The revision from which to search backwards for the previous deletion. */
-  let absentAt = now;
+  let absentAt = until || revision;
   let deletions: PastDeletions | undefined;
   for (;;) {
     while (current !== undefined) {
@@ -78,7 +94,7 @@ export async function readHistory(client: Client, key: Key, options: HistoryOpti
     }
     if (absentAt < 1n) return result("nothing");
     if (onlySinceCreation) return result("unknown");
-    deletions ??= await findDeletions(client, key, absentAt, signal);
+    deletions ??= await findDeletions(client, key, absentAt, options);
     const deletion = deletions.departures.find(({ revision }) => revision <= absentAt);
     if (deletion === undefined) return result(deletions.before);
     if (!add({ kind: "delete", revision: Number(deletion.revision) })) return result("more");
@@ -96,9 +112,14 @@ async function findDeletions(
   client: Client,
   key: Key,
   until: bigint,
-  signal: AbortSignal | undefined,
+  { signal, maxVersions = 50, fullSearchTimeoutMs: timeoutMs }: HistoryOptions,
 ): Promise<PastDeletions> {
-  const { departures, sinceRevision, isCompactedBefore } = await readDepartures(client, key, { until, signal });
+  const search = timeoutMs === undefined ? {} : { maxRevisions: until, maxDepartures: maxVersions + 1, timeoutMs };
+  const { departures, sinceRevision, isCompactedBefore } = await readDepartures(client, key, {
+    until,
+    signal,
+    ...search,
+  });
   return { departures, before: isCompactedBefore ? "compacted" : sinceRevision > 1n ? "unknown" : "nothing" };
 }
 

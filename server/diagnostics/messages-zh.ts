@@ -73,6 +73,10 @@ export const messagesZh = {
   "key.lease": "它绑定到租约 {lease}；若不续期，该租约将在 {leftSeconds}后到期。",
   "key.before": "在修订版本 {revision}，它的值变为 {value}。",
   "key.deleted": "在修订版本 {revision}，它被删除。",
+  "change.request": "由 {who} 于 {time} 更改。",
+  "change.revoked": "租约由 {who} 于 {time} 撤销。",
+  "change.expired": "租约于 {time} 到期。",
+  "change.time": "更改于 {time}。",
   "key.more": "还有更多历史未显示。",
 
   // --- doctor: reachability ---

@@ -77,6 +77,10 @@ export const texts = {
   "key.lease": "It is attached to lease {lease}, which expires in {leftSeconds} unless it is renewed.",
   "key.before": "It was set to {value} at revision {revision}.",
   "key.deleted": "It was deleted at revision {revision}.",
+  "change.request": "Changed by {who} at {time}.",
+  "change.revoked": "The lease was revoked by {who} at {time}.",
+  "change.expired": "The lease expired at {time}.",
+  "change.time": "Changed at {time}.",
   "key.more": "Older versions are not shown.",
 
   // --- doctor: reachability ---

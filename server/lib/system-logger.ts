@@ -54,7 +54,7 @@ function friendlyValue(value: unknown): string {
 }
 
 /** JSON replacer that prints a bigint in decimal and an Error with its stack and causes. */
-function printable(_: string, value: unknown): unknown {
+export function printable(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
   if (!(value instanceof Error)) return value;
   const text = value.stack ?? value.message;

@@ -1,19 +1,21 @@
 // Applies committed entries in order, notifies watchers, then responds to the proposers. Large commands are applied
 // incrementally over several event loop turns, during which readers see the previous state. Later entries may be
 // applied while an incremental delete is running.
+
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
-import type { Logger } from "../lib/logger.ts";
+import type { LogFields, Logger } from "../lib/logger.ts";
 import type { Counter, Metrics } from "../lib/metrics.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 import type { Command } from "../state/command.ts";
-import type { ProposalId } from "../state/command-codec.ts";
+import { decodeEnvelope, type ProposalId } from "../state/command-codec.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { StepSize } from "../state/work-budget.ts";
 import { CommandDurations } from "./command-durations.ts";
+import { describeCommand, loggedText } from "./describe-command.ts";
 import { ReplicaError } from "./errors.ts";
 import type { ReplicaMemory } from "./options.ts";
 import type { ProposalTable } from "./proposals/table.ts";
@@ -74,6 +76,13 @@ interface PendingEvents {
 
 /** Delivered elements are removed from the pending event list in batches of this size. */
 const maxDeliveredRows = 4096;
+
+function describeEntry({ data }: Entry): LogFields {
+  const { principal, stamp, command } = decodeEnvelope(data);
+  const { key, rangeEnd, lease } = describeCommand(command);
+  const user = principal && loggedText(principal);
+  return { user, remote: stamp?.address, key, "range end": rangeEnd, lease, "request size": data.length };
+}
 
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions;
@@ -197,7 +206,7 @@ export class ApplyLoop {
         const outcome = machine.step(this.#stepSize.rows);
         if (outcome === undefined) this.#stepSize.note(clock.nowMs() - fromMs);
         else {
-          this.#noteTime(clock.nowMs() - beganMs, kind);
+          this.#noteTime(clock.nowMs() - beganMs, kind, entry);
           this.#stepping = undefined;
           this.#finish(entry, id, outcome, kind, beganMs);
         }
@@ -265,7 +274,7 @@ export class ApplyLoop {
     return { kind, beganMs: this.#options.clock.nowMs() };
   }
 
-  #noteTime(tookMs: number, what: string): void {
+  #noteTime(tookMs: number, what: string, entry?: Entry): void {
     const { slowMs = slowMsDefault, logger } = this.#options;
     if (tookMs < slowMs) return;
     this.#slowApplies.add(1);
@@ -273,6 +282,7 @@ export class ApplyLoop {
       took: `${Math.round(tookMs)}ms`,
       "expected-duration": `${slowMs}ms`,
       request: what,
+      ...(entry === undefined ? {} : describeEntry(entry)),
     });
   }
 
@@ -308,7 +318,7 @@ export class ApplyLoop {
         continue;
       }
       assert(outcome.events !== undefined, "incremental delete produced no events");
-      this.#noteTime(clock.nowMs() - beganMs, kind);
+      this.#noteTime(clock.nowMs() - beganMs, kind, entry);
       this.#durations.observe(kind, true, clock.nowMs() - beganMs);
       pendingEvents.batch = outcome.events;
       this.#deleting = undefined;

@@ -29,6 +29,7 @@ import { OperationCounts } from "./operation-counts.ts";
 import type { InternalCommand, ReplicaOptions, WireCommand } from "./options.ts";
 import { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import { Admission } from "./proposals/admission.ts";
+import { auditProposal } from "./proposals/audit.ts";
 import { ProposalRoute } from "./proposals/route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals/table.ts";
 import { ReadIndex } from "./read-index.ts";
@@ -387,7 +388,8 @@ export class Replica {
    * @throws ReplicaError
    */
   propose(command: WireCommand, request: Uint8Array, principal?: Principal, address = ""): Promise<ApplyOutcome> {
-    return outcomeOf((waiter) => this.submit(command, request, waiter, principal, address));
+    const outcome = outcomeOf((waiter) => this.submit(command, request, waiter, principal, address));
+    return auditProposal(this.#options.logger, command, principal, outcome);
   }
 
   /** Callback variant of {@link Replica.propose}. Avoids allocating promises on the write path. */
@@ -402,17 +404,23 @@ export class Replica {
    * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
    */
   proposeInternal(command: InternalCommand, principal?: Principal, address = ""): Promise<ApplyOutcome> {
-    return outcomeOf((waiter) => {
+    const outcome = outcomeOf((waiter) => {
       const id = this.#proposals.nextId();
       const stamp = this.#stamp(command, address);
       const data = encodeInternalCommand(id, this.machine.auth.principalToLog(principal), command, stamp);
       this.#propose(id, command, data, waiter);
     });
+    return auditProposal(this.#options.logger, command, principal, outcome);
+  }
+
+  /** The Unix time in milliseconds that a revision proposed now would get. See {@link ClusterClock}. */
+  wallMs(): number {
+    return this.#clusterClock.wallMs();
   }
 
   #stamp(command: Command, address: string): ProposalStamp | undefined {
     if (this.machine.featureVersion < stampFeatureVersion || !canCreateRevision(command)) return undefined;
-    return { timeMs: this.#clusterClock.wallMs(), address };
+    return { timeMs: this.wallMs(), address };
   }
 
   #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
@@ -450,8 +458,8 @@ export class Replica {
   }
 
   /** See {@link MembershipChanges.change}. */
-  changeMembership(command: MembershipCommand, author?: Principal, check?: () => void): Promise<ApplyOutcome> {
-    return this.#membership.change(command, author, check);
+  changeMembership(command: MembershipCommand, principal?: Principal, check?: () => void): Promise<ApplyOutcome> {
+    return auditProposal(this.#options.logger, command, principal, this.#membership.change(command, principal, check));
   }
 
   #onRoleState(state: RoleState): void {

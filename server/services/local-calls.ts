@@ -4,7 +4,7 @@ import type { CallContext } from "nice-grpc-common";
 import { Metadata, ServerError } from "nice-grpc-common";
 import type { Clock } from "../lib/clock.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
-import type { CallObserver } from "../transport/grpc/call-observer.ts";
+import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer.ts";
 import { EncodedMessage } from "../transport/grpc/encoded-message.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, CallAborted, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
@@ -57,10 +57,13 @@ export class LocalCalls {
    */
   async unary(path: string, request: Uint8Array, caller: LocalCaller): Promise<Uint8Array> {
     const method = this.#methodAt(path);
-    const end = this.#begin(method, caller);
+    const context = contextOf(caller, caller.signal);
+    const end = this.#begin(method, caller, context);
     try {
-      const response = await method.handler(this.#decode(method, request), contextOf(caller, caller.signal));
-      const message = this.#encode(method, response);
+      context.requestBytes = request.length;
+      context.request = this.#decode(method, request);
+      const message = this.#encode(method, await method.handler(context.request, context));
+      context.responseBytes = message.length;
       end();
       return message;
     } catch (error) {
@@ -81,12 +84,13 @@ export class LocalCalls {
     caller: LocalCaller,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const method = this.#methodAt(path);
-    const end = this.#begin(method, caller);
     const ended = new AbortController();
     const context = contextOf(caller, AbortSignal.any([caller.signal, ended.signal]));
+    const end = this.#begin(method, caller, context);
     try {
       const request =
         requests instanceof Uint8Array ? this.#decode(method, requests) : this.#decodeAll(method, requests);
+      if (requests instanceof Uint8Array) context.request = request;
       for await (const response of method.handler(request, context)) yield this.#encode(method, response);
       end();
     } catch (error) {
@@ -100,7 +104,7 @@ export class LocalCalls {
   }
 
   /** Reports the start of a call to the observer. Returns an idempotent function that reports its end. */
-  #begin(method: GrpcMethod, { signal, metadata }: LocalCaller): (error?: unknown) => void {
+  #begin(method: GrpcMethod, { signal, metadata }: LocalCaller, call: ObservedCall): (error?: unknown) => void {
     this.#observer.onStart?.(method, metadata.get("client-api-version"));
     const startMs = this.#clock.nowMs();
     let isOver = false;
@@ -108,7 +112,8 @@ export class LocalCalls {
       if (isOver) return;
       isOver = true;
       const status = error === undefined ? succeeded : (statusOfError(error, abortKindOf(signal)) ?? failed);
-      this.#observer.afterCall?.(method, status, (this.#clock.nowMs() - startMs) / 1000);
+      if (call.request !== undefined || method.requestStream) this.#observer.afterHandler?.(method, status, call);
+      this.#observer.afterCall?.(method, status, (this.#clock.nowMs() - startMs) / 1000, call);
     };
   }
 
@@ -145,8 +150,14 @@ const cancelledByCaller = new CallAborted("cancelled");
 const succeeded: GrpcStatus = { code: statusCode.ok, details: "" };
 const failed: GrpcStatus = { code: statusCode.unknown, details: "" };
 
-function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: AbortSignal): CallContext {
+type LocalContext = CallContext & { -readonly [K in keyof ObservedCall]: ObservedCall[K] };
+
+function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: AbortSignal): LocalContext {
   const context = {
+    user: undefined,
+    request: undefined,
+    requestBytes: 0,
+    responseBytes: 0,
     metadata,
     connection,
     sendQuota,

@@ -221,6 +221,12 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "gauge",
     help: "Highest cluster feature version that this build supports.",
   },
+  quorate_audit_events_total: { kind: "counter", help: "Total number of audit events, excluding suppressed ones." },
+  quorate_audit_events_dropped_total: {
+    kind: "counter",
+    help: "Total number of audit events that were suppressed (rate_limit) or went to the server log instead of the file (write_error).",
+    labels: ["reason"],
+  },
   quorate_max_feature_version: { kind: "gauge", help: "Highest cluster feature version after --max-feature-version." },
   quorate_storage_schema_version: { kind: "gauge", help: "Storage schema version of the data directory." },
   quorate_memory_budget_bytes: { kind: "gauge", help: "Memory budget of this member in bytes." },

@@ -39,7 +39,11 @@ async function main(args: readonly string[]): Promise<number> {
   const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataRoot);
   if (options.profile !== undefined) return runProfile(options, options.profile, machine);
   const isComparison =
-    options.etcd !== undefined || options.baseline !== undefined || options.only !== undefined || options.accounts;
+    options.etcd !== undefined ||
+    options.baseline !== undefined ||
+    options.only !== undefined ||
+    options.accounts ||
+    options.metadata;
   return isComparison ? runComparison(options, machine) : runInProcess(options, machine);
 }
 
@@ -86,7 +90,12 @@ async function runPart(part: InProcessPart, options: BenchOptions): Promise<{ fi
   }
 }
 
-function contendersOf({ etcd, baseline, only, accounts }: BenchOptions): readonly BenchTarget[] {
+function contendersOf({ etcd, baseline, only, accounts, metadata }: BenchOptions): readonly BenchTarget[] {
+  if (metadata) {
+    // A cluster at feature version 2 neither stamps proposals nor records revisions.
+    const without = { ...quorateTarget("without"), env: { QUORATE_MAX_FEATURE_VERSION: "2" } };
+    return [quorateTarget("metadata"), without].map((target) => ({ ...target, hasAccounts: accounts }));
+  }
   if (accounts) return [{ ...quorateTarget("auth on"), hasAccounts: true }, quorateTarget("off")];
   const contenders: BenchTarget[] = [];
   if (only !== "etcd") contenders.push(quorateTarget());

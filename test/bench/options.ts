@@ -11,6 +11,8 @@ export interface BenchOptions {
   readonly baseline: string | undefined;
   /** Compares Quorate with auth enabled and disabled. */
   readonly accounts: boolean;
+  /** Compares Quorate with and without revision metadata. */
+  readonly metadata: boolean;
   readonly only: "quorate" | "etcd" | undefined;
   /** Row to profile. */
   readonly profile: Row | undefined;
@@ -46,7 +48,7 @@ export const usage = `Usage: npm run bench -- [options]
        npm run bench -- growth [options]        cost of a store with millions of keys
 Each subcommand has its own --help.
 
-Without --etcd, --only, --baseline, --accounts or --profile: measures in process, no etcd needed.
+Without --etcd, --only, --baseline, --accounts, --metadata or --profile: measures in process, no etcd needed.
   --part NAMES         any of ${inProcessParts.join(", ")}; default all
   --keys N             keys of the large store; default 1000000
   --fresh              rebuild the large store
@@ -55,6 +57,7 @@ Comparison over the wire:
   --etcd DIR           compare with the etcd in DIR
   --baseline MAIN_JS   compare with another build's dist/bin/quorate.js instead
   --accounts           compare Quorate with auth enabled and disabled
+  --metadata           compare Quorate with and without revision metadata; with --accounts, auth is enabled in both
   --only NAME          measure quorate or etcd alone
   --rows NAMES         any of ${rows.map(({ name }) => name).join(", ")}; default all
   --shapes SHAPES      connections x streams, such as 1x1,10x50; default 1x1,10x1,100x1,500x1,10x50
@@ -91,6 +94,8 @@ export function parseOptions(args: readonly string[]): BenchOptions {
     throw new UsageError("--etcd and --baseline are mutually exclusive");
   if (values.accounts === true && (values.etcd ?? values.baseline ?? only) !== undefined)
     throw new UsageError("--accounts cannot be combined with --etcd, --baseline or --only");
+  if (values.metadata === true && (values.etcd ?? values.baseline ?? only) !== undefined)
+    throw new UsageError("--metadata cannot be combined with --etcd, --baseline or --only");
   const generator = values.generator ?? "h2load";
   if (generator !== "h2load" && generator !== "own") throw new UsageError(`--generator ${generator}: h2load or own`);
   const shapes = values.shapes === undefined ? defaultShapes : listOf(values.shapes).map(shapeNamed);
@@ -98,6 +103,7 @@ export function parseOptions(args: readonly string[]): BenchOptions {
     etcd: values.etcd,
     baseline: values.baseline,
     accounts: values.accounts ?? false,
+    metadata: values.metadata ?? false,
     only,
     profile: values.profile === undefined ? undefined : rowNamed(values.profile),
     rows: values.rows === undefined ? rows : listOf(values.rows).map(rowNamed),
@@ -142,6 +148,7 @@ function parseFlags(args: readonly string[]) {
         keys: text,
         quiet: text,
         accounts: flag,
+        metadata: flag,
         json: flag,
         fresh: flag,
         help: flag,

@@ -29,6 +29,7 @@ export const commandTable: CommandTable<Command> = new Map([
   ["user", () => import("../commands/user.ts")],
   ["role", () => import("../commands/role.ts")],
   ["doctor", () => import("../commands/doctor.ts")],
+  ["history", () => import("../commands/history.ts")],
   ["explain", () => import("../commands/explain.ts")],
   ["service", () => import("../commands/service.ts")],
   ["config", () => import("../commands/config.ts")],

@@ -398,6 +398,13 @@ export const flagGroups: readonly FlagGroup[] = [
         "Log rotation settings: maxsize in megabytes, maxage in days, maxbackups, localtime and compress.",
       ),
       used(
+        "audit-log",
+        "string",
+        "default",
+        "Destination of audit events: default (the server log), off, or stdout, stderr or a file path for JSON lines.",
+      ),
+      used("audit-log-writes", "boolean", "false", "Also audit writes of keys and leases. Values are never logged."),
+      used(
         "warning-unary-request-duration",
         "duration",
         "300ms",

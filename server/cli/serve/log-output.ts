@@ -1,23 +1,7 @@
-// Log outputs: stderr, stdout and files, with optional size-based rotation. File writes are synchronous, so lines
-// logged before a crash are not lost.
-import {
-  closeSync,
-  createReadStream,
-  createWriteStream,
-  existsSync,
-  fstatSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  unlinkSync,
-  writeSync,
-} from "node:fs";
-import { basename, dirname, join } from "node:path";
-import { pipeline } from "node:stream/promises";
-import { createGzip } from "node:zlib";
+// Log outputs: stderr, stdout and files, with optional size-based rotation.
+
 import type { LogLevel } from "../../lib/logger.ts";
+import { type LogRotation, openLogFile, standardStream } from "../../lib/system-log-file.ts";
 
 export interface LogSettings {
   readonly level: LogLevel;
@@ -26,18 +10,6 @@ export interface LogSettings {
   /** `stderr`, `stdout` or file paths. */
   readonly outputs: readonly string[];
   readonly rotation: LogRotation | undefined;
-}
-
-export interface LogRotation {
-  readonly maxSizeBytes: number;
-  /** Days to retain rotated files; 0 for no limit. */
-  readonly maxAgeDays: number;
-  /** Number of rotated files to retain; 0 for no limit. */
-  readonly maxBackups: number;
-  /** Whether the timestamps in rotated file names use local time instead of UTC. */
-  readonly isLocalTime: boolean;
-  /** Whether rotated files are gzipped. */
-  readonly compresses: boolean;
 }
 
 export type WriteLine = (line: string) => void;
@@ -53,119 +25,13 @@ export function openLogOutputs({ outputs, rotation }: LogSettings): WriteLine {
   };
 }
 
-const ignoreError = (): void => undefined;
-
-function standardStream(name: "stderr" | "stdout"): WriteLine {
-  const stream = process[name];
-  // Ignore errors such as EPIPE: they cannot be reported anywhere and must not stop the member.
-  if (!stream.listeners("error").includes(ignoreError)) stream.on("error", ignoreError);
-  return (line) => {
-    stream.write(line);
-  };
-}
-
 /** The returned writer never throws, because a log failure must not stop the member. It reports failures on stderr. */
 function logFile(path: string, rotation: LogRotation | undefined): WriteLine {
   const writeStderr = standardStream("stderr");
-  const report: Report = (action, error) => writeStderr(`failed to ${action}: ${(error as Error).message}\n`);
-  // Never left closed: the number would be reused for a socket or a data file, and log lines would be written there.
-  let descriptor = openSync(path, "a");
-  let sizeBytes = fstatSync(descriptor).size;
-  let hasRotationFailed = false;
-  const rotate = (rotation: LogRotation): void => {
-    const backup = renameToBackup(path, rotation);
-    mkdirSync(dirname(path), { recursive: true });
-    const previous = descriptor;
-    descriptor = openSync(path, "a");
-    sizeBytes = 0;
-    hasRotationFailed = false;
-    closeSync(previous);
-    if (backup !== undefined && rotation.compresses)
-      compress(backup).catch((error) => report(`compress ${backup}`, error));
-    removeOldBackups(path, rotation, report);
-  };
+  const file = openLogFile(path, { rotation }, (action, error) =>
+    writeStderr(`failed to ${action}: ${(error as Error).message}\n`),
+  );
   return (line) => {
-    const bytes = Buffer.from(line);
-    try {
-      if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.maxSizeBytes) rotate(rotation);
-    } catch (error) {
-      // Keep writing to the current file. The next line retries the rotation.
-      if (!hasRotationFailed) report(`rotate ${path}`, error);
-      hasRotationFailed = true;
-    }
-    try {
-      sizeBytes += writeSync(descriptor, bytes);
-    } catch (error) {
-      report(`write the log to ${path}`, error);
-      writeStderr(line);
-    }
+    if (!file.write(line)) writeStderr(line);
   };
 }
-
-type Report = (action: string, error: unknown) => void;
-
-function splitName(path: string): { readonly stem: string; readonly ending: string } {
-  const [, stem = "", ending = ""] = /^(.*?)(\.[^.]*)?$/s.exec(basename(path)) ?? [];
-  return { stem, ending };
-}
-
-/** Renames `etcd.log` to `etcd-2026-01-31T10-20-30.123.log` and returns that path; undefined if the file was deleted. */
-function renameToBackup(path: string, rotation: LogRotation): string | undefined {
-  const { stem, ending } = splitName(path);
-  const backup = join(dirname(path), `${stem}-${timeForName(new Date(), rotation.isLocalTime)}${ending}`);
-  try {
-    renameSync(path, backup);
-    return backup;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
-}
-
-/** Removes backups beyond the configured count and age. */
-function removeOldBackups(path: string, rotation: LogRotation, report: Report): void {
-  const { stem, ending } = splitName(path);
-  const dir = dirname(path);
-  const old = readdirSync(dir)
-    .map((name) => ({ name, plainName: name.replace(/\.gz$/, "") }))
-    .filter(({ plainName }) => plainName.startsWith(`${stem}-`) && plainName.endsWith(ending))
-    .map(({ name, plainName }) => ({
-      name,
-      date: dateOfName(plainName.slice(stem.length + 1, plainName.length - ending.length)),
-    }))
-    .filter(({ date }) => date !== undefined)
-    .sort((a, b) => (a.name < b.name ? 1 : -1));
-  const oldestDate = timeForName(new Date(Date.now() - rotation.maxAgeDays * 86_400_000), rotation.isLocalTime);
-  for (const [index, { name, date }] of old.entries()) {
-    const isTooMany = rotation.maxBackups > 0 && index >= rotation.maxBackups;
-    const isTooOld = rotation.maxAgeDays > 0 && date! < oldestDate;
-    try {
-      if (isTooMany || isTooOld) rmSync(join(dir, name), { force: true });
-    } catch (error) {
-      report(`remove the old log file ${name}`, error);
-    }
-  }
-}
-
-/** Compresses a rotated file in the background. On failure the uncompressed file is kept. */
-async function compress(path: string): Promise<void> {
-  const unfinished = `${path}.gz.tmp`;
-  try {
-    await pipeline(createReadStream(path), createGzip(), createWriteStream(unfinished, { mode: 0o600 }));
-    renameSync(unfinished, `${path}.gz`);
-    unlinkSync(path);
-  } catch (error) {
-    rmSync(unfinished, { force: true });
-    // A later rotation may have removed the file.
-    if (existsSync(path)) throw error;
-  }
-}
-
-/** Formats a timestamp that is safe in file names and sorts chronologically. */
-function timeForName(date: Date, isLocalTime: boolean): string {
-  const shifted = isLocalTime ? new Date(date.getTime() - date.getTimezoneOffset() * 60_000) : date;
-  return shifted.toISOString().replaceAll(":", "-").replace("Z", "");
-}
-
-const dateOfName = (text: string): string | undefined =>
-  /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}$/.test(text) ? text : undefined;

@@ -190,6 +190,8 @@ function resolveMember(
     electionTimeoutMs,
     maxTxnOps: table.integer("max-txn-ops"),
     maxRequestBytes: table.integer("max-request-bytes"),
+    auditLog: table.string("audit-log") || "default",
+    auditLogWrites: table.boolean("audit-log-writes"),
     slowCallMs: table.durationMs("warning-unary-request-duration") || 300,
     slowApplyMs: table.durationMs("warning-apply-duration") || 100,
     defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),

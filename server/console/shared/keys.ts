@@ -120,8 +120,17 @@ export interface KeyChange extends NamedKey {
   readonly bytes?: number;
 }
 
+/** When a change was made, by whom, and why. etcd does not record this. */
+export interface Attribution {
+  /** ISO 8601. */
+  readonly time: string;
+  readonly user?: string;
+  readonly address?: string;
+  readonly cause: "request" | "lease-expired" | "lease-revoked";
+}
+
 /** A put or delete in the history of a key. */
-export type KeyVersion =
+export type KeyVersion = { readonly attribution?: Attribution } & (
   | {
       readonly kind: "put";
       readonly revision: number;
@@ -130,7 +139,8 @@ export type KeyVersion =
       readonly value: ValueText;
       readonly leaseId: string | undefined;
     }
-  | { readonly kind: "delete"; readonly revision: number };
+  | { readonly kind: "delete"; readonly revision: number }
+);
 
 export interface KeyHistory {
   /** Newest first. */

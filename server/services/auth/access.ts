@@ -1,4 +1,5 @@
 // Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
+
 import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
@@ -6,6 +7,7 @@ import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
+import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import { AccessError } from "./access-error.ts";
 import type { AccessRule } from "./access-table.ts";
 import { AuthChangePoller } from "./auth-change-poller.ts";
@@ -51,6 +53,8 @@ export class Access {
    */
   admit(rule: AccessRule, request: unknown, context: CallContext): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
+    // Only the logs need the user here. The calls that the handler makes report any failure to authenticate.
+    if (rule === "delegated") this.principalOf(context).catch(() => undefined);
     if (rule === "anyone" || rule === "delegated" || rule === "per-message") return this.#anonymous;
     const caller = this.callerOf(context);
     if (caller instanceof Promise)
@@ -74,12 +78,18 @@ export class Access {
   }
 
   /**
-   * Identifies the caller by its token or, without one, by its client certificate.
+   * Identifies the caller by its token or, without one, by its client certificate. Notes the user on the context, for
+   * the audit log.
    *
    * @throws AccessError `invalid-token`, synchronously or as a rejection.
    */
   callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
+    const caller = this.#identify(context);
+    return caller instanceof Promise ? caller.then((known) => noteUser(context, known)) : noteUser(context, caller);
+  }
+
+  #identify(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
     const { metadata } = context;
     const token = metadata.get("token") ?? metadata.get("authorization");
     if (token !== undefined) return this.#tokens.callerOf(token.startsWith("Bearer ") ? token.slice(7) : token);
@@ -105,6 +115,11 @@ export class Access {
     this.#byConnection.set(connection, caller);
     return caller;
   }
+}
+
+function noteUser(context: object, caller: Caller): Caller {
+  (context as Pick<ObservedCall, "user">).user = caller.principal;
+  return caller;
 }
 
 function authorize(caller: Caller, rule: AccessRule, request: unknown): Caller {

@@ -16,6 +16,7 @@ import {
 } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
+import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
@@ -76,6 +77,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       async ({ name, password }, context) => {
         await replica.readBarrier();
         const token = await authenticate(name, password, context);
+        (context as Partial<ObservedCall>).user = nameOfText(name);
         return { header: header.fields(), token };
       },
       ({ name, password }) => {

@@ -100,6 +100,8 @@ export class Interceptor {
       context: Object.create(context, {
         signal: { value: signal },
         metadata: { value: context.metadata },
+        // Logs read the user from the original object.
+        user: { get: () => Reflect.get(context, "user"), set: (user) => Reflect.set(context, "user", user) },
       }) as CallContext,
       stop: () => timer.cancel(),
       hasLost: () => lost.signal.aborted,

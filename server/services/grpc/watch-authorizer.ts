@@ -5,6 +5,9 @@
 
 import type { CallContext } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { describeRange, loggedText } from "../../replica/describe-command.ts";
+import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import type { Access } from "../auth/access.ts";
@@ -19,6 +22,7 @@ const everyWatch = -1n;
 export class WatchAuthorizer {
   readonly #hub: WatchHub;
   readonly #access: Access;
+  readonly #logger: Logger;
   readonly #stream: WatchStream;
   readonly #context: CallContext;
   /** The caller's identity when the last watcher was created. */
@@ -28,11 +32,12 @@ export class WatchAuthorizer {
   readonly #revoked = new Set<bigint>();
 
   constructor(
-    { hub, interceptor }: { hub: WatchHub; interceptor: Interceptor },
+    { hub, interceptor, logger }: { hub: WatchHub; interceptor: Interceptor; logger: Logger },
     stream: WatchStream,
     context: CallContext,
   ) {
     this.#hub = hub;
+    this.#logger = logger;
     this.#access = interceptor.access;
     this.#stream = stream;
     this.#context = context;
@@ -45,10 +50,19 @@ export class WatchAuthorizer {
       const caller = this.#access.callerOf(this.#context);
       const authorize = (known: Caller) => this.#access.retryIfDenied(() => this.#authorize(known, create));
       const result = caller instanceof Promise ? caller.then(authorize) : authorize(caller);
-      return result instanceof Promise ? result.catch(reasonOf) : result;
+      return result instanceof Promise ? result.catch((error: unknown) => this.#deny(error, create)) : result;
     } catch (error) {
-      return reasonOf(error);
+      return this.#deny(error, create);
     }
+  }
+
+  /** Returns the cancel reason. The stream stays open, so the denial is audited here and not with the RPC. */
+  #deny(error: unknown, { range }: WatcherOptions): string {
+    const reason = reasonOf(error);
+    const { user, peer } = this.#context as CallContext & Partial<ObservedCall>;
+    const event = { outcome: "denied", user: user && loggedText(user), address: peer, error: reason };
+    this.#logger.log("debug", "denied a watch", { audit: "Watch/Watch", ...event, ...describeRange(range) });
+    return reason;
   }
 
   #authorize(caller: Caller, { range, wantsPrevious }: WatcherOptions): undefined {
@@ -100,7 +114,7 @@ export class WatchAuthorizer {
       else caller.recheck({ kind: "watch", range, wantsPrevious });
       return true;
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = this.#deny(error, options);
       // The ID of a closed watcher may already belong to another one.
       if (state !== "closed") this.#hub.cancel(this.#stream, id, reason);
       return false;

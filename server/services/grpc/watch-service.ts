@@ -9,6 +9,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
@@ -30,6 +31,7 @@ export interface WatchServiceOptions {
   readonly hub: WatchHub;
   readonly header: Header;
   readonly interceptor: Interceptor;
+  readonly logger: Logger;
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly random: Random;

@@ -3,6 +3,18 @@ import type { TransportCallContext } from "../call-context.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 
+/** What is known about a call, for logs. */
+export interface ObservedCall {
+  /** The client's `host:port`. */
+  readonly peer: string;
+  /** The authenticated user's name as a byte string. Set by the services on the call's context. */
+  user: string | undefined;
+  /** The decoded request; undefined if it is a stream or has not arrived. It may contain secrets. */
+  readonly request: unknown;
+  readonly requestBytes: number;
+  readonly responseBytes: number;
+}
+
 /** The hooks run synchronously on the hot path, so they must be fast. Only `beforeCall` may throw. */
 export interface CallObserver {
   /** Called when a method is registered. */
@@ -12,7 +24,9 @@ export interface CallObserver {
   /** Called before the handler. Throwing fails the call as if the handler had thrown. */
   readonly beforeCall?: (method: GrpcMethod, context: TransportCallContext) => void;
   /** Called once per call when its status is known, including for rejected and cancelled calls. */
-  readonly afterCall?: (method: GrpcMethod, status: GrpcStatus, durationSeconds: number) => void;
+  readonly afterCall?: (method: GrpcMethod, status: GrpcStatus, durationSeconds: number, call: ObservedCall) => void;
+  /** Called once when the handler has finished, with its own result. That is after `afterCall` if the client gave up. */
+  readonly afterHandler?: (method: GrpcMethod, status: GrpcStatus, call: ObservedCall) => void;
   /** Called for each complete message. `sizeBytes` excludes the 5-byte gRPC prefix. */
   readonly onMessage?: (method: GrpcMethod, direction: "received" | "sent", sizeBytes: number) => void;
 }

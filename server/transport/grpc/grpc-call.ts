@@ -16,7 +16,7 @@ import { errorCode } from "../http2-constants.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
 import type { ClientSendQuota } from "../send-quota.ts";
-import type { CallObserver } from "./call-observer.ts";
+import type { CallObserver, ObservedCall } from "./call-observer.ts";
 import type { Deadline, DeadlineOwner, DeadlineWheel } from "./deadline-wheel.ts";
 import { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
@@ -58,15 +58,20 @@ export interface CallEnvironment {
 const minCountedRequestBytes = 1024;
 
 const ok: GrpcStatus = { code: statusCode.ok, details: "" };
+const cancelled: GrpcStatus = { code: statusCode.cancelled, details: "" };
 const unknownError: GrpcStatus = { code: statusCode.unknown, details: "Unknown server error occurred" };
 const contentType = ["content-type", "application/grpc"] as const;
 
-export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportCallContext {
+export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportCallContext, ObservedCall {
   protected readonly environment: CallEnvironment;
   readonly stream: H2Stream;
   protected readonly method: GrpcMethod;
   /** The status has been sent, or the stream was aborted. */
   isFinished = false;
+  user: string | undefined = undefined;
+  request: unknown = undefined;
+  requestBytes = 0;
+  responseBytes = 0;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
   #deadline: Deadline | undefined = undefined;
@@ -150,7 +155,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   onAbort(cause: AbortCause): void {
     if (this.isFinished) return;
     const kind = cause === "protocol" ? "rejected" : cause;
-    this.#finish({ code: statusCode.cancelled, details: "" }, kind);
+    this.#finish(cancelled, kind);
     this.#abort(kind);
   }
 
@@ -225,13 +230,15 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   fail(error: unknown): void {
-    this.handlerDone();
+    this.handlerDone(statusOfError(error, this.#abortKind) ?? unknownError);
     if (!this.isFinished) this.#failWith(error);
   }
 
   /** Marks the handler as finished and releases the request's memory. Idempotent. */
-  handlerDone(): void {
+  handlerDone(status = this.method.responseStream && this.isFinished ? cancelled : ok): void {
     if (!this.stream.isBusy) return;
+    this.environment.observer?.afterHandler?.(this.method, status, this);
+    if (this.isFinished) this.request = undefined;
     this.stream.onHandlerDone();
     this.environment.requestBudget.release(this.#requestBytes);
     this.#requestBytes = 0;
@@ -334,6 +341,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     }
     putPrefix(bytes, start, 0, end - start - messagePrefixBytes);
     stream.endData(start, end);
+    this.responseBytes += end - start - messagePrefixBytes;
     environment.observer?.onMessage?.(method, "sent", end - start - messagePrefixBytes);
     return true;
   }
@@ -386,6 +394,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       }
       stream.endData(start, at);
     }
+    this.responseBytes += sizeBytes;
     environment.observer?.onMessage?.(this.method, "sent", sizeBytes);
     return true;
   }
@@ -446,7 +455,9 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.releaseRequest(kind);
     if (kind !== undefined) this.#pump?.onCallFinished();
     const { observer, clock } = this.environment;
-    observer?.afterCall?.(this.method, status, (clock.nowMs() - this.#startedAtMs) / 1000);
+    observer?.afterCall?.(this.method, status, (clock.nowMs() - this.#startedAtMs) / 1000, this);
+    // The request is no longer charged to the budget, and a slow client may keep this call alive.
+    if (!this.stream.isBusy) this.request = undefined;
   }
 }
 

@@ -121,6 +121,8 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       this.reject(undecodableRequest(error));
       return;
     }
+    this.request = request;
+    this.requestBytes = end - start;
     this.runHandler(request, end - start + (this.method.decodedBytes?.(request) ?? 0));
   }
 }

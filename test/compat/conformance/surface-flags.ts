@@ -81,6 +81,8 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     "max-feature-version",
     inFile("robustness/upgrade/feature-versions", "stress-test")("rolling upgrade, rollback within the window"),
   ],
+  ["audit-log", inFile("server/services/audit")("auth, membership and maintenance are audited")],
+  ["audit-log-writes", inFile("server/services/audit")("writes are audited by option")],
   ["memory-budget-bytes", inFile("server/limits/budget")("large responses stay within the budget")],
   ["join rejoin-file", inFile("server/member/join")("a single member grows to three and heals without commands")],
   ["token token-file", inFile("server/member/join")("with auth enabled, joining requires a valid credential")],

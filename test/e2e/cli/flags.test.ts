@@ -54,6 +54,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after");
+  own.push("audit-log", "audit-log-writes");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
 });
@@ -108,6 +109,8 @@ test("defaults match etcd's, except for the data directory", async () => {
     electionTimeoutMs: 1000,
     maxTxnOps: 128,
     maxRequestBytes: 1572864,
+    auditLog: "default",
+    auditLogWrites: false,
     slowCallMs: 300,
     slowApplyMs: 100,
     defragmentThresholdMegabytes: 0,

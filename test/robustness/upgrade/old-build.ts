@@ -8,6 +8,9 @@ import { repositoryRoot } from "../../support/paths.ts";
 /** The last commit with data directory format 1, whose store is written by lmdb 3.5.6. */
 export const lastFormat1Commit = "541d338";
 
+/** Release 0.2, which supports feature versions up to 2. */
+export const release02Commit = "ad2d4a31";
+
 /** Returns the main.js of `commit`, cached in the user's cache directory. Needs the git history and the npm registry. */
 export function buildCommit(commit: string): string {
   const cacheDir = join(process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"), "quorate", "builds");

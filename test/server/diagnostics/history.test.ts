@@ -21,7 +21,8 @@ eachServer((world) => {
     assert.deepEqual(versions.map(short), ["three", "deleted", "two", "one"]);
     assert.equal(before, "nothing");
     const [newest, , , oldest] = versions;
-    assert.deepEqual(newest, {
+    const { attribution: _, ...version } = newest!;
+    assert.deepEqual(version, {
       kind: "put",
       revision: Number(header.revision),
       version: 1,

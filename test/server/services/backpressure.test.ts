@@ -173,6 +173,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
 function watchers(random: Random) {
   const hub = new WatchHub({ currentRevision: 1, compactRevision: -1, readEvents: () => [] } as never, () => undefined);
   const service = createWatchService({
+    logger: silentLogger,
     hub,
     header,
     interceptor,

@@ -72,7 +72,13 @@ test("status codes are not aggregated, however many methods there are", async ()
   const methods = Array.from({ length: 70 }, (_, i) => ({ kind: "unary", service: "s", name: `m${i}` }) as GrpcMethod);
   for (const method of methods) calls.onRegistered?.(method);
   calls.initializeSeries();
-  calls.afterCall?.(methods.at(-1)!, { code: 1, details: "" }, 0);
+  calls.afterCall?.(methods.at(-1)!, { code: 1, details: "" }, 0, {
+    peer: "",
+    user: undefined,
+    request: undefined,
+    requestBytes: 0,
+    responseBytes: 0,
+  });
   assert.match(await metrics.scrape(), /^grpc_server_handled_total{.*grpc_method="m69",grpc_code="Canceled"} 1$/m);
 });
 

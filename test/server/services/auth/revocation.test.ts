@@ -101,7 +101,7 @@ function createUnreadStream() {
   });
   const hub = new WatchHub(bench.machine.mvcc, () => undefined);
   const stream = hub.openStream(() => undefined);
-  const rights = new WatchAuthorizer({ hub, interceptor }, stream, {
+  const rights = new WatchAuthorizer({ hub, interceptor, logger: silentLogger }, stream, {
     metadata: Metadata({ token: "t" }),
   } as CallContext);
   const watch = (watchId: bigint): void => {

@@ -25,7 +25,13 @@ const text = texts({
     size: "Size",
     created: "created",
     written: "updated",
-    deleted: "deleted",
+    deleted: {
+      request: "deleted",
+      "lease-expired": "deleted: lease expired",
+      "lease-revoked": "deleted: lease revoked",
+    },
+    time: "Time",
+    client: "Client",
     now: "current",
     compare: "Compare",
     pick: (revision: number) => `Compare revision ${revision}`,
@@ -52,7 +58,9 @@ const text = texts({
     size: "大小",
     created: "创建",
     written: "更新",
-    deleted: "删除",
+    deleted: { request: "删除", "lease-expired": "删除：租约到期", "lease-revoked": "删除：租约被撤销" },
+    time: "时间",
+    client: "客户端",
     now: "当前",
     compare: "比较",
     pick: (revision: number) => `比较修订版本 ${revision}`,
@@ -133,8 +141,9 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
     {
       title: text().what,
       cell: (version) =>
-        `${version.kind === "delete" ? text().deleted : version.version === 1 ? text().created : text().written}${version === versions[0] ? ` (${text().now})` : ""}`,
+        `${version.kind === "delete" ? text().deleted[version.attribution?.cause ?? "request"] : version.version === 1 ? text().created : text().written}${version === versions[0] ? ` (${text().now})` : ""}`,
     },
+    ...(versions.some(({ attribution }) => attribution !== undefined) ? attributionColumns() : []),
     {
       title: text().value,
       isMinor: true,
@@ -202,6 +211,23 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
     </div>
   );
 }
+
+const attributionColumns = (): readonly Column<KeyVersion>[] => [
+  {
+    title: text().time,
+    cell: ({ attribution }) =>
+      attribution && (
+        <time dateTime={attribution.time} title={attribution.time}>
+          {new Date(attribution.time).toLocaleString(document.documentElement.lang || undefined)}
+        </time>
+      ),
+  },
+  {
+    title: text().client,
+    isMinor: true,
+    cell: ({ attribution }) => [attribution?.user, attribution?.address].filter(Boolean).join(", "),
+  },
+];
 
 const startOf = ({ value }: Put): string => value.text.slice(0, 80);
 

@@ -1,0 +1,106 @@
+// The audit log of one member: completes events, limits the rate of those that anyone can cause, and writes them.
+import type { Clock, Timer } from "../../lib/clock.ts";
+import type { LogFields, Logger } from "../../lib/logger.ts";
+import type { Counter, Metrics } from "../../lib/metrics.ts";
+
+export interface AuditEvent {
+  /** `Service/Method` for an RPC, and `area.verb` for anything else. */
+  readonly action: string;
+  /** `denied`: authentication or authorization failed. After a `failure`, the action may still take effect. */
+  readonly outcome: "success" | "failure" | "denied";
+  /** The authenticated user, if there is one. */
+  readonly user?: string | undefined;
+  /** The client's `host:port`; absent for an automatic action. */
+  readonly address?: string | undefined;
+  readonly error?: string | undefined;
+  readonly details: LogFields;
+}
+
+export interface AuditLogOptions {
+  /** Writes one event. Must not throw. */
+  readonly write: (fields: LogFields) => void;
+  readonly clock: Clock;
+  readonly metrics: Metrics;
+}
+
+const periodMs = 60_000;
+/** Maximum events per period with the same action, outcome, user and host. */
+const maxEventsPerSource = 20;
+/** Further sources of a period share one limit. */
+const maxSources = 100;
+
+interface Source {
+  count: number;
+  last: AuditEvent;
+}
+
+export class AuditLog {
+  readonly #options: AuditLogOptions;
+  readonly #written: Counter;
+  readonly #suppressed: Counter;
+  readonly #sources = new Map<string, Source>();
+  #timer: Timer | undefined;
+
+  constructor(options: AuditLogOptions) {
+    this.#options = options;
+    this.#written = options.metrics.counter("quorate_audit_events_total");
+    this.#suppressed = options.metrics.counter("quorate_audit_events_dropped_total", { reason: "rate_limit" });
+  }
+
+  /** Successes and the failures of authenticated users are never suppressed, so a flood cannot hide them. */
+  record(event: AuditEvent): void {
+    const isLimited = event.outcome === "denied" || (event.outcome === "failure" && event.user === undefined);
+    if (isLimited && this.#count(event) > maxEventsPerSource) this.#suppressed.add(1);
+    else this.#write(event);
+  }
+
+  /** Returns the number of events from this event's source in the current period, including it. */
+  #count(event: AuditEvent): number {
+    this.#timer ??= this.#options.clock.setTimer(periodMs, () => this.flush());
+    const host = event.address?.replace(/:\d+$/, "");
+    const own = `${event.action} ${event.outcome} ${host} ${event.user}`;
+    const name = this.#sources.size < maxSources || this.#sources.has(own) ? own : "";
+    const source = this.#sources.get(name) ?? { count: 0, last: event };
+    this.#sources.set(name, source);
+    source.last = event;
+    return ++source.count;
+  }
+
+  #write(event: AuditEvent & { readonly suppressed?: number }): void {
+    this.#written.add(1);
+    this.#options.write({ ...event });
+  }
+
+  /** Ends the period: writes the last suppressed event of each source, with the number of those it stands for. */
+  flush(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    for (const { count, last } of this.#sources.values())
+      if (count > maxEventsPerSource) this.#write({ ...last, suppressed: count - maxEventsPerSource });
+    this.#sources.clear();
+  }
+}
+
+/**
+ * Wraps `logger` so that an entry with a string field `audit` also becomes an audit event with that action, whatever
+ * the log level. The fields `user`, `address`, `outcome` and `error` keep their meaning, and the others become its
+ * details. By default, a warning or error is a failure.
+ */
+export function withAuditFields(logger: Logger, record: (event: AuditEvent) => void): Logger {
+  return {
+    log(level, message, fields) {
+      logger.log(level, message, fields);
+      if (typeof fields?.["audit"] !== "string") return;
+      const { audit, user, address, outcome, error, ...details } = fields as LogFields & Partial<AuditEvent>;
+      record({
+        action: String(audit),
+        outcome: outcome ?? (level === "debug" || level === "info" ? "success" : "failure"),
+        user,
+        address,
+        error: error === undefined ? undefined : String(error),
+        details: { message, ...details },
+      });
+    },
+    child: (caller) => withAuditFields(logger.child(caller), record),
+  };
+}

@@ -1,0 +1,45 @@
+// Selects the fields of a request that may be logged. It is an allowlist by field name, so that a new RPC is audited
+// without further code and a new secret is not.
+import { byteStringFrom } from "../../lib/byte-string.ts";
+import type { LogFields } from "../../lib/logger.ts";
+import { describeCommand, hex, loggedText, maxLoggedBytes } from "../../replica/describe-command.ts";
+import type { Operation } from "../../state/command.ts";
+
+/** Fields that hold a member or lease ID. */
+const idFields = new Set(["ID", "memberID", "targetID", "lease"]);
+
+const loggedFields: ReadonlySet<string> = new Set([
+  ...idFields,
+  ...["name", "user", "role", "perm", "permType", "options", "noPassword", "key", "rangeEnd", "leader", "TTL"],
+  ...["peerURLs", "isLearner", "size", "action", "alarm", "version", "revision"],
+  ...["id", "ttlSeconds", "ttlMs", "description", "commonName"],
+  ...["prefix", "quota", "maxBytes", "maxKeys", "rateLimit", "requestsPerSecond", "writeBytesPerSecond"],
+]);
+
+/** The values of enum fields, by number. */
+const enumNames: { readonly [field: string]: readonly string[] } = {
+  permType: ["read", "write", "readwrite"],
+  alarmAction: ["GET", "ACTIVATE", "DEACTIVATE"],
+  alarm: ["NONE", "NOSPACE", "CORRUPT"],
+};
+
+const maxListItems = 8;
+
+/** Returns the loggable fields of a decoded request. */
+export function requestFieldsOf(request: unknown): LogFields {
+  if (typeof request !== "object" || request === null) return {};
+  // KV requests are decoded into commands.
+  if ("operation" in request && "bytes" in request) return describeCommand(request.operation as Operation);
+  const entries = Object.entries(request).filter(([name]) => loggedFields.has(name));
+  const nameOf = (name: string): string => (name === "action" && "alarm" in request ? "alarmAction" : name);
+  return Object.fromEntries(entries.map(([name, value]) => [name, loggedValue(nameOf(name), value)]));
+}
+
+function loggedValue(name: string, value: unknown): unknown {
+  if (typeof value === "string") return value.length > maxLoggedBytes ? `${value.slice(0, maxLoggedBytes)}…` : value;
+  if (typeof value === "bigint") return idFields.has(name) ? hex(value) : value.toString();
+  if (typeof value === "number") return enumNames[name]?.[value] ?? value;
+  if (value instanceof Uint8Array) return loggedText(byteStringFrom(value.subarray(0, maxLoggedBytes + 1)));
+  if (Array.isArray(value)) return value.slice(0, maxListItems).map((item) => loggedValue(name, item));
+  return typeof value === "object" ? requestFieldsOf(value) : value;
+}

@@ -1,0 +1,32 @@
+// Logs slow unary calls in the format of etcd's "request stats" warning.
+import type { Logger } from "../../lib/logger.ts";
+import { loggedText } from "../../replica/describe-command.ts";
+import type { CallObserver } from "../../transport/grpc/call-observer.ts";
+import { statusNames } from "../../transport/grpc/grpc-status.ts";
+import { requestFieldsOf } from "./request-fields.ts";
+
+/** Wraps `observer` to also log unary calls that take at least `limitMs`. */
+export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: Logger): CallObserver {
+  const limitSeconds = limitMs / 1000;
+  return {
+    ...observer,
+    afterCall(method, status, durationSeconds, call) {
+      observer.afterCall?.(method, status, durationSeconds, call);
+      if (durationSeconds < limitSeconds || method.kind !== "unary") return;
+      const tookMs = durationSeconds * 1000;
+      const { key, rangeEnd, prefix, name } = requestFieldsOf(call.request);
+      logger.log("warn", "request stats", {
+        "start time": new Date(Date.now() - tookMs).toISOString(),
+        "time spent": `${Math.round(tookMs)}ms`,
+        "response type": method.path,
+        status: statusNames[status.code],
+        user: call.user === undefined ? undefined : loggedText(call.user),
+        remote: call.peer,
+        key: key ?? prefix ?? (method.path.startsWith("/etcdserverpb.") ? undefined : name),
+        "range end": rangeEnd,
+        "request size": call.requestBytes,
+        "response size": call.responseBytes,
+      });
+    },
+  };
+}

@@ -1,0 +1,200 @@
+// The audit log and slow-request lines of a real member.
+import assert from "node:assert/strict";
+import { readFileSync, statSync } from "node:fs";
+import { connect as connectHttp2, constants } from "node:http2";
+import { join } from "node:path";
+import { test } from "node:test";
+import { methodShapes } from "../../../proto/gen/descriptors.ts";
+import { connect, op } from "../../../sdk/index.ts";
+import type { LogFields } from "../../../server/lib/logger.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
+import { auditCalls } from "../../../server/services/audit/audit-calls.ts";
+import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-log.ts";
+import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
+import { createMemoryLogger } from "../transport/support/test-mux.ts";
+
+const eventsIn = (path: string): AuditEvent[] =>
+  readFileSync(path, "utf8")
+    .split("\n")
+    .slice(0, -1)
+    .map((line) => JSON.parse(line));
+const summaryOf = ({ action, outcome, user = "-" }: AuditEvent): string => `${action} ${outcome} ${user}`;
+const metricOf = async (url: string, name: string): Promise<number> => {
+  const lines = (await (await fetch(`${url}/metrics`)).text()).split("\n");
+  return Number(lines.find((line) => line.startsWith(`${name} `))?.slice(name.length));
+};
+
+test("auth, membership and maintenance are audited, without secrets, and a flood of failed logins is bounded", async (t) => {
+  const path = join(tempDir(t), "audit.log");
+  const logger = createMemoryLogger();
+  const flags = [`--audit-log=${path}`, "--bcrypt-cost=4", "--warning-unary-request-duration=1us"];
+  await using member = await startLocalMember(tempDir(t), undefined, flags, logger);
+  const url = member.clientUrls[0]!;
+  const run = async (line: string) =>
+    (await runInProcess([`--endpoints=${url}`, ...line.split(" ")])).stdout.toString();
+  for (const line of ["user add root:SECRET1", "user grant-role root root", "user add bob:SECRET2"]) await run(line);
+  await using plain = await connect({ endpoints: url });
+  await plain.auth.enable();
+  assert.deepEqual(eventsIn(path).find(({ action }) => action === "feature-version.raise")?.details["version"], 3);
+  const earlier = eventsIn(path).length;
+
+  await using root = await connect({ endpoints: url, credentials: { username: "root", password: "SECRET1" } });
+  await using bob = await connect({ endpoints: url, credentials: { username: "bob", password: "SECRET2" } });
+  await root.kv.put("k", "SECRET3");
+  await root.kv.get("k");
+  await assert.rejects(bob.kv.put("k", "SECRET4"));
+  await assert.rejects(bob.watch("k", { startRevision: 1n, resync: "error" })[Symbol.asyncIterator]().next());
+  await assert.rejects(bob.auth.users.grantRole("bob", "root"));
+  await root.auth.users.grantRole("bob", "root");
+  await bob.auth.users.changePassword("bob", "SECRET5");
+  await assert.rejects(root.cluster.remove(0x2an));
+  await root.kv.compact(2n);
+  await root.maintenance.status();
+  assert.equal(
+    (await fetch(`${url}/v2/keys/a`, { headers: { authorization: `Basic ${btoa("eve:SECRET6")}` } })).status,
+    401,
+  );
+  const { token } = JSON.parse(await run("token create --user=root:SECRET1"));
+  const events = eventsIn(path).slice(earlier);
+  assert.deepEqual(events.map(summaryOf), [
+    "Auth/Authenticate success root",
+    "Auth/Authenticate success bob",
+    "KV/Put denied bob",
+    "Watch/Watch denied bob",
+    "Auth/UserGrantRole denied bob",
+    "Auth/UserGrantRole success root",
+    "Auth/UserChangePassword success bob",
+    "Cluster/MemberRemove failure root",
+    "KV/Compact success root",
+    "Auth/Authenticate denied -",
+    "Auth/Authenticate success root",
+    "JoinTokens/TokenCreate success root",
+  ]);
+  for (const { address } of events) assert.match(address ?? "", /^127\.0\.0\.1:\d+$/);
+  assert.deepEqual(
+    [2, 5, 7, 9].map((i) => events[i]?.details),
+    [{ key: "k" }, { user: "bob", role: "root" }, { ID: "2a" }, { name: "eve" }],
+  );
+  const slow = logger.lines.find(({ fields }) => fields["response type"] === "/etcdserverpb.KV/Put")?.fields;
+  assert.deepEqual(
+    [slow?.["user"], slow?.["remote"], slow?.["key"], slow?.["request size"]],
+    ["root", events[0]?.address, "k", 12],
+  );
+
+  for (let i = 0; i < 30; i++)
+    await (
+      await fetch(`${url}/v3/auth/authenticate`, { method: "POST", body: `{"name":"${"x".repeat(2000)}"}` })
+    ).text();
+  assert.equal(await metricOf(url, 'quorate_audit_events_dropped_total{reason="rate_limit"}'), 11);
+  assert.equal(await metricOf(url, "quorate_audit_events_total"), eventsIn(path).length);
+  await member.close();
+  assert.equal(
+    (eventsIn(path).findLast(({ outcome }) => outcome === "denied") as LogFields | undefined)?.["suppressed"],
+    11,
+  );
+  const everything =
+    readFileSync(path, "utf8") + JSON.stringify(logger.lines, (_, v) => (typeof v === "bigint" ? `${v}` : v));
+  assert.doesNotMatch(everything, /SECRET|\$2[aby]\$|x{300}/);
+  assert(!everything.includes(token.split(".")[2]));
+  if (process.platform !== "win32") assert.equal(statSync(path).mode & 0o777, 0o600);
+});
+
+test("writes are audited by option, in the server log by default", async (t) => {
+  const logger = createMemoryLogger();
+  await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log-writes"], logger);
+  await using client = await connect({ endpoints: member.clientUrls });
+  await client.kv.put("app/a", "SECRET");
+  await client.txn().then(op.get("app/a")).commit();
+  await client.txn().then(op.put("app/b", "SECRET")).else(op.delete("app/c")).commit();
+  await client.kv.delete({ prefix: "app/" });
+  const events = logger.lines.filter(({ message, fields }) => message === "audit event" && fields["address"]);
+  assert.deepEqual(
+    events.map(({ fields }) => [fields["action"], fields["details"]]),
+    [
+      ["KV/Put", { key: "app/a" }],
+      [
+        "KV/Txn",
+        {
+          key: "app/b",
+          writeCount: 2,
+          writes: [
+            { kind: "put", key: "app/b" },
+            { kind: "delete-range", key: "app/c" },
+          ],
+        },
+      ],
+      ["KV/DeleteRange", { key: "app/", rangeEnd: "app0" }],
+    ],
+  );
+});
+
+test("a change is audited with its real outcome even if the client cancels the call", async (t) => {
+  const logger = createMemoryLogger();
+  await using member = await startLocalMember(tempDir(t), undefined, ["--bcrypt-cost=4"], logger);
+  const session = connectHttp2(member.clientUrls[0]!);
+  t.after(() => session.destroy());
+  const headers = { ":method": "POST", ":path": "/etcdserverpb.Auth/RoleAdd", "content-type": "application/grpc" };
+  const stream = session.request(headers).on("error", () => undefined);
+  // AuthRoleAddRequest { name: "r" }. Its fsync outlasts the stream.
+  stream.end(Buffer.from("00000000030a0172", "hex"), () => stream.close(constants.NGHTTP2_CANCEL));
+  const { fields } = await logger.until((line) => line.fields["action"] === "Auth/RoleAdd");
+  await using client = await connect({ endpoints: member.clientUrls });
+  assert.deepEqual([fields["outcome"], (await client.auth.roles.list()).roles], ["success", ["r"]]);
+});
+
+test("a file that cannot be opened fails the start", async (t) => {
+  const flags = [`--audit-log=${join(tempDir(t), "missing", "audit.log")}`];
+  await assert.rejects(startLocalMember(tempDir(t), undefined, flags), /failed to open the audit log: ENOENT/);
+});
+
+test("events that cannot be written go to the server log", { skip: process.platform !== "linux" }, async (t) => {
+  const logger = createMemoryLogger();
+  await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log=/dev/full"], logger);
+  await using client = await connect({ endpoints: member.clientUrls });
+  await client.auth.roles.add("r");
+  await waitFor("the event", () => logger.lines.some(({ fields }) => fields["action"] === "Auth/RoleAdd"));
+  assert(logger.lines.some(({ level, message }) => level === "error" && message === "failed to write the audit log"));
+  assert((await metricOf(member.clientUrls[0]!, 'quorate_audit_events_dropped_total{reason="write_error"}')) >= 1);
+});
+
+test("a flood from many addresses is bounded, is counted, and hides no success", async () => {
+  const clock = new VirtualClock();
+  const lines: LogFields[] = [];
+  const log = new AuditLog({ write: (line) => lines.push(line), clock, metrics: noMetrics });
+  const event = { action: "Auth/Authenticate", outcome: "denied", details: {} } as const;
+  for (let i = 0; i < 50_000; i++) log.record({ ...event, address: `host-${i % 1000}:${i}` });
+  for (let i = 0; i < 30; i++) log.record({ ...event, outcome: "success" });
+  await clock.advance(60_000);
+  assert.equal(lines.length, 101 * 21 + 30);
+  assert.equal(
+    lines.reduce((sum, { suppressed = 1 }) => sum + Number(suppressed), 0),
+    50_030,
+  );
+  log.record({ ...event, address: "host-1:1" });
+  assert.equal(lines.at(-1)?.["suppressed"], undefined);
+});
+
+test("only the listed RPCs are exempt from auditing, and no secret field is logged", () => {
+  const events: AuditEvent[] = [];
+  const observer = auditCalls({}, (event) => events.push(event), true);
+  const request = { password: "x", hashedPassword: "x", token: "x", secret: "x", value: "x", csr: "x", newField: "x" };
+  const call = { peer: "", user: undefined, request, requestBytes: 0, responseBytes: 0 };
+  const exempt = Object.keys(methodShapes).filter((path) => {
+    const before = events.length;
+    observer.afterHandler?.({ path } as GrpcMethod, { code: 0, details: "" }, call);
+    return events.length === before;
+  });
+  for (const { details } of events) assert.deepEqual(details, {});
+  const reads =
+    "Range RangeStream Watch LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Hash HashKV AuthStatus " +
+    "UserGet UserList RoleGet RoleList Leader Observe Check RevisionAt Attribute TokenList QuotaList TopPrefixes TopClients";
+  assert.deepEqual(
+    exempt.filter((path) => !reads.split(" ").includes(path.split("/")[2]!)),
+    [],
+  );
+});
