@@ -54,7 +54,11 @@ export type ClientErrorCode =
   | "NO_SPACE"
   /** The user lacks the required permission. */
   | "PERMISSION_DENIED"
-  /** A limit on request rate, message size or memory was exceeded. */
+  /** The write would exceed the quota of a key prefix. */
+  | "QUOTA_EXCEEDED"
+  /** The user has exceeded its rate limit. */
+  | "RATE_LIMITED"
+  /** The member is overloaded, or a limit on message size or memory was exceeded. */
   | "RESOURCE_EXHAUSTED"
   /** The store's revision is lower than one that the client has seen, as after a snapshot restore. */
   | "REVISION_REGRESSED"
@@ -184,6 +188,41 @@ export class CompactedError extends ClientError {
  */
 export class AuthError extends ClientError {
   override readonly name = "AuthError";
+  /** What a denied key-value request or watch needs, such as `write permission on key "a"`. For display only. */
+  readonly requiredPermissions: string | undefined;
+  constructor(
+    code: ClientErrorCode,
+    message: string,
+    details: ClientErrorDetails & { readonly requiredPermissions?: string | undefined } = {},
+  ) {
+    super(code, message, details);
+    this.requiredPermissions = details.requiredPermissions;
+  }
+}
+
+/**
+ * The write would exceed the quota of a key prefix, which the message names. It was not applied. It can succeed once keys
+ * under the prefix are deleted or the quota is raised (`quorate quota set`).
+ */
+export class QuotaExceededError extends ClientError {
+  override readonly name = "QuotaExceededError";
+  constructor(message: string, details: ClientErrorDetails = {}) {
+    super("QUOTA_EXCEEDED", message, details);
+  }
+}
+
+/**
+ * The user has exceeded its rate limit (`quorate rate-limit set`). The request had no effect, so it is safe to retry.
+ * The SDK has already done so, as far as `retry.maxAttempts` and the call's timeout allowed.
+ */
+export class RateLimitError extends ClientError {
+  override readonly name = "RateLimitError";
+  /** Milliseconds until the member can accept another request from this user. */
+  readonly retryAfterMs: number;
+  constructor(message: string, retryAfterMs: number, details: ClientErrorDetails = {}) {
+    super("RATE_LIMITED", message, { ...details, retryable: true });
+    this.retryAfterMs = retryAfterMs;
+  }
 }
 
 /**

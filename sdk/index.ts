@@ -51,6 +51,8 @@ export {
   LeaseLostError,
   type LeaseLostReason,
   type Outcome,
+  QuotaExceededError,
+  RateLimitError,
   type StoreIdentity,
   StoreMismatchError,
   UnavailableError,

@@ -58,6 +58,7 @@ import { ServingState } from "./services/grpc/health-service.ts";
 import { createServices, grpcOverheadBytes } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
+import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
 import { systemUser } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
@@ -304,6 +305,8 @@ async function buildMember(
   const waitingCalls = new WaitingCalls(
     new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") }),
   );
+  const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
+  parts.add(() => quotaMonitor.close());
   const services = createServices({
     ...config,
     clusterId: identity.clusterId,
@@ -317,6 +320,7 @@ async function buildMember(
     responsePool: memory.transportPools.sendQuota.large,
     serving,
     waitingCalls,
+    quotaMonitor,
     clock,
     random,
     metrics,

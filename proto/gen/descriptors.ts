@@ -534,6 +534,15 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"range_end","jsonName":"rangeEnd","number":7,"type":"bytes"},
     {"name":"token_digest","jsonName":"tokenDigest","number":8,"type":"bytes"},
   ],
+  "quoratepb.QuotaSetCommand": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"max_keys","jsonName":"maxKeys","number":2,"type":"uint64"},
+    {"name":"max_bytes","jsonName":"maxBytes","number":3,"type":"uint64"},
+  ],
+  "quoratepb.QuotaCountCommand": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"max_keys","jsonName":"maxKeys","number":2,"type":"uint32"},
+  ],
   "quoratepb.RevisionAtRequest": [
     {"name":"time_ms","jsonName":"timeMs","number":1,"type":"int64"},
   ],
@@ -566,6 +575,76 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"size","jsonName":"size","number":2,"type":"uint32"},
     {"name":"voters","jsonName":"voters","number":3,"type":"uint32"},
+  ],
+  "quoratepb.PrefixQuota": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"max_keys","jsonName":"maxKeys","number":2,"type":"uint64"},
+    {"name":"max_bytes","jsonName":"maxBytes","number":3,"type":"uint64"},
+    {"name":"keys","jsonName":"keys","number":4,"type":"uint64"},
+    {"name":"bytes","jsonName":"bytes","number":5,"type":"uint64"},
+    {"name":"is_counting","jsonName":"isCounting","number":6,"type":"bool"},
+  ],
+  "quoratepb.RateLimit": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"requests_per_second","jsonName":"requestsPerSecond","number":2,"type":"uint64"},
+    {"name":"write_bytes_per_second","jsonName":"writeBytesPerSecond","number":3,"type":"uint64"},
+  ],
+  "quoratepb.QuotaSetRequest": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"max_keys","jsonName":"maxKeys","number":2,"type":"uint64"},
+    {"name":"max_bytes","jsonName":"maxBytes","number":3,"type":"uint64"},
+  ],
+  "quoratepb.QuotaSetResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"existed","jsonName":"existed","number":2,"type":"bool"},
+  ],
+  "quoratepb.RateLimitSetRequest": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"requests_per_second","jsonName":"requestsPerSecond","number":2,"type":"uint64"},
+    {"name":"write_bytes_per_second","jsonName":"writeBytesPerSecond","number":3,"type":"uint64"},
+  ],
+  "quoratepb.RateLimitSetResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"existed","jsonName":"existed","number":2,"type":"bool"},
+    {"name":"warning","jsonName":"warning","number":3,"type":"string"},
+  ],
+  "quoratepb.QuotaListRequest": [
+  ],
+  "quoratepb.QuotaListResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"quotas","jsonName":"quotas","number":2,"type":"quoratepb.PrefixQuota","isRepeated":true},
+    {"name":"rate_limits","jsonName":"rateLimits","number":3,"type":"quoratepb.RateLimit","isRepeated":true},
+    {"name":"is_filtered","jsonName":"isFiltered","number":4,"type":"bool"},
+  ],
+  "quoratepb.TopPrefixesRequest": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"depth","jsonName":"depth","number":2,"type":"uint32"},
+    {"name":"from","jsonName":"from","number":3,"type":"bytes"},
+  ],
+  "quoratepb.PrefixUsage": [
+    {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
+    {"name":"keys","jsonName":"keys","number":2,"type":"uint64"},
+    {"name":"bytes","jsonName":"bytes","number":3,"type":"uint64"},
+  ],
+  "quoratepb.TopPrefixesResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"groups","jsonName":"groups","number":2,"type":"quoratepb.PrefixUsage","isRepeated":true},
+    {"name":"next","jsonName":"next","number":3,"type":"bytes"},
+  ],
+  "quoratepb.TopClientsRequest": [
+  ],
+  "quoratepb.ClientTraffic": [
+    {"name":"user","jsonName":"user","number":1,"type":"string"},
+    {"name":"address","jsonName":"address","number":2,"type":"string"},
+    {"name":"requests","jsonName":"requests","number":3,"type":"uint64"},
+    {"name":"writes","jsonName":"writes","number":4,"type":"uint64"},
+    {"name":"write_bytes","jsonName":"writeBytes","number":5,"type":"uint64"},
+    {"name":"rate_limited","jsonName":"rateLimited","number":6,"type":"uint64"},
+  ],
+  "quoratepb.TopClientsResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"clients","jsonName":"clients","number":2,"type":"quoratepb.ClientTraffic","isRepeated":true},
+    {"name":"window_ms","jsonName":"windowMs","number":3,"type":"uint64"},
   ],
   "quoratepb.TokenCreateRequest": [
     {"name":"ttl_ms","jsonName":"ttlMs","number":1,"type":"uint64"},
@@ -712,6 +791,11 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Membership/Resize": {"request":"quoratepb.ResizeRequest","response":"quoratepb.ResizeResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Quota/QuotaSet": {"request":"quoratepb.QuotaSetRequest","response":"quoratepb.QuotaSetResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Quota/RateLimitSet": {"request":"quoratepb.RateLimitSetRequest","response":"quoratepb.RateLimitSetResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Quota/QuotaList": {"request":"quoratepb.QuotaListRequest","response":"quoratepb.QuotaListResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Quota/TopPrefixes": {"request":"quoratepb.TopPrefixesRequest","response":"quoratepb.TopPrefixesResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Quota/TopClients": {"request":"quoratepb.TopClientsRequest","response":"quoratepb.TopClientsResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenCreate": {"request":"quoratepb.TokenCreateRequest","response":"quoratepb.TokenCreateResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenList": {"request":"quoratepb.TokenListRequest","response":"quoratepb.TokenListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenRevoke": {"request":"quoratepb.TokenRevokeRequest","response":"quoratepb.TokenRevokeResponse","requestStream":false,"responseStream":false},

@@ -89,6 +89,10 @@ export const isRetryable = (error: unknown): error is ClientError =>
   error instanceof ClientError &&
   (error.retryable || error.outcome === "unknown" || error.code === "DEADLINE_EXCEEDED" || error.code === "COMPACTED");
 
+/** Returns whether a write was rejected because the store or a prefix is full. Deletes still succeed then. */
+export const isFull = (error: unknown): boolean =>
+  error instanceof ClientError && (error.code === "NO_SPACE" || error.code === "QUOTA_EXCEEDED");
+
 /**
  * Retries an idempotent call until it succeeds or `deadline` expires. `onFailure` can stop the retries by throwing. A
  * call in flight is canceled when `limit` aborts.

@@ -11,6 +11,7 @@ import {
 } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import {
+  isFull,
   noResponseError,
   retry,
   retryDelayMs,
@@ -168,8 +169,8 @@ export function removeItem(
         }),
       );
     } catch (error) {
-      if (!(error instanceof ClientError) || error.code !== "NO_SPACE") throw error;
-      // A full store rejects the layout marker, the session and the idempotency key, but accepts deletes.
+      if (!isFull(error)) throw error;
+      // A full store or prefix rejects the layout marker, the session and the idempotency key, but accepts deletes.
       return context.layouts.run("read", deadline, (layouts) =>
         remove(layouts, (removal) => commitDirectly(client, removal, deadline)),
       );

@@ -71,7 +71,12 @@ export class DesiredValue<C> {
 }
 
 /** Errors that are also transient here: the lease expired, space may be freed, or a lost session aborted the call. */
-const transientCodes: ReadonlySet<ClientErrorCode> = new Set(["LEASE_NOT_FOUND", "NO_SPACE", "ABORTED"]);
+const transientCodes: ReadonlySet<ClientErrorCode> = new Set([
+  "LEASE_NOT_FOUND",
+  "NO_SPACE",
+  "QUOTA_EXCEEDED",
+  "ABORTED",
+]);
 
 /** Returns whether retrying cannot help. A lost session is not permanent, because a new one is opened. */
 export function isPermanent(error: unknown): boolean {

@@ -18,7 +18,7 @@ import { RecipeError, SessionLostError } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../internal/ownership/local-queue.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { anySignal, isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
+import { anySignal, isFull, isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { DesiredValue, isPermanent } from "./desired-value.ts";
@@ -387,8 +387,8 @@ export class LeasedKeyReconciler<C> {
       const text = tombstone(this.#epoch, this.#desired.version);
       return await this.#ifOwn(session, known, op.put(key, text, { leaseId: session.id }));
     } catch (error) {
-      // A store that is out of space rejects puts but accepts deletes.
-      if (error instanceof ClientError && error.code === "NO_SPACE") return known;
+      // A full store or prefix rejects puts but accepts deletes.
+      if (isFull(error)) return known;
       throw error;
     }
   }

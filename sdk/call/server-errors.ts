@@ -14,6 +14,8 @@ import {
   IndeterminateError,
   InvalidArgumentError,
   type Outcome,
+  QuotaExceededError,
+  RateLimitError,
   UnavailableError,
 } from "../errors.ts";
 
@@ -30,6 +32,9 @@ const texts: readonly {
   readonly isDefinite: boolean;
   readonly retryable?: true;
 }[] = [
+  // These two come first, because they quote a prefix or user name, which could contain any of the other messages.
+  { text: "quorate: prefix quota exceeded", code: "QUOTA_EXCEEDED", isDefinite: true },
+  { text: "quorate: rate limit exceeded", code: "RATE_LIMITED", isDefinite: true, retryable: true },
   { text: "required revision has been compacted", code: "COMPACTED", isDefinite: true },
   { text: "required revision is a future revision", code: "FUTURE_REVISION", isDefinite: true },
   { text: "requested lease not found", code: "LEASE_NOT_FOUND", isDefinite: true },
@@ -100,6 +105,12 @@ export function isTransient(failure: CallFailure): boolean {
   return codeOf(failure).code === "UNAVAILABLE" || failure.status === grpcStatus.canceled;
 }
 
+/** Returns the delay that the member asked for if it rejected the call because of a rate limit. */
+export function retryAfterMsOf(failure: CallFailure): number | undefined {
+  if (failure.progress !== "answered" || codeOf(failure).code !== "RATE_LIMITED") return undefined;
+  return Number(/retry in (\d+)ms$/.exec(failure.message)?.[1] ?? 0);
+}
+
 /** Determines whether a failed write may have been applied. */
 export function outcomeOf(failure: CallFailure, kind: CallKind): Outcome {
   if (kind === "read" || failure.progress === "unsent") return "notApplied";
@@ -142,6 +153,8 @@ export function toClientError(
   if (outcome === "unknown" && code !== "DEADLINE_EXCEEDED") {
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
+  if (code === "QUOTA_EXCEEDED") return new QuotaExceededError(message, details);
+  if (code === "RATE_LIMITED") return new RateLimitError(message, retryAfterMsOf(failure) ?? 0, details);
   if (/user name is empty/.test(message)) {
     const advice =
       "pass `credentials: { username, password }` to `connect`, or set QUORATECTL_USER for `connectService`, NestJS and Fastify";
@@ -149,7 +162,8 @@ export function toClientError(
   }
   const required = code === "PERMISSION_DENIED" ? requiredPermissions?.() : undefined;
   if (required !== undefined) {
-    return errorFor(code, `${message}: the request needs ${required}`, { ...details, cause: failure });
+    const text = `${message}: the request needs ${required}`;
+    return new AuthError(code, text, { ...details, cause: failure, requiredPermissions: required });
   }
   return errorFor(code, message, { ...details, retryable });
 }

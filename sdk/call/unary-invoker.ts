@@ -1,6 +1,7 @@
 // Makes unary calls: picks a member, applies the timeout, retries, validates the response and converts errors. A
 // request that was provably not processed may be sent to another member. A read whose response was lost is retried with
-// backoff, within the retry budget. A write whose response was lost is never retried.
+// backoff, within the retry budget. A write whose response was lost is never retried. A rate-limited request is
+// retried after the delay that the member asks for.
 
 import type { Connection, Metadata } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
@@ -25,6 +26,7 @@ import {
   isTokenRejected,
   isTransient,
   isUnprocessed,
+  retryAfterMsOf,
   toClientError,
 } from "./server-errors.ts";
 import { isBehind, type StoreGuard } from "./store-guard.ts";
@@ -308,6 +310,13 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     if (mayRenewToken) {
       this.#hasNewToken = true;
       return;
+    }
+    const retryAfterMs = retryAfterMsOf(failure);
+    if (retryAfterMs !== undefined) {
+      // The member is healthy and the request had no effect. The retry budget is left for failures of members.
+      const delayMs = retryAfterMs + backoffMs(backoff, this.#attempts);
+      if (this.#attempts >= maxAttempts || monotonicMs() + delayMs >= this.#endMs) throw this.#errorOf(failure);
+      return sleep(delayMs, this.#options.signal, { ref: false });
     }
     const endpoint = this.#endpoint;
     const mayFailOver = isUnprocessed(failure);

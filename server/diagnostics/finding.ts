@@ -83,7 +83,8 @@ function duration(seconds: number, [day, hour, minute, second, millisecond]: Lan
     .join(" ");
 }
 
-function size(bytes: number): string {
+/** Formats a size with a binary unit, such as `1.5 MiB`. */
+export function size(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(units.length - 1, Math.max(0, Math.floor(Math.log2(Math.max(1, bytes)) / 10)));
   const amount = bytes / 1024 ** power;

@@ -11,6 +11,7 @@ import { abortKindOf, CallAborted, type GrpcStatus, statusCode, statusOfError } 
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
+import type { RateTicket } from "./quota/request-kinds.ts";
 
 /** The client on whose behalf a local call is made. */
 export interface LocalCaller {
@@ -19,6 +20,8 @@ export interface LocalCaller {
   readonly connection: ConnectionInfo;
   /** The client's send quota. Default: no backpressure. */
   readonly sendQuota?: ClientSendQuota;
+  /** Makes the calls count as one request for rate limiting. Default: each call is limited separately. */
+  readonly ticket?: RateTicket;
   /** Cancels the call. */
   readonly signal: AbortSignal;
 }
@@ -152,7 +155,7 @@ const failed: GrpcStatus = { code: statusCode.unknown, details: "" };
 
 type LocalContext = CallContext & { -readonly [K in keyof ObservedCall]: ObservedCall[K] };
 
-function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: AbortSignal): LocalContext {
+function contextOf({ metadata, connection, sendQuota, ticket }: LocalCaller, signal: AbortSignal): LocalContext {
   const context = {
     user: undefined,
     request: undefined,
@@ -161,6 +164,7 @@ function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: Abo
     metadata,
     connection,
     sendQuota,
+    ticket,
     peer: connection.peer,
     header: Metadata(),
     trailer: Metadata(),

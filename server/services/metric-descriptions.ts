@@ -235,6 +235,36 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Bytes of the memory budget that are shared by all memory pools.",
   },
   quorate_memory_pool_used_bytes: { kind: "gauge", help: "Bytes in use in each memory pool.", labels: ["pool"] },
+  quorate_prefix_quota_used_bytes: {
+    kind: "gauge",
+    help: "Size of the keys and current values under a prefix that has a quota.",
+    labels: ["prefix"],
+  },
+  quorate_prefix_quota_max_bytes: {
+    kind: "gauge",
+    help: "Byte limit of a prefix, or 0 if it has none.",
+    labels: ["prefix"],
+  },
+  quorate_prefix_quota_used_keys: {
+    kind: "gauge",
+    help: "Number of keys under a prefix that has a quota.",
+    labels: ["prefix"],
+  },
+  quorate_prefix_quota_max_keys: {
+    kind: "gauge",
+    help: "Key limit of a prefix, or 0 if it has none.",
+    labels: ["prefix"],
+  },
+  quorate_prefix_quota_rejections_total: {
+    kind: "counter",
+    help: "Total number of writes through this member that were rejected by the quota of a prefix.",
+    labels: ["prefix"],
+  },
+  quorate_rate_limit_rejections_total: {
+    kind: "counter",
+    help: "Total number of requests that this member rejected because of their user's rate limit.",
+    labels: ["user"],
+  },
   quorate_snapshot_send_failures_total: {
     kind: "counter",
     help: "Total number of snapshots that could not be sent to a peer.",

@@ -2,7 +2,7 @@
 
 import { InvariantError } from "../lib/assert.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
-import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState } from "./apply-txn.ts";
+import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState, writesOf } from "./apply-txn.ts";
 import { applyAuth } from "./auth/apply-auth.ts";
 import type { AuthCommand } from "./auth/auth-command.ts";
 import type { AuthStore } from "./auth/auth-store.ts";
@@ -16,6 +16,7 @@ import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
+import { checkPutQuotas, checkTxnQuotas } from "./quota/quota-check.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** The part of `StateMachine` that appliers use; its members are documented there. */
@@ -49,6 +50,7 @@ const maxPreviousBytes = 1024 * 1024;
 export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   put(machine, command) {
     checkPut(machine, command);
+    if (!machine.quotas.isEmpty) checkPutQuotas(machine, command);
     return machine.write((txn) => applyPut(machine, txn, command));
   },
   "delete-range"(machine, command) {
@@ -137,6 +139,13 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   setting(machine, command) {
     return done({ kind: "setting", isApplied: machine.settings.apply(command) });
   },
+  "quota-set"(machine, command) {
+    return done({ kind: "quota-set", existed: machine.quotas.set(command) });
+  },
+  *"quota-count"(machine, command) {
+    yield* machine.quotas.count(command, machine.budget);
+    return done({ kind: "quota-count" });
+  },
   downgrade(machine, { target }) {
     machine.downgradeTarget = target;
     return done({ kind: "downgrade" });
@@ -173,6 +182,7 @@ function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): reado
 function* applyTxn(machine: ApplyState, command: TxnOperation, budget: WorkBudget): Steps<ApplyOutcome> {
   const path = yield* chooseTxnPath(machine, command, budget);
   checkTxnPath(machine, path);
+  if (!machine.quotas.isEmpty) yield* checkTxnQuotas(machine, writesOf(path), budget);
   const txn = machine.mvcc.beginWrite();
   let result: CommandResult;
   try {

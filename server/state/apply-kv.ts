@@ -9,12 +9,14 @@ import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { DeleteRangeResult, PutResult } from "./outcome.ts";
+import type { QuotaTable } from "./quota/quota-table.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** The stores that key-value commands operate on. */
 export interface KeyValueState {
   readonly mvcc: MvccStore;
   readonly leases: LeaseStore;
+  readonly quotas: QuotaTable;
 }
 
 /** @throws StateError `lease-not-found`, `key-not-found`, in this order */
@@ -40,13 +42,14 @@ function checkKey(state: KeyValueState, operation: PutOperation): void {
 }
 
 export function applyPut(state: KeyValueState, txn: WriteTxn, operation: PutOperation): PutResult {
-  const { mvcc, leases } = state;
+  const { mvcc, leases, quotas } = state;
   const { key } = operation;
   const previous = mvcc.current(key);
   const previousKeyValue = operation.wantsPrevious && previous !== undefined ? mvcc.keyValueOf(previous) : undefined;
   const value = operation.ignoresValue && previous !== undefined ? mvcc.valueOf(previous) : operation.value;
   const oldLease = previous?.lease ?? 0n;
   const lease = operation.ignoresLease ? oldLease : operation.lease;
+  if (!quotas.isEmpty) quotas.onWrite(key, previous, value.length);
   txn.put(key, value, lease, previous);
   if (lease !== oldLease) {
     if (oldLease !== 0n) leases.detach(oldLease, key);
@@ -90,6 +93,7 @@ export const writeRows = 4;
 
 /** Deletes a key, given its current version, and detaches it from its lease. */
 export function deleteVersion(state: KeyValueState, txn: WriteTxn, version: KeyVersion): void {
+  if (!state.quotas.isEmpty) state.quotas.onWrite(version.key, version, undefined);
   txn.delete(version);
   if (version.lease !== 0n) state.leases.detach(version.lease, version.key);
 }

@@ -12,6 +12,7 @@ import type { KeyInterval } from "./key-range.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { OperationResult, TxnResult } from "./outcome.ts";
+import type { Write } from "./quota/quota-check.ts";
 import { RangeRead, type RangeResult } from "./range-read.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
@@ -60,6 +61,15 @@ export function checkTxnPath(state: TxnState, path: TxnPath): void {
   forEachOperation(path, (operation) => {
     if (operation.kind === "range") checkRange(state, operation);
   });
+}
+
+/** Returns the puts and deletes of a path, in execution order. */
+export function writesOf(path: TxnPath): Write[] {
+  const writes: Write[] = [];
+  forEachOperation(path, (operation) => {
+    if (operation.kind === "put" || operation.kind === "delete-range") writes.push(operation);
+  });
+  return writes;
 }
 
 function forEachOperation(path: TxnPath, visit: (operation: Operation) => void): void {

@@ -20,10 +20,12 @@ import {
   LeaseRevokeCommand,
   MemberChangeCommand,
   MemberPublishCommand,
+  QuotaCountCommand,
+  QuotaSetCommand,
   SettingChangeCommand,
 } from "../../proto/gen/quoratepb/command.ts";
 import { assert } from "../lib/assert.ts";
-import { asBuffer, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
+import { asBuffer, byteStringFrom, bytesOf, writeByteString } from "../lib/byte-string.ts";
 import { readUint48 } from "../lib/wire-get.ts";
 import { putUint48 } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
@@ -85,6 +87,8 @@ const kindNumbers = {
   downgrade: 40,
   "feature-version": 41,
   setting: 42,
+  "quota-set": 43,
+  "quota-count": 44,
 } as const satisfies { readonly [K in Command["kind"]]: number };
 
 const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
@@ -180,6 +184,12 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
       return Buffer.from(command.target);
     case "feature-version":
       return FeatureVersionCommand.encode(command).finish();
+    case "quota-set": {
+      const [maxKeys, maxBytes] = [BigInt(command.maxKeys), BigInt(command.maxBytes)];
+      return QuotaSetCommand.encode({ prefix: bytesOf(command.prefix), maxKeys, maxBytes }).finish();
+    }
+    case "quota-count":
+      return QuotaCountCommand.encode({ prefix: bytesOf(command.prefix), maxKeys: command.maxKeys }).finish();
     case "setting": {
       const { name, value, expected } = command;
       const isConditional = expected !== undefined;
@@ -299,6 +309,19 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
       return { kind: "downgrade", target: asBuffer(body).toString() };
     case kindNumbers["feature-version"]:
       return { kind: "feature-version", ...FeatureVersionCommand.decode(body) };
+    case kindNumbers["quota-set"]: {
+      const { prefix, maxKeys, maxBytes } = QuotaSetCommand.decode(body);
+      return {
+        kind: "quota-set",
+        prefix: byteStringFrom(prefix),
+        maxKeys: Number(maxKeys),
+        maxBytes: Number(maxBytes),
+      };
+    }
+    case kindNumbers["quota-count"]: {
+      const { prefix, maxKeys } = QuotaCountCommand.decode(body);
+      return { kind: "quota-count", prefix: byteStringFrom(prefix), maxKeys };
+    }
     case kindNumbers.setting: {
       const { name, value, isConditional, expectedValue } = SettingChangeCommand.decode(body);
       return { kind: "setting", name, value, ...(isConditional && { expected: { value: expectedValue } }) };

@@ -128,6 +128,21 @@ export interface SettingCommand {
   readonly expected?: { readonly value: string | undefined };
 }
 
+/** Sets the quota of a prefix. A limit of 0 means none, and the quota is removed if both are 0. */
+export interface QuotaSetCommand {
+  readonly kind: "quota-set";
+  readonly prefix: ByteString;
+  readonly maxKeys: number;
+  readonly maxBytes: number;
+}
+
+/** Adds the next `maxKeys` existing keys to the usage of a new quota (quota/quota-table.ts). */
+export interface QuotaCountCommand {
+  readonly kind: "quota-count";
+  readonly prefix: ByteString;
+  readonly maxKeys: number;
+}
+
 /** A change to the replicated state, applied atomically. */
 export type Command =
   | PutOperation
@@ -145,6 +160,8 @@ export type Command =
   | MembershipCommand
   | AuthCommand
   | SettingCommand
+  | QuotaSetCommand
+  | QuotaCountCommand
   | { readonly kind: "alarm"; readonly alarm: Alarm; readonly isRaised: boolean }
   /** Sets the downgrade target version, such as `3.5.0`. An empty target cancels the downgrade. */
   | { readonly kind: "downgrade"; readonly target: string };

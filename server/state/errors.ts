@@ -20,6 +20,8 @@ export const stateErrorCodes = [
   "peer-url-exists",
   "too-many-learners",
   "settings-too-large",
+  "quota-exceeded",
+  "quotas-too-large",
   "auth-not-enabled",
   "auth-changed",
   "root-user-missing",
@@ -40,6 +42,17 @@ export type StateErrorCode = (typeof stateErrorCodes)[number];
 /** An expected failure of a command or read. The state is unchanged. */
 export class StateError extends CodedError<StateErrorCode> {
   override readonly name = "StateError";
+}
+
+/** A write would exceed the quota of a prefix. */
+export class QuotaExceededError extends StateError {
+  readonly prefix: ByteString;
+
+  constructor(prefix: ByteString, resource: "keys" | "bytes", limit: number) {
+    const name = JSON.stringify(Buffer.from(prefix, "latin1").toString());
+    super("quota-exceeded", `prefix quota exceeded: prefix ${name} is limited to ${limit} ${resource}`);
+    this.prefix = prefix;
+  }
 }
 
 /** A snapshot replaced the tables during an incremental read. The caller must restart the read. */

@@ -4,6 +4,7 @@
 //   1  builds that predate feature versions (Quorate 0.1)
 //   2  the `feature-version` entry and its row in `meta` (Quorate 0.2)
 //   3  the `setting` entry and its rows in `meta` (Quorate 0.3)
+//      the `quota-set` and `quota-count` entries, their rows in `meta`, and the rejection of writes that exceed a quota
 //      stamped entries (formats 3 and 4 in command-codec.ts) and the revision log's rows in `meta`
 import type { Command } from "./command.ts";
 
@@ -61,6 +62,8 @@ export const requiredFeatureVersions: { readonly [K in Command["kind"]]: number 
   login: 1,
   downgrade: 1,
   setting: 3,
+  "quota-set": 3,
+  "quota-count": 3,
   // Exception: this entry is needed to leave version 1. It is proposed only when every member supports version 2 or
   // later.
   "feature-version": 1,

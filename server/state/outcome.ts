@@ -51,6 +51,9 @@ export type CommandResult =
   | { readonly kind: "alarm"; readonly isKnown: boolean }
   /** `isApplied` is false if the setting did not have the expected value. */
   | { readonly kind: "setting"; readonly isApplied: boolean }
+  /** `existed` is whether the prefix had a quota before. */
+  | { readonly kind: "quota-set"; readonly existed: boolean }
+  | { readonly kind: "quota-count" }
   | { readonly kind: "downgrade" }
   | { readonly kind: "feature-version" }
   /** The entry had no command or an obsolete one, and had no effect. */

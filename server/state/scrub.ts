@@ -22,6 +22,7 @@ import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
 import { revisionLogPrefix } from "./mvcc/revision-log.ts";
+import { readQuotas } from "./quota/quota-table.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Verifies one row. Called with undefined at the end of the table. */
@@ -89,6 +90,7 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
       readDowngradeTarget(backend);
       readFeatureVersion(backend);
       readSettings(backend);
+      readQuotas(backend);
     },
     current: each(({ key, value }) => checkVersion(decodeVersionRow(key, value))),
     longCurrent: each(({ key, value }) => checkVersion(decodeVersionRow(longKey(key, key.slice(6)), value))),

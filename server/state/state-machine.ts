@@ -39,6 +39,8 @@ import type { RevisionCause } from "./mvcc/revision-block.ts";
 import type { ProposalStamp, RevisionLog } from "./mvcc/revision-log.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
+import { dependsOnUsage } from "./quota/quota-check.ts";
+import { QuotaTable } from "./quota/quota-table.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
 import { type Steps, WorkBudget } from "./work-budget.ts";
 
@@ -109,6 +111,7 @@ export class StateMachine {
   readonly members: MemberTable;
   readonly alarms: AlarmTable;
   readonly settings: SettingsTable;
+  readonly quotas: QuotaTable;
   readonly auth: AuthStore;
   readonly options: StateMachineOptions;
   /** The work budget of the command that is being applied. */
@@ -141,6 +144,7 @@ export class StateMachine {
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);
     this.settings = new SettingsTable(backend);
+    this.quotas = new QuotaTable(backend, this.mvcc);
     this.auth = new AuthStore(backend);
   }
 
@@ -156,6 +160,7 @@ export class StateMachine {
     this.members.reload();
     this.alarms.reload();
     this.settings.reload();
+    this.quotas.reload();
     this.auth.reload();
   }
 
@@ -272,6 +277,7 @@ export class StateMachine {
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
+        dependsOnUsage(this.quotas, command) ||
         this.#deletion.deletion.blocks(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
     }
@@ -370,8 +376,8 @@ export class StateMachine {
 
   /** Starts an incremental read of a read-only txn, which needs no log entry. */
   readTxn(txn: TxnOperation): IncrementalRead<TxnResult> {
-    const { mvcc, leases } = this;
-    const state = { mvcc, leases, revision: mvcc.currentRevision };
+    const { mvcc, leases, quotas } = this;
+    const state = { mvcc, leases, quotas, revision: mvcc.currentRevision };
     // The txn's ranges may read any uncompacted revision, so the compact revision is the one to pin.
     const work = function* (budget: WorkBudget): Steps<TxnResult> {
       const path = yield* chooseTxnPath(state, txn, budget);
@@ -399,8 +405,9 @@ export class StateMachine {
     return new RangeRead(this.mvcc, operation, options);
   }
 
-  /** Writes the applied position to the backend. Call this when a flush seals the write buffer. */
+  /** Writes the applied position and the usage of quotas to the backend. Call this when a flush seals the write buffer. */
   recordPosition(): void {
+    this.quotas.record();
     this.revisionLog.persist();
     writePosition(this.#backend, {
       appliedIndex: this.#appliedIndex,

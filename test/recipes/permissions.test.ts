@@ -77,11 +77,13 @@ eachTarget((world) => {
 
   test("a denied request names the ranges and permissions that it needs", async () => {
     await (ready ??= setUp());
-    const needs = (text: string) => (error: Error & { readonly code?: string }) => {
-      assert.equal(error.code, "PERMISSION_DENIED");
-      assert.equal(error.message.split(": the request needs ")[1], text);
-      return true;
-    };
+    const needs =
+      (text: string) => (error: Error & { readonly code?: string; readonly requiredPermissions?: string }) => {
+        assert.equal(error.code, "PERMISSION_DENIED");
+        assert.equal(error.message.split(": the request needs ")[1], text);
+        assert.equal(error.requiredPermissions, text);
+        return true;
+      };
     await assert.rejects(client.kv.get("a"), needs('read permission on key "a"'));
     await assert.rejects(client.namespace("n/").kv.put("a", ""), needs('write permission on key "n/a"'));
     await assert.rejects(client.kv.delete({ from: "a", to: "c" }), needs('write permission on range ["a", "c")'));

@@ -122,6 +122,19 @@ export interface AccountCommand {
   tokenDigest: Uint8Array;
 }
 
+/** Sets the quota of a prefix, or removes it if both limits are 0. */
+export interface QuotaSetCommand {
+  prefix: Uint8Array;
+  maxKeys: bigint;
+  maxBytes: bigint;
+}
+
+/** Adds the next existing keys to the usage of a new quota. */
+export interface QuotaCountCommand {
+  prefix: Uint8Array;
+  maxKeys: number;
+}
+
 function createBaseLeaseGrantCommand(): LeaseGrantCommand {
   return { id: 0n, ttlSeconds: 0n };
 }
@@ -1135,6 +1148,158 @@ export const AccountCommand: MessageFns<AccountCommand> = {
     message.key = object.key ?? new Uint8Array(0);
     message.rangeEnd = object.rangeEnd ?? new Uint8Array(0);
     message.tokenDigest = object.tokenDigest ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseQuotaSetCommand(): QuotaSetCommand {
+  return { prefix: new Uint8Array(0), maxKeys: 0n, maxBytes: 0n };
+}
+
+export const QuotaSetCommand: MessageFns<QuotaSetCommand> = {
+  encode(message: QuotaSetCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.prefix.length !== 0) {
+      writer.uint32(10).bytes(message.prefix);
+    }
+    if (message.maxKeys !== 0n) {
+      if (BigInt.asUintN(64, message.maxKeys) !== message.maxKeys) {
+        throw new globalThis.Error("value provided for field message.maxKeys of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.maxKeys);
+    }
+    if (message.maxBytes !== 0n) {
+      if (BigInt.asUintN(64, message.maxBytes) !== message.maxBytes) {
+        throw new globalThis.Error("value provided for field message.maxBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.maxBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QuotaSetCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQuotaSetCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxKeys = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.maxBytes = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<QuotaSetCommand>): QuotaSetCommand {
+    return QuotaSetCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<QuotaSetCommand>): QuotaSetCommand {
+    const message = createBaseQuotaSetCommand();
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    message.maxKeys = (object.maxKeys !== undefined && object.maxKeys !== null) ? BigInt(object.maxKeys) : 0n;
+    message.maxBytes = (object.maxBytes !== undefined && object.maxBytes !== null) ? BigInt(object.maxBytes) : 0n;
+    return message;
+  },
+};
+
+function createBaseQuotaCountCommand(): QuotaCountCommand {
+  return { prefix: new Uint8Array(0), maxKeys: 0 };
+}
+
+export const QuotaCountCommand: MessageFns<QuotaCountCommand> = {
+  encode(message: QuotaCountCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.prefix.length !== 0) {
+      writer.uint32(10).bytes(message.prefix);
+    }
+    if (message.maxKeys !== 0) {
+      writer.uint32(16).uint32(message.maxKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QuotaCountCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQuotaCountCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxKeys = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<QuotaCountCommand>): QuotaCountCommand {
+    return QuotaCountCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<QuotaCountCommand>): QuotaCountCommand {
+    const message = createBaseQuotaCountCommand();
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    message.maxKeys = object.maxKeys ?? 0;
     return message;
   },
 };

@@ -67,8 +67,8 @@ function adviceFor(error: unknown): string {
   if (error instanceof AuthError && messageOf(error).endsWith("user name is empty")) {
     return "Authentication is enabled: log in with --user NAME.\n";
   }
-  // The first line is etcdctl's. The SDK appends the required permissions to the server's message.
-  const required = error instanceof AuthError ? error.message.split(": the request needs ")[1] : undefined;
+  // The first line is etcdctl's. The SDK knows which permissions the request needs.
+  const required = error instanceof AuthError ? error.requiredPermissions : undefined;
   if (required !== undefined) return `The request needs ${required}.\n`;
   if (error instanceof CommandError || !isUnreached(error)) return "";
   // A certificate error means that a member was reached.

@@ -29,7 +29,9 @@ export function createPassedServices(
   own: ReadonlyMap<string, OwnCall>,
   rewrites: ReadonlyMap<string, Rewrites>,
 ): readonly PassedService[] {
-  return serviceDefinitions.map(({ fullName, methods }) => {
+  // The Quota service takes and returns prefixes, and would reveal keys outside a namespace.
+  const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || fullName !== "quoratepb.Quota");
+  return passed.map(({ fullName, methods }) => {
     const definition: { [method: string]: MethodDefinition<unknown, unknown, Uint8Array, Uint8Array> } = {};
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};
     for (const [key, { name, requestStream, responseStream }] of Object.entries(methods)) {

@@ -8,6 +8,8 @@ import {
   type LeaseRevokeRequest,
   type LeaseTimeToLiveRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { TopPrefixesRequest } from "../../../proto/gen/quoratepb/quota.ts";
+import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { AccessRequest } from "../../state/auth/authorize.ts";
 import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { RpcPath } from "./rpc-path.ts";
@@ -91,6 +93,18 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Auth/RoleDelete": "root",
   "/etcdserverpb.Auth/RoleGrantPermission": "root",
   "/etcdserverpb.Auth/RoleRevokePermission": "root",
+
+  "/quoratepb.Quota/QuotaSet": "root",
+  "/quoratepb.Quota/RateLimitSet": "root",
+  // The service omits from these two responses what the caller may not see.
+  "/quoratepb.Quota/QuotaList": "user",
+  "/quoratepb.Quota/TopClients": "user",
+  // Requires read permission on the prefix, like a watch of it.
+  "/quoratepb.Quota/TopPrefixes": ({ prefix }: TopPrefixesRequest) => ({
+    kind: "watch",
+    range: { kind: "interval", from: byteStringFrom(prefix) || "\0", to: endOfPrefix(byteStringFrom(prefix)) },
+    wantsPrevious: false,
+  }),
 
   "/v3lockpb.Lock/Lock": "delegated",
   "/v3lockpb.Lock/Unlock": "delegated",

@@ -12,6 +12,7 @@ import {
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
+import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -27,6 +28,7 @@ export const serviceDefinitions = [
   JoinTokensDefinition,
   LockDefinition,
   ElectionDefinition,
+  QuotaDefinition,
   HealthDefinition,
   HistoryDefinition,
 ] as const;

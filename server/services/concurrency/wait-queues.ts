@@ -24,7 +24,7 @@ import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
-import { toErrorAfterWrite } from "../grpc/errors.ts";
+import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
@@ -131,7 +131,8 @@ export class WaitQueues {
         const { key, token, leaseId } = waiter;
         return { header: position.header, key, token, leaseId };
       } catch (error) {
-        this.#cleanUp(waiter, caller.connection.peer);
+        // A rate-limited call has written nothing, and its cleanup would be a write that bypasses the limit.
+        if (!isRateLimited(error)) this.#cleanUp(waiter, caller.connection.peer);
         throw waiter.token === 0n ? error : toErrorAfterWrite(error);
       } finally {
         if (local.last === waiter) local.last = undefined;

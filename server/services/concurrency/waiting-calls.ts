@@ -17,6 +17,8 @@ import type { Principal } from "../../state/auth/auth-command.ts";
 import { decodeTxn } from "../../state/request-codec.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
 import type { LocalCaller } from "../local-calls.ts";
+import type { RequestKind } from "../quota/rate-limiter.ts";
+import { createTicket } from "../quota/request-kinds.ts";
 
 export class WaitingCalls {
   readonly cleanup: WaiterCleanup;
@@ -43,7 +45,7 @@ export class WaitingCalls {
     else signal.addEventListener("abort", cancel);
     this.#cancels.add(cancel);
     try {
-      return await work({ ...callerOf(context), signal: controller.signal });
+      return await work({ ...callerOf(context, "write"), signal: controller.signal });
     } catch (error) {
       throw this.#isStopped && !signal.aborted ? new ReplicaError("stopped") : error;
     } finally {
@@ -65,13 +67,14 @@ export class WaitingCalls {
   }
 }
 
-/** Returns a LocalCaller with the credentials and signal of a gRPC call. */
-export function callerOf(context: CallContext): LocalCaller {
+/** Returns a LocalCaller with the credentials and signal of a gRPC call, which is rate limited as `kind`. */
+export function callerOf(context: CallContext, kind: RequestKind): LocalCaller {
   const { connection } = context as CallContext & { readonly connection?: ConnectionInfo };
   return {
     metadata: Metadata(context.metadata),
     // A nice-grpc server provides only the peer address.
     connection: connection ?? { peer: context.peer, isTls: false, clientCertificate: undefined },
+    ticket: createTicket(kind),
     signal: context.signal,
   };
 }

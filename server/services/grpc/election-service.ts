@@ -36,7 +36,10 @@ export function createElectionService(
       const { key, rev, lease } = expectLeader(leader);
       // If the request omits the lease, keep the key's current lease.
       const put = operation.put({ key, value, lease, ignoreLease: lease === 0n });
-      const txn = store.txn({ compare: [compareKey(key, "createRevision", rev)], success: [put] }, callerOf(context));
+      const txn = store.txn(
+        { compare: [compareKey(key, "createRevision", rev)], success: [put] },
+        callerOf(context, "write"),
+      );
       const { header, succeeded } = await withConcurrencyErrors(txn);
       if (!succeeded) throw new ServerError(Status.UNKNOWN, notLeader);
       return { header };
@@ -46,17 +49,17 @@ export function createElectionService(
       const deletion = operation.deleteRange({ key });
       const txn = store.txn(
         { compare: [compareKey(key, "createRevision", rev)], success: [deletion] },
-        callerOf(context),
+        callerOf(context, "release"),
       );
       return { header: (await withConcurrencyErrors(txn)).header };
     }),
     leader: interceptor.unary(path("Leader"), async ({ name }, context) => {
-      const { header, kv } = await withConcurrencyErrors(findLeader(store, queueOf(name), callerOf(context)));
+      const { header, kv } = await withConcurrencyErrors(findLeader(store, queueOf(name), callerOf(context, "read")));
       if (kv === undefined) throw new ServerError(Status.UNKNOWN, noLeader);
       return { header, kv };
     }),
     observe: interceptor.stream(path("Observe"), ({ name }, context) =>
-      observe(store, queueOf(name), callerOf(context)),
+      observe(store, queueOf(name), callerOf(context, "read")),
     ),
   };
 }

@@ -3,8 +3,9 @@
 import { ServerError, Status } from "nice-grpc-common";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
-import { CorruptRecordError, StateError, type StateErrorCode } from "../../state/errors.ts";
+import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../state/errors.ts";
 import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";
+import { RateLimitError } from "../quota/rate-limiter.ts";
 import { RequestError, type RequestErrorCode } from "./checks.ts";
 
 export type WireStatus = readonly [code: Status, details: string];
@@ -44,6 +45,11 @@ const stateStatuses: { readonly [C in StateErrorCode]: WireStatus } = {
   "settings-too-large": [
     Status.RESOURCE_EXHAUSTED,
     "failed to store the cluster setting: it is too large, or the limit of 10,000 settings is reached",
+  ],
+  "quota-exceeded": [Status.RESOURCE_EXHAUSTED, "quorate: prefix quota exceeded"],
+  "quotas-too-large": [
+    Status.INVALID_ARGUMENT,
+    "quorate: failed to set the quota: a cluster can have 1000 quotas, with prefixes of up to 1024 bytes",
   ],
   "auth-not-enabled": [Status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled"],
   "auth-changed": [Status.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"],
@@ -120,6 +126,9 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
 export function wireStatusOf(error: unknown): WireStatus | undefined {
   if (error instanceof RequestError) return requestStatuses[error.code];
   if (error instanceof AccessError) return accessStatuses[error.code];
+  if (error instanceof RateLimitError) return [Status.RESOURCE_EXHAUSTED, `quorate: ${error.message}`];
+  if (error instanceof QuotaExceededError)
+    return [Status.RESOURCE_EXHAUSTED, `quorate: ${error.message}; delete keys under it or raise the quota`];
   if (error instanceof StateError) return stateStatuses[error.code];
   // Use the error's own message, which includes the required space or the cause.
   if (error instanceof ReplicaError && (error.code === "no-room" || error.code === "defragment-failed"))
@@ -139,6 +148,14 @@ export function toErrorAfterWrite(error: unknown): unknown {
   const isRejection = details === replicaStatuses.stalled[1] || details === replicaStatuses["disk-full"][1];
   return isRejection ? new ReplicaError("timed-out", undefined, { cause: error }) : error;
 }
+
+/** Whether a local call was rejected by a rate limit. */
+export const isRateLimited = (error: unknown): boolean =>
+  error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
+
+/** Whether a local call was rejected by a rate limit or a prefix quota. */
+export const isOverLimit = (error: unknown): boolean =>
+  isRateLimited(error) || (error instanceof ServerError && error.details.startsWith("quorate: prefix quota exceeded"));
 
 /** grpc-go's names for the status codes of auth failures. */
 const denialCodeNames: { readonly [S in Status]?: string } = {

@@ -11,10 +11,14 @@ import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/
 import type { Access } from "../auth/access.ts";
 import { accessRuleOf } from "../auth/access-table.ts";
 import type { Caller } from "../auth/caller.ts";
+import type { QuotaMonitor } from "../quota/quota-monitor.ts";
+import { classifierOf } from "../quota/request-kinds.ts";
 import { toServerError } from "./errors.ts";
 
 export interface InterceptorOptions {
   readonly access: Access;
+  /** Counts requests and applies rate limits. Default: neither. */
+  readonly quotaMonitor?: Pick<QuotaMonitor, "admit" | "onError">;
   readonly logger: Logger;
   readonly clock: Clock;
   /** Whether a call to `path` that requires a leader can be served. */
@@ -31,6 +35,7 @@ const learnerPaths: ReadonlySet<string> = new Set([
   "/etcdserverpb.Maintenance/Snapshot",
   "/etcdserverpb.Maintenance/Defragment",
   "/etcdserverpb.KV/Range",
+  "/quoratepb.Quota/TopClients",
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/Watch",
 ]);
@@ -76,6 +81,27 @@ export class Interceptor {
     if (isLearner() && !learnerPaths.has(path)) throw new ReplicaError("not-for-learners");
   }
 
+  /** Returns an `admit` for the RPC that also counts the request and applies the caller's rate limit. */
+  #meteredAccess(path: string): Pick<Access, "admit"> {
+    const { access, quotaMonitor } = this.#options;
+    const rule = accessRuleOf(path);
+    // Logins, keepalives and watches are never limited, and delegated RPCs are limited through their local calls.
+    if (quotaMonitor === undefined || rule === "anyone" || rule === "per-message" || rule === "delegated")
+      return access;
+    const classify = classifierOf(path);
+    const meter = (request: unknown, context: CallContext, caller: Caller): Caller => {
+      quotaMonitor.admit(classify(request as never), request, context, caller.principal);
+      return caller;
+    };
+    return {
+      admit(_, request, context) {
+        const caller = access.admit(rule, request, context);
+        if (!(caller instanceof Promise)) return meter(request, context, caller);
+        return caller.then((known) => meter(request, context, known));
+      },
+    };
+  }
+
   /**
    * For streams with `hasleader` metadata, returns a context whose signal also aborts after three election timeouts
    * without a leader. Otherwise the stream would hang on a partitioned member.
@@ -119,7 +145,7 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => Promise<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const { access } = this;
+    const access = this.#meteredAccess(path);
     const rule = accessRuleOf(path);
     const reject = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
     return (request, context) => {
@@ -147,7 +173,7 @@ export class Interceptor {
     handler: (request: Request, reply: Reply<Response>, context: CallContext, caller: Caller) => void,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => Promise<Response> {
-    const { access } = this;
+    const access = this.#meteredAccess(path);
     const rule = accessRuleOf(path);
     const runFor = (request: Request, context: CallContext, reply: Reply<Response>, caller: Caller): void => {
       try {
@@ -190,7 +216,7 @@ export class Interceptor {
     handler: (request: Request, context: CallContext, caller: Caller) => AsyncIterable<Response>,
     checkRequest?: (request: Request) => void,
   ): (request: Request, context: CallContext) => AsyncIterable<Response> {
-    const { access } = this;
+    const access = this.#meteredAccess(path);
     const rule = accessRuleOf(path);
     return (request, context) => {
       const watched = this.#withLeader(path, context);
@@ -214,6 +240,7 @@ export class Interceptor {
 
   #translate(error: unknown): unknown {
     if (error instanceof CorruptRecordError) this.#options.onCorruption(error);
+    this.#options.quotaMonitor?.onError(error);
     // Pass abort errors through. The transport knows whether the call was cancelled or timed out.
     return isAbortError(error) ? error : toServerError(error, this.#options.logger);
   }

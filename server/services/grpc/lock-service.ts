@@ -27,7 +27,7 @@ export function createLockService({
       return { header, key };
     }),
     unlock: interceptor.unary(path("Unlock"), async ({ key }, context) => {
-      const { header } = await withConcurrencyErrors(store.deleteRange({ key }, callerOf(context)));
+      const { header } = await withConcurrencyErrors(store.deleteRange({ key }, callerOf(context, "release")));
       return { header };
     }),
   };

@@ -4,6 +4,7 @@ import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
+import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
@@ -17,6 +18,7 @@ import { WaitQueues } from "../concurrency/wait-queues.ts";
 import type { WaitingCalls } from "../concurrency/waiting-calls.ts";
 import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
+import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { createAuthService } from "./auth-service.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { ClusterServiceOptions } from "./cluster-service.ts";
@@ -40,6 +42,7 @@ import { createLockService } from "./lock-service.ts";
 import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
 import { createMembershipService } from "./membership-service.ts";
+import { createQuotaService } from "./quota-service.ts";
 import { RangeReads } from "./range-reads.ts";
 import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
@@ -49,6 +52,7 @@ export interface ServicesOptions
   readonly clusterId: bigint;
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
+  readonly quotaMonitor: QuotaMonitor;
   /** Returns the hash of the peer CA, for join tokens. Absent unless the member manages its certificates. */
   readonly caHash?: (() => string) | undefined;
   /** The memory pool for large responses. Default: unlimited. */
@@ -80,6 +84,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const { access, tokens, passwords } = options.authComponents;
   const interceptor = new Interceptor({
     access,
+    quotaMonitor: options.quotaMonitor,
     logger: options.logger,
     clock,
     // A stalled follower delivers no events, so treat it as partitioned. It can still forward lease renewals.
@@ -130,5 +135,6 @@ export function createServices(options: ServicesOptions): BoundService[] {
   all.push(bindService(MembershipDefinition, createMembershipService(shared)));
   all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
   all.push(bindService(HistoryDefinition, createHistoryService(shared)));
+  all.push(bindService(QuotaDefinition, createQuotaService(shared)));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

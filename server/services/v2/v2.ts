@@ -17,9 +17,12 @@ import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { plainText } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
+import { isOverLimit } from "../grpc/errors.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore, operation } from "../local-store.ts";
+import type { RequestKind } from "../quota/rate-limiter.ts";
+import { createTicket } from "../quota/request-kinds.ts";
 import { isDenied, toV2Error, V2Error } from "./errors.ts";
 import { type KeysRequest, readKeysRequest } from "./keys-request.ts";
 import { contentOf, directoryKey, fileKey, isHiddenName, type NodePath, pathOfKey } from "./layout.ts";
@@ -84,10 +87,11 @@ class KeysHandler {
     this.#headers = { "x-etcd-cluster-id": BigInt.asUintN(64, options.clusterId).toString(16) };
   }
 
-  async handle(request: HttpRequest, pathname: string, caller: LocalCaller): Promise<HttpResponse> {
+  async handle(request: HttpRequest, pathname: string, client: LocalCaller): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return notAllowed(methods);
     try {
       const keysRequest = await readKeysRequest(request, pathname, this.#options.bodyPool);
+      const caller = { ...client, ticket: createTicket(kindOf(keysRequest)) };
       if (keysRequest.waits) return await this.#wait(keysRequest, caller);
       return await this.#handleOnce(keysRequest, caller);
     } catch (error) {
@@ -172,13 +176,22 @@ class KeysHandler {
   }
 }
 
+/** Returns how a request is rate limited. A refresh is v2's keepalive. */
+function kindOf({ method, isRefresh, isRecursive }: KeysRequest): RequestKind {
+  if (method === "GET") return "read";
+  if (method === "PUT" && isRefresh) return "exempt";
+  return method === "DELETE" && !isRecursive ? "release" : "write";
+}
+
 const deniedText = `${JSON.stringify({ message: "Insufficient credentials" })}\n`;
 
 /** Converts a service error to a v2 error response. Rethrows any other error. */
 function toFailure(error: unknown, headers: { readonly [name: string]: string }): HttpResponse {
   const known = toV2Error(error);
-  if (known instanceof V2Error) return known.toResponse(headers);
-  throw error;
+  if (!(known instanceof V2Error)) throw error;
+  const response = known.toResponse(headers);
+  // v2 clients retry a status of 500 on another member.
+  return isOverLimit(error) ? { ...response, status: 429 } : response;
 }
 
 /** The order of JSON fields in etcd's responses. */

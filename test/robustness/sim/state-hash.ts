@@ -41,6 +41,7 @@ export function describeState(machine: StateMachine): readonly string[] {
   lines.push(`removed ${[...members.removedIds()].sort().join()}`);
   for (const { memberId, type } of alarms.list()) lines.push(`alarm ${memberId} ${type}`);
   for (const [name, value] of machine.settings.list("")) lines.push(`setting ${name} ${value}`);
+  for (const quota of machine.quotas.list()) lines.push(`quota ${JSON.stringify(quota)}`);
   const { auth } = machine;
   lines.push(`accounts ${auth.isEnabled} at ${auth.revision}`);
   for (const name of auth.userNames()) lines.push(`user ${inOrder(auth.user(name))}`);

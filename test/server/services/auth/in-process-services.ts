@@ -23,6 +23,7 @@ import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurr
 import { ServingState } from "../../../../server/services/grpc/health-service.ts";
 import { createServices } from "../../../../server/services/grpc/register.ts";
 import { type LocalCaller, LocalCalls } from "../../../../server/services/local-calls.ts";
+import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
 import { MemoryStore } from "../../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import type { HttpHandler, HttpRequest } from "../../../../server/transport/http/http-handler.ts";
@@ -114,6 +115,8 @@ export class InProcessServices {
     closers.push(() => accounts.passwords.close());
     const waitingCalls = new WaitingCalls(new WaiterCleanup({ replica, clock, logger }));
     closers.push(() => waitingCalls.stop(2000));
+    const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics: noMetrics });
+    closers.push(() => quotaMonitor.close());
     const services = createServices({
       ...config,
       clusterId: 1n,
@@ -126,6 +129,7 @@ export class InProcessServices {
       hub,
       serving: new ServingState(),
       waitingCalls,
+      quotaMonitor,
       clock,
       random,
       logger,

@@ -256,6 +256,12 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   `${auth}AuthDisable`,
   // In test/server/member/join.test.ts.
   "/quoratepb.Membership/Resize",
+  // In test/server/services/quotas.test.ts.
+  "/quoratepb.Quota/QuotaSet",
+  "/quoratepb.Quota/RateLimitSet",
+  "/quoratepb.Quota/QuotaList",
+  "/quoratepb.Quota/TopPrefixes",
+  "/quoratepb.Quota/TopClients",
   // In test/server/pki/tokens.test.ts.
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",

@@ -1,0 +1,274 @@
+// `quota set|list|remove|export|import` and `rate-limit set|list|remove`.
+import { readFile } from "node:fs/promises";
+import { text } from "node:stream/consumers";
+import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { size } from "../../diagnostics/finding.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { callQuota, prefixText, quotaMethods } from "../client/quota-calls.ts";
+import { toBytes } from "../client/raw-text.ts";
+import { isJsonOutput, lines, print, table } from "../config/output.ts";
+
+/** The JSON forms, as listed and exported. A limit of 0 means none. */
+interface QuotaLimits {
+  readonly prefix: string;
+  readonly maxKeys: number;
+  readonly maxBytes: number;
+}
+interface UserLimits {
+  /** Empty for the default. */
+  readonly user: string;
+  readonly requestsPerSecond: number;
+  readonly writeBytesPerSecond: number;
+}
+
+const countPollMs = 200;
+
+const list = (context: CommandContext): Promise<QuotaListResponse> => callQuota(context, quotaMethods.quotaList, {});
+
+const quotasOf = ({ quotas }: QuotaListResponse) =>
+  quotas.map(({ prefix, maxKeys, maxBytes, keys, bytes, isCounting }) => ({
+    prefix: prefixText(prefix),
+    maxKeys: Number(maxKeys),
+    maxBytes: Number(maxBytes),
+    keys: Number(keys),
+    bytes: Number(bytes),
+    isCounting,
+  }));
+
+const rateLimitsOf = ({ rateLimits }: QuotaListResponse): UserLimits[] =>
+  rateLimits.map(({ user, requestsPerSecond, writeBytesPerSecond }) => ({
+    user,
+    requestsPerSecond: Number(requestsPerSecond),
+    writeBytesPerSecond: Number(writeBytesPerSecond),
+  }));
+
+/** Returns whether the prefix had a quota. */
+async function setQuota(context: CommandContext, { prefix, maxKeys, maxBytes }: QuotaLimits): Promise<boolean> {
+  // Fail on an unsupported output format before anything is changed.
+  isJsonOutput(context);
+  const request = { prefix: toBytes(prefix), maxKeys: BigInt(maxKeys), maxBytes: BigInt(maxBytes) };
+  return (await callQuota(context, quotaMethods.quotaSet, request)).existed;
+}
+
+/** Returns whether the user had a limit. */
+async function setRateLimit(context: CommandContext, limits: UserLimits): Promise<boolean> {
+  isJsonOutput(context);
+  const { existed, warning } = await callQuota(context, quotaMethods.rateLimitSet, {
+    user: limits.user,
+    requestsPerSecond: BigInt(limits.requestsPerSecond),
+    writeBytesPerSecond: BigInt(limits.writeBytesPerSecond),
+  });
+  if (warning !== "") context.warn(`Warning: the rate limit has no effect yet: ${warning}`);
+  return existed;
+}
+
+/** Waits until the quotas of `prefixes` are enforced, and returns them. The count continues if this is interrupted. */
+async function waitForCount(context: CommandContext, prefixes: readonly string[]) {
+  for (let polls = 0; ; polls++) {
+    const quotas = quotasOf(await list(context)).filter(({ prefix }) => prefixes.includes(prefix));
+    const counting = quotas.find(({ isCounting }) => isCounting);
+    if (counting === undefined) return quotas;
+    if (polls % 10 === 1) context.warn(`Counting the keys under ${JSON.stringify(counting.prefix)}: ${counting.keys}`);
+    await sleep(countPollMs);
+  }
+}
+
+const limitText = (limit: number, format: (value: number) => string = String): string =>
+  limit === 0 ? "none" : format(limit);
+
+function quotaTable(quotas: ReturnType<typeof quotasOf>): string {
+  const rows = quotas.map(({ prefix, keys, maxKeys, bytes, maxBytes, isCounting }) => {
+    const used = Math.max(maxKeys && keys / maxKeys, maxBytes && bytes / maxBytes);
+    const status = isCounting ? "counting" : `${Math.floor(used * 100)}%`;
+    return [prefix || '""', keys, limitText(maxKeys), size(bytes), limitText(maxBytes, size), status];
+  });
+  return rows.length === 0 ? "No quotas.\n" : table(["Prefix", "Keys", "Max Keys", "Size", "Max Size", "Used"], rows);
+}
+
+function rateLimitTable(limits: readonly UserLimits[]): string {
+  const rows = limits.map(({ user, requestsPerSecond, writeBytesPerSecond }) => [
+    user || "(default)",
+    limitText(requestsPerSecond),
+    limitText(writeBytesPerSecond, size),
+  ]);
+  return rows.length === 0 ? "No rate limits.\n" : table(["User", "Requests/s", "Written/s"], rows);
+}
+
+/** Reads a size flag such as `1048576`, `500kB` or `1.5GiB`. */
+function sizeFlag({ flags }: CommandContext, name: string): number {
+  const value = flags.string(name);
+  const [, amount, unit = "", binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i)?)?b?$/i.exec(value) ?? [];
+  const power = unit === "" ? 0 : "kmgt".indexOf(unit.toLowerCase()) + 1;
+  const bytes = Math.ceil(Number(amount) * (binary === undefined ? 1000 : 1024) ** power);
+  if (Number.isSafeInteger(bytes)) return bytes;
+  throw badArguments(`invalid --${name} ${JSON.stringify(value)}: expected a size such as 1048576, 500kB or 100MiB`);
+}
+
+function countFlag({ flags }: CommandContext, name: string): number {
+  const count = Number(flags.integer(name));
+  if (isLimit(count)) return count;
+  throw badArguments(`invalid --${name} ${flags.string(name)}: expected a positive integer, or 0 for no limit`);
+}
+
+const isLimit = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
+
+/** Returns the user that a `rate-limit` command names, which is empty for the default. */
+function userOf({ args, flags }: CommandContext): string {
+  const isDefault = flags.boolean("default");
+  if (args.length !== (isDefault ? 0 : 1) || args[0] === "") throw badArguments("expected one user name, or --default");
+  return args[0] ?? "";
+}
+
+/** Validates the whole file, so that an invalid one changes nothing. */
+function parseExport(json: string): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
+  const invalid = (cause: string): CommandError =>
+    new CommandError(`failed to import: ${cause}; expected the output of \`quota export\``, exitStatus.invalidInput);
+  let parsed: { readonly [section: string]: unknown } | null;
+  try {
+    parsed = JSON.parse(json);
+  } catch (error) {
+    throw invalid((error as Error).message);
+  }
+  const entriesOf = <Entry>(section: string, name: keyof Entry & string, limits: readonly (keyof Entry)[]): Entry[] => {
+    const entries = parsed?.[section];
+    if (!Array.isArray(entries)) throw invalid(`"${section}" is not an array`);
+    for (const [index, entry] of entries.entries()) {
+      if (typeof entry?.[name] !== "string" || !limits.every((limit) => isLimit(entry[limit])))
+        throw invalid(`${section}[${index}] needs the string "${name}" and the integers ${limits.join(" and ")}`);
+    }
+    return entries;
+  };
+  return {
+    quotas: entriesOf<QuotaLimits>("quotas", "prefix", ["maxKeys", "maxBytes"]),
+    rateLimits: entriesOf<UserLimits>("rateLimits", "user", ["requestsPerSecond", "writeBytesPerSecond"]),
+  };
+}
+
+const defaultFlag = flag.boolean("default", "Select the limit of each user that has none of its own");
+
+export const commands: readonly Command[] = [
+  {
+    name: "quota set",
+    usage: "<prefix>",
+    summary: "Limits the number and size of the keys under a prefix",
+    details:
+      "Replaces both limits of an existing quota. Waits until the existing keys are counted, from when on the quota " +
+      "is enforced. Writes that do not increase the usage always pass.",
+    flags: [
+      flag.string("max-bytes", "Maximum total size of keys and current values, such as 100MiB; 0 for no limit", "0"),
+      flag.integer("max-keys", "Maximum number of keys; 0 for no limit"),
+    ],
+    async run(context) {
+      const prefix = context.onlyArgument("quota set takes one prefix");
+      const limits = { prefix, maxKeys: countFlag(context, "max-keys"), maxBytes: sizeFlag(context, "max-bytes") };
+      if (limits.maxKeys === 0 && limits.maxBytes === 0)
+        throw badArguments("set --max-bytes or --max-keys; to remove a quota, use `quota remove`");
+      await setQuota(context, limits);
+      const quotas = await waitForCount(context, [prefix]);
+      await print(context, { quotas }, () => quotaTable(quotas));
+    },
+  },
+  {
+    name: "quota list",
+    summary: "Lists the prefix quotas and their usage",
+    async run(context) {
+      context.expectAtMost(0, "quota list takes no arguments");
+      const quotas = quotasOf(await list(context));
+      await print(context, { quotas }, () => quotaTable(quotas));
+    },
+  },
+  {
+    name: "quota remove",
+    usage: "<prefix>",
+    summary: "Removes the quota of a prefix",
+    async run(context) {
+      const prefix = context.onlyArgument("quota remove takes one prefix");
+      const name = JSON.stringify(prefix);
+      if (!(await setQuota(context, { prefix, maxKeys: 0, maxBytes: 0 })))
+        throw new CommandError(`failed to remove the quota: prefix ${name} has none; see \`quota list\``);
+      await print(context, { removed: prefix }, () => lines([`Removed the quota of ${name}.`]));
+    },
+  },
+  {
+    name: "quota export",
+    summary: "Prints all quotas and rate limits as JSON",
+    details: "Snapshots contain neither. Run this as root, and apply its output with `quota import` after a restore.",
+    async run(context) {
+      context.expectAtMost(0, "quota export takes no arguments");
+      const response = await list(context);
+      if (response.isFiltered) throw new CommandError("failed to export the quotas: the root role is required");
+      const quotas = quotasOf(response).map(({ prefix, maxKeys, maxBytes }) => ({ prefix, maxKeys, maxBytes }));
+      await context.out.write(`${JSON.stringify({ quotas, rateLimits: rateLimitsOf(response) }, null, 2)}\n`);
+    },
+  },
+  {
+    name: "quota import",
+    usage: "[file]",
+    summary: "Sets the quotas and rate limits in the output of `quota export`",
+    details: "Reads standard input if no file is given. Keeps other quotas and limits. It is safe to repeat.",
+    async run(context) {
+      context.expectAtMost(1, "quota import takes one file");
+      const [file = "-"] = context.args;
+      const json = await (file === "-" ? text(context.io.input) : readFile(file, "utf8")).catch((error: Error) => {
+        throw new CommandError(`failed to read ${file}: ${error.message}`, exitStatus.io);
+      });
+      const { quotas, rateLimits } = parseExport(json);
+      for (const quota of quotas) await setQuota(context, quota);
+      for (const limits of rateLimits) await setRateLimit(context, limits);
+      const prefixes = quotas.map(({ prefix }) => prefix);
+      await waitForCount(context, prefixes);
+      const counts = { quotas: quotas.length, rateLimits: rateLimits.length };
+      await print(context, counts, () => `Imported quotas: ${counts.quotas}, rate limits: ${counts.rateLimits}.\n`);
+    },
+  },
+  {
+    name: "rate-limit set",
+    usage: "<user>",
+    summary: "Limits the request rate and write rate of a user",
+    details:
+      "Each member enforces the limit separately. Keepalives, logins, watches and users with the root role are " +
+      "never limited. Requires auth to be enabled.",
+    flags: [
+      flag.integer("requests-per-second", "Maximum requests per second and member; 0 for no limit"),
+      flag.string("write-bytes-per-second", "Maximum bytes written per second and member, such as 1MiB", "0"),
+      defaultFlag,
+    ],
+    async run(context) {
+      const limits = {
+        user: userOf(context),
+        requestsPerSecond: countFlag(context, "requests-per-second"),
+        writeBytesPerSecond: sizeFlag(context, "write-bytes-per-second"),
+      };
+      if (limits.requestsPerSecond === 0 && limits.writeBytesPerSecond === 0)
+        throw badArguments("set --requests-per-second or --write-bytes-per-second, or use `rate-limit remove`");
+      await setRateLimit(context, limits);
+      await print(context, { rateLimits: [limits] }, () => rateLimitTable([limits]));
+    },
+  },
+  {
+    name: "rate-limit list",
+    summary: "Lists the rate limits",
+    async run(context) {
+      context.expectAtMost(0, "rate-limit list takes no arguments");
+      const rateLimits = rateLimitsOf(await list(context));
+      await print(context, { rateLimits }, () => rateLimitTable(rateLimits));
+    },
+  },
+  {
+    name: "rate-limit remove",
+    usage: "<user>",
+    summary: "Removes the rate limit of a user",
+    flags: [defaultFlag],
+    async run(context) {
+      const user = userOf(context);
+      const name = user === "" ? "the default rate limit" : `the rate limit of ${JSON.stringify(user)}`;
+      if (!(await setRateLimit(context, { user, requestsPerSecond: 0, writeBytesPerSecond: 0 })))
+        throw new CommandError(`failed to remove ${name}: it is not set; see \`rate-limit list\``);
+      await print(context, { removed: user }, () => lines([`Removed ${name}.`]));
+    },
+  },
+];

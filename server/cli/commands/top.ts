@@ -1,0 +1,246 @@
+// `top`: the largest prefixes and the busiest clients.
+import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
+import { ClientError, methods } from "../../../sdk/index.ts";
+import { size } from "../../diagnostics/finding.ts";
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { isUnimplemented, prefixText, quotaMethods } from "../client/quota-calls.ts";
+import { toBytes } from "../client/raw-text.ts";
+import { print, table } from "../config/output.ts";
+
+interface Query {
+  readonly prefix: ByteString;
+  readonly depth: number;
+  readonly limit: number;
+  readonly sort: "bytes" | "count";
+}
+
+/** The sizes of some keys, and the key at which the scan continues; empty at the end. */
+interface Page {
+  readonly groups: readonly { readonly prefix: ByteString; readonly keys: number; readonly bytes: number }[];
+  readonly next: ByteString;
+}
+
+/** A scan on the client reads values, so its pages adapt to their size. etcd counts the remaining keys for every page. */
+const scanPage = { minKeys: 16, maxKeys: 2048, targetBytes: 4 * 1024 * 1024 } as const;
+
+async function serverPage(context: CommandContext, { prefix, depth }: Query, from: ByteString): Promise<Page> {
+  const page = await context.call(quotaMethods.topPrefixes, { prefix: bytesOf(prefix), depth, from: bytesOf(from) });
+  const groups = page.groups.map((group) => ({
+    prefix: byteStringFrom(group.prefix),
+    keys: Number(group.keys),
+    bytes: Number(group.bytes),
+  }));
+  return { groups, next: byteStringFrom(page.next) };
+}
+
+/** Returns a page reader for etcd, which has no TopPrefixes. */
+function clientPages(context: CommandContext, { prefix, depth }: Query): (from: ByteString) => Promise<Page> {
+  let limit: number = scanPage.minKeys;
+  return async (from) => {
+    const range = { key: bytesOf(from || prefix || "\0"), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
+    const request = RangeRequest.create({ ...range, limit: BigInt(limit), serializable: true });
+    const response = await context.call(methods.kv.range, request).catch((error: unknown) => {
+      if (limit > scanPage.minKeys && error instanceof ClientError && error.code === "RESOURCE_EXHAUSTED") return;
+      throw error;
+    });
+    if (response === undefined) {
+      // Large values follow small ones, and the page exceeded the maximum response size.
+      limit = scanPage.minKeys;
+      return { groups: [], next: from };
+    }
+    const { kvs, more } = response;
+    const groups = kvs.map(({ key, value }) => ({
+      prefix: groupOf(byteStringFrom(key), prefix, depth),
+      keys: 1,
+      bytes: key.length + value.length,
+    }));
+    const pageBytes = groups.reduce((sum, { bytes }) => sum + bytes, 1);
+    limit = Math.max(
+      scanPage.minKeys,
+      Math.min(limit * 2, scanPage.maxKeys, Math.floor((limit * scanPage.targetBytes) / pageBytes)),
+    );
+    const last = kvs.at(-1);
+    return { groups, next: more && last !== undefined ? `${byteStringFrom(last.key)}\0` : "" };
+  };
+}
+
+async function largestPrefixes(context: CommandContext, query: Query) {
+  const by = query.sort === "bytes" ? "bytes" : "keys";
+  const groups = new PrefixGroups();
+  const total = { keys: 0, bytes: 0 };
+  let readPage = (from: ByteString): Promise<Page> => serverPage(context, query, from);
+  let page = await readPage("").catch((error: unknown) => {
+    if (error instanceof ClientError && error.code === "PERMISSION_DENIED") {
+      const cause = "read permission on the whole prefix is required; name a prefix that you can read";
+      throw new CommandError(`failed to measure ${JSON.stringify(prefixText(bytesOf(query.prefix)))}: ${cause}`);
+    }
+    if (!isUnimplemented(error)) throw error;
+    context.warn("The server cannot measure prefixes, so all keys and values under the prefix are downloaded.");
+    readPage = clientPages(context, query);
+    return readPage("");
+  });
+  const progress = context.progressBar("Measuring keys");
+  const totalKeys = page.next !== "" && "isTTY" in context.io.errors ? await countKeys(context, query.prefix) : 0;
+  try {
+    for (; ; page = await readPage(page.next)) {
+      for (const { prefix, keys, bytes } of page.groups) {
+        groups.add(prefix, keys, bytes);
+        total.keys += keys;
+        total.bytes += bytes;
+      }
+      if (page.next === "") break;
+      groups.prune(query.limit, by, page.next);
+      progress.update(total.keys / Math.max(1, totalKeys), `${total.keys} keys`);
+    }
+  } finally {
+    progress.clear();
+  }
+  const prefixes = groups
+    .largest(query.limit, by)
+    .map((group) => ({ ...group, prefix: prefixText(bytesOf(group.prefix)) }));
+  return { total, prefixes };
+}
+
+async function countKeys(context: CommandContext, prefix: ByteString): Promise<number> {
+  const range = { key: bytesOf(prefix || "\0"), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
+  const request = RangeRequest.create({ ...range, countOnly: true, serializable: true });
+  return Number((await context.call(methods.kv.range, request)).count);
+}
+
+/** Queries every member. `missingMembers` names those that did not respond. */
+async function queryMembers(context: CommandContext) {
+  // The configured endpoint may be reachable under an address that its member does not advertise.
+  const first = await context.call(quotaMethods.topClients, {});
+  const { members } = await context.call(methods.cluster.memberList, { linearizable: false });
+  const responses: TopClientsResponse[] = [first];
+  const missingMembers: string[] = [];
+  for (const { ID, name, clientURLs } of members) {
+    if (ID === first.header?.memberId || clientURLs.length === 0) continue;
+    try {
+      const response = await (await context.connect(clientURLs)).raw.call(
+        quotaMethods.topClients,
+        {},
+        context.callOptions,
+      );
+      if (response.header?.memberId !== ID) throw new CommandError("its client URL leads to another member");
+      responses.push(response);
+    } catch (error) {
+      missingMembers.push(name);
+      context.warn(`Failed to get the clients of member ${name}: ${(error as Error).message}`);
+    }
+  }
+  return { responses, missingMembers };
+}
+
+const rateNames = ["requestsPerSecond", "writesPerSecond", "writeBytesPerSecond", "rateLimitedPerSecond"] as const;
+type ClientRates = { user: string; address: string } & { [Name in (typeof rateNames)[number]]: number };
+
+/** Sums each client's rates over all members. */
+function busiestClients(responses: readonly TopClientsResponse[], { limit, sort }: Query): ClientRates[] {
+  const byClient = new Map<string, ClientRates>();
+  for (const { clients, windowMs } of responses) {
+    const seconds = Math.max(1, Number(windowMs) / 1000);
+    for (const { user, address, requests, writes, writeBytes, rateLimited } of clients) {
+      const known = byClient.get(`${address} ${user}`);
+      byClient.set(`${address} ${user}`, {
+        user,
+        address,
+        requestsPerSecond: (known?.requestsPerSecond ?? 0) + Number(requests) / seconds,
+        writesPerSecond: (known?.writesPerSecond ?? 0) + Number(writes) / seconds,
+        writeBytesPerSecond: (known?.writeBytesPerSecond ?? 0) + Number(writeBytes) / seconds,
+        rateLimitedPerSecond: (known?.rateLimitedPerSecond ?? 0) + Number(rateLimited) / seconds,
+      });
+    }
+  }
+  const byBytes = (a: ClientRates, b: ClientRates): number => b.writeBytesPerSecond - a.writeBytesPerSecond;
+  const busiest = [...byClient.values()]
+    .sort((a, b) => (sort === "bytes" && byBytes(a, b)) || b.requestsPerSecond - a.requestsPerSecond)
+    .slice(0, limit);
+  for (const client of busiest) for (const name of rateNames) client[name] = Math.round(client[name] * 100) / 100;
+  return busiest;
+}
+
+function prefixTable({ total, prefixes }: Awaited<ReturnType<typeof largestPrefixes>>): string {
+  const rows = prefixes.map(({ prefix, keys, bytes }) => [
+    prefix || "(no prefix)",
+    keys,
+    size(bytes),
+    `${Math.round((bytes / total.bytes) * 100)}%`,
+  ]);
+  const title = `Largest prefixes, of ${total.keys} keys and ${size(total.bytes)} without history:\n`;
+  return rows.length === 0 ? "No keys.\n" : title + table(["Prefix", "Keys", "Size", "Share"], rows);
+}
+
+function clientTable(clients: readonly ClientRates[]): string {
+  const rows = clients.map((client) => [
+    client.user || "(anonymous)",
+    client.address,
+    client.requestsPerSecond,
+    client.writesPerSecond,
+    size(client.writeBytesPerSecond),
+    client.rateLimitedPerSecond,
+  ]);
+  const headings = ["User", "Address", "Requests/s", "Writes/s", "Written/s", "Rate Limited/s"];
+  return rows.length === 0 ? "No recent clients.\n" : `Busiest clients in the last minute:\n${table(headings, rows)}`;
+}
+
+function queryOf(context: CommandContext): Query {
+  const { args, flags } = context;
+  context.expectAtMost(1, "top takes one prefix");
+  const inRange = (name: string, max: number): number => {
+    const value = Number(flags.integer(name));
+    if (value >= 1 && value <= max) return value;
+    throw badArguments(`invalid --${name} ${flags.string(name)}: expected 1 to ${max}`);
+  };
+  const sort = flags.string("sort");
+  if (sort !== "bytes" && sort !== "count") throw badArguments(`invalid --sort ${sort}: expected bytes or count`);
+  const prefix = byteStringFrom(toBytes(args[0] ?? ""));
+  return { prefix, depth: inRange("depth", 32), limit: inRange("limit", 10_000), sort };
+}
+
+async function run(context: CommandContext): Promise<void> {
+  const query = queryOf(context);
+  const [wantsPrefixes, wantsClients] = [context.flags.boolean("prefixes"), context.flags.boolean("clients")];
+  // Clients come first, so that the requests of the scan are not among them.
+  const traffic =
+    wantsClients || !wantsPrefixes
+      ? await queryMembers(context).catch((error: unknown) => {
+          if (!isUnimplemented(error)) throw error;
+          const message = "listing clients needs Quorate 0.3 or later; this endpoint does not support it";
+          if (wantsClients) throw new CommandError(message);
+          context.warn(`Warning: ${message}`);
+          return undefined;
+        })
+      : undefined;
+  const clients = traffic && busiestClients(traffic.responses, query);
+  const usage = wantsPrefixes || !wantsClients ? await largestPrefixes(context, query) : undefined;
+  await print(context, { ...usage, clients, missingMembers: traffic?.missingMembers }, () =>
+    [usage && prefixTable(usage), clients && clientTable(clients)].filter(Boolean).join("\n"),
+  );
+  if (traffic !== undefined && traffic.missingMembers.length > 0) throw new SilentExit(1);
+}
+
+export const commands: readonly Command[] = [
+  {
+    name: "top",
+    usage: "[prefix]",
+    summary: "Shows the largest prefixes and the busiest clients",
+    details:
+      "Groups the keys under the prefix by path segment, and sums the traffic of the last 30 to 60 seconds over all " +
+      "members. On etcd it shows only prefixes, and downloads their keys. Exits with status 1 if a member is unreachable.",
+    flags: [
+      flag.integer("depth", "Number of path segments after the prefix by which to group keys", "1"),
+      flag.integer("limit", "Maximum number of prefixes and of clients", "10"),
+      flag.string("sort", "Order: bytes (size, bytes written) or count (keys, requests)", "bytes"),
+      flag.boolean("prefixes", "Show only prefixes"),
+      flag.boolean("clients", "Show only clients"),
+    ],
+    run,
+  },
+];

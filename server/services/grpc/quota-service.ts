@@ -1,0 +1,143 @@
+// The Quota service (quoratepb): manages prefix quotas and rate limits, and reports usage for `quorate top`.
+import type { ServiceImplementation } from "nice-grpc";
+import { ServerError, Status } from "nice-grpc-common";
+import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
+import type { Replica } from "../../replica/replica.ts";
+import type { UserPermissions } from "../../state/auth/auth-store.ts";
+import { nameOfText, textOfName } from "../../state/auth/user-role-codec.ts";
+import { visitPage } from "../../state/quota/measure.ts";
+import { WorkBudget } from "../../state/work-budget.ts";
+import type { Caller } from "../auth/caller.ts";
+import type { QuotaMonitor } from "../quota/quota-monitor.ts";
+import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";
+import type { Header } from "./header.ts";
+import type { Interceptor } from "./interceptor.ts";
+import { expectResult } from "./kv-service.ts";
+
+export interface QuotaServiceOptions {
+  readonly replica: Replica;
+  readonly header: Header;
+  readonly interceptor: Interceptor;
+  readonly quotaMonitor: QuotaMonitor;
+  readonly clock: Clock;
+}
+
+const path = (method: string): string => `/${QuotaDefinition.fullName}/${method}`;
+
+/** Keys per page of TopPrefixes. A page is read synchronously, and costs about as much as the first step of a Range. */
+const topPageKeys = 1000;
+
+export function createQuotaService(options: QuotaServiceOptions): ServiceImplementation<typeof QuotaDefinition> {
+  const { replica, header, interceptor, quotaMonitor, clock } = options;
+  const { machine } = replica;
+
+  /** Returns the caller's permissions, or undefined if it may see everything. */
+  function restrictionsOf(caller: Caller): UserPermissions | undefined {
+    // The user may have been deleted, or auth enabled, since the call was admitted.
+    caller.check("user");
+    if (!machine.auth.isEnabled || caller.principal === undefined) return undefined;
+    const permissions = machine.auth.permissionsOf(caller.principal);
+    return permissions?.isRoot === true ? undefined : permissions;
+  }
+
+  function warningAbout(user: string): string {
+    if (!machine.auth.isEnabled) return "auth is disabled, and rate limits apply only to authenticated users";
+    if (user === "") return "";
+    const permissions = machine.auth.permissionsOf(nameOfText(user));
+    if (permissions === undefined) return `user ${JSON.stringify(user)} does not exist`;
+    return permissions.isRoot ? `user ${JSON.stringify(user)} has the root role, which is never limited` : "";
+  }
+
+  return {
+    quotaSet: interceptor.unary(path("QuotaSet"), async (request, _context, { principal }) => {
+      const prefix = byteStringFrom(request.prefix);
+      const limits = { maxKeys: toLimit(request.maxKeys), maxBytes: toLimit(request.maxBytes) };
+      const { result } = await replica.proposeInternal({ kind: "quota-set", prefix, ...limits }, principal);
+      const { existed } = expectResult(result, "quota-set");
+      if (machine.quotas.get(prefix)?.countFrom !== undefined) await quotaMonitor.count(prefix);
+      return { header: header.fields(), existed };
+    }),
+    rateLimitSet: interceptor.unary(path("RateLimitSet"), async (request, _context, { principal }) => {
+      const name = rateLimitPrefix + request.user;
+      const requestsPerSecond = toLimit(request.requestsPerSecond);
+      const writeBytesPerSecond = toLimit(request.writeBytesPerSecond);
+      const isRemoval = requestsPerSecond === 0 && writeBytesPerSecond === 0;
+      const value = isRemoval ? undefined : JSON.stringify({ requestsPerSecond, writeBytesPerSecond });
+      await replica.readBarrier();
+      const existed = machine.settings.get(name) !== undefined;
+      expectResult((await replica.proposeInternal({ kind: "setting", name, value }, principal)).result, "setting");
+      return { header: header.fields(), existed, warning: isRemoval ? "" : warningAbout(request.user) };
+    }),
+    quotaList: interceptor.unary(path("QuotaList"), async (_request, _context, caller) => {
+      await replica.readBarrier();
+      const granted = restrictionsOf(caller);
+      const mayRead = (from: ByteString): boolean =>
+        granted?.readable.cover({ kind: "interval", from: from || "\0", to: endOfPrefix(from) }) ?? true;
+      const quotas = machine.quotas.list().filter(({ prefix }) => mayRead(prefix));
+      const rateLimits = listRateLimits(machine.settings).filter(
+        ({ user }) => granted === undefined || user === "" || nameOfText(user) === granted.user.name,
+      );
+      return {
+        header: header.fields(),
+        isFiltered: granted !== undefined,
+        quotas: quotas.map(({ prefix, maxKeys, maxBytes, keys, bytes, countFrom }) => ({
+          prefix: bytesOf(prefix),
+          maxKeys: BigInt(maxKeys),
+          maxBytes: BigInt(maxBytes),
+          keys: BigInt(keys),
+          bytes: BigInt(bytes),
+          isCounting: countFrom !== undefined,
+        })),
+        rateLimits: rateLimits.map(({ user, requestsPerSecond, writeBytesPerSecond }) => ({
+          user,
+          requestsPerSecond: BigInt(requestsPerSecond),
+          writeBytesPerSecond: BigInt(writeBytesPerSecond),
+        })),
+      };
+    }),
+    topPrefixes: interceptor.unary(path("TopPrefixes"), async (request) => {
+      replica.localBarrier();
+      const prefix = byteStringFrom(request.prefix);
+      const page = { prefix, from: byteStringFrom(request.from), maxKeys: topPageKeys };
+      const groups = new PrefixGroups();
+      const steps = visitPage(machine.mvcc, page, new WorkBudget(), (key, bytes) =>
+        groups.add(groupOf(key, prefix, request.depth), 1, bytes),
+      );
+      let step = steps.next();
+      while (step.done !== true) step = steps.next();
+      return {
+        header: header.fields(),
+        groups: groups
+          .largest(topPageKeys, "bytes")
+          .map((group) => ({ prefix: bytesOf(group.prefix), keys: BigInt(group.keys), bytes: BigInt(group.bytes) })),
+        next: bytesOf(step.value ?? ""),
+      };
+    }),
+    topClients: interceptor.unary(path("TopClients"), async (_request, _context, caller) => {
+      const granted = restrictionsOf(caller);
+      const records = quotaMonitor.clients
+        .list()
+        .filter((record) => record.recent("requests") > 0 && (granted?.user.name ?? record.user) === record.user);
+      return {
+        header: header.fields(),
+        clients: records.map((record) => ({
+          user: textOfName(record.user),
+          address: record.address,
+          requests: BigInt(record.recent("requests")),
+          writes: BigInt(record.recent("writes")),
+          writeBytes: BigInt(record.recent("writeBytes")),
+          rateLimited: BigInt(record.recent("rateLimited")),
+        })),
+        windowMs: BigInt(Math.ceil(quotaMonitor.clients.windowMs(clock.nowMs()))),
+      };
+    }),
+  };
+}
+
+function toLimit(limit: bigint): number {
+  if (limit <= Number.MAX_SAFE_INTEGER) return Number(limit);
+  throw new ServerError(Status.INVALID_ARGUMENT, `quorate: invalid limit ${limit}: expected less than 2^53`);
+}

@@ -1,0 +1,53 @@
+// Classifies requests for rate limiting and traffic counting.
+import type { ByteString } from "../../lib/byte-string.ts";
+import type { DeleteRangeOperation, Operation, TxnOperation } from "../../state/command.ts";
+import { addsToStore } from "../../state/guards.ts";
+import type { WireRequest } from "../grpc/definitions.ts";
+import type { RequestKind } from "./rate-limiter.ts";
+
+/**
+ * Shared by the local calls that serve one request of the Lock, Election or v2 API. Only the first is checked against
+ * the rate limit, so that a request is not rejected after it has written, and a waiter does not lose its position.
+ */
+export interface RateTicket {
+  readonly kind: RequestKind;
+  isAdmitted: boolean;
+}
+
+export const createTicket = (kind: RequestKind): RateTicket => ({ kind, isAdmitted: false });
+
+export type Classifier = (request: never) => RequestKind;
+
+const classifiers: { readonly [path: string]: Classifier } = {
+  "/etcdserverpb.KV/Put": () => "write",
+  "/etcdserverpb.KV/DeleteRange": ({ operation }: WireRequest<DeleteRangeOperation>) =>
+    operation.range.kind === "key" ? "release" : "write",
+  "/etcdserverpb.KV/Txn": ({ operation }: WireRequest<TxnOperation>) => kindOfTxn(operation),
+  "/etcdserverpb.Lease/LeaseGrant": () => "write",
+  "/etcdserverpb.Lease/LeaseRevoke": () => "release",
+  // Clients call these two when they connect, before they can renew a lease.
+  "/etcdserverpb.Maintenance/Status": () => "exempt",
+  "/etcdserverpb.Cluster/MemberList": () => "exempt",
+};
+
+/** Returns the classifier for the requests of an RPC that authenticates its caller. */
+export const classifierOf = (path: string): Classifier => classifiers[path] ?? (() => "read");
+
+function kindOfTxn(txn: TxnOperation): RequestKind {
+  if (addsToStore(txn)) return "write";
+  const [first] = txn.success;
+  // The SDK detects a replaced store with an empty nested txn, and a rejection would hide the replacement.
+  if (first?.kind === "txn" && sizeOfTxn(txn) === 1 && sizeOfTxn(first) === 0) return "exempt";
+  const changes = [...txn.success, ...txn.failure].filter(({ kind }) => kind !== "range");
+  if (changes.length === 0) return "read";
+  return changes.every((change) => change.kind === "delete-range" && change.range.kind === "key") ? "release" : "write";
+}
+
+const sizeOfTxn = ({ compares, success, failure }: TxnOperation): number =>
+  compares.length + success.length + failure.length;
+
+/** Returns the key of a put, or of the last put in the success branch of a txn. */
+export function keyPutBy(operation: Operation): ByteString | undefined {
+  if (operation.kind === "put") return operation.key;
+  return operation.kind === "txn" ? operation.success.findLast((inner) => inner.kind === "put")?.key : undefined;
+}
