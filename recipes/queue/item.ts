@@ -106,7 +106,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Acknowledges the item and removes it from the queue.
+   * Acknowledges the item and removes it from the queue. While the store is out of space, this still succeeds, but
+   * `idRetention` does not apply to the item and a process warning is emitted.
    *
    * @throws {LockLostError} The claim was lost; nothing was written.
    * @throws {RecipeError} `CONFLICT` if the item is already settled.
@@ -125,21 +126,33 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const [txn, options] = first !== undefined && "commit" in first ? [first, second] : [client.txn(), first ?? second];
     const { layout, record } = this.#claim;
     await this.#settle("done", options, async (deadline) => {
-      if (idLeases === undefined || !record.hasCustomId) {
-        return this.#commit("done", txn.then(...layout.forget(record)), deadline);
-      }
-      // The lease may have been revoked. If a new one does not help, the error is about a lease in `txn`.
-      for (let attempt = 1; ; attempt++) {
-        const leaseId = await idLeases.current(deadline);
-        const retain = [op.delete(layout.reasonKey(record)), op.put(layout.idKey(record.id), "", { leaseId })];
-        try {
-          return await this.#commit("done", txn.then(...retain), deadline);
-        } catch (error) {
-          if (attempt > 1 || !(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
-          idLeases.forget(leaseId);
-        }
+      const forgetting = txn.then(...layout.forget(record));
+      if (idLeases === undefined || !record.hasCustomId) return this.#commit("done", forgetting, deadline);
+      try {
+        await this.#commitAndRetainId(txn, idLeases, deadline);
+      } catch (error) {
+        if (!(error instanceof ClientError) || error.code !== "NO_SPACE") throw error;
+        // A full store rejects the put that retains the ID, but accepts deletes, which free space.
+        await this.#commit("done", forgetting, deadline);
+        const text = `failed to retain the ID of ${this.#subject}: ${error.message}; the item is done, but its ID can be added again`;
+        process.emitWarning(text, "QuorateJobWarning");
       }
     });
+  }
+
+  async #commitAndRetainId(txn: AnyTxn, idLeases: NonNullable<QueueContext["idLeases"]>, deadline: WaitDeadline) {
+    const { layout, record } = this.#claim;
+    // The lease may have been revoked. If a new one does not help, the error is about a lease in `txn`.
+    for (let attempt = 1; ; attempt++) {
+      const leaseId = await idLeases.current(deadline);
+      const retain = [op.delete(layout.reasonKey(record)), op.put(layout.idKey(record.id), "", { leaseId })];
+      try {
+        return await this.#commit("done", txn.then(...retain), deadline);
+      } catch (error) {
+        if (attempt > 1 || !(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
+        idLeases.forget(leaseId);
+      }
+    }
   }
 
   /**

@@ -1,7 +1,9 @@
 // Tests of item IDs, deduplication and cancellation.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { openSession, Queue } from "../../recipes/index.ts";
+import { op } from "../../sdk/index.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
 
@@ -159,6 +161,32 @@ eachTarget((world) => {
 });
 
 // Uses a dedicated server, because a full store rejects all writes.
+eachTarget((world) => {
+  test("items with a retained ID can be acknowledged while the store is out of space", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}mails`;
+    // The first queue has a retention lease when the alarm is raised, and the second cannot be granted one.
+    await using first = new Queue(client, name, { idRetention: "1m" });
+    await using second = new Queue(client, name, { idRetention: "2m" });
+    for (const id of ["a", "b", "c"]) await first.add(id, { id });
+    await (await first.take()).done();
+    const items = [await first.take(), await second.take()];
+    const alarm = { memberId: (await client.cluster.list()).members[0]!.id, alarm: "NOSPACE" } as const;
+    await client.maintenance.raiseAlarm(alarm);
+    try {
+      await assert.rejects(items[0]!.done(client.txn().then(op.put(`${name}-result`, "1"))), { code: "NO_SPACE" });
+      for (const item of items) {
+        const warned = once(process, "warning");
+        await item.done();
+        assert.match(String(await warned), /failed to retain the ID of item [bc]/);
+      }
+      assert.deepEqual(await first.inspect(), emptyCounts);
+    } finally {
+      await client.maintenance.disarm(alarm);
+    }
+  });
+});
+
 eachTarget((world) => {
   test("items can be discarded and canceled while the store is out of space", async () => {
     const client = await world.connect();
