@@ -4,7 +4,7 @@ import { hostname, userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { callOptionNames, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError, WaitTimeoutError } from "../errors.ts";
 import { noResponseError, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
@@ -30,8 +30,7 @@ import type {
 } from "./release-types.ts";
 import { watchStatus } from "./release-watch.ts";
 
-const waitNames = ["timeout", "signal"];
-const finishNames = [...waitNames, "onProgress"];
+const finishNames = [...callOptionNames, "onProgress"];
 const defaultCanaryBakeTime = "15s";
 const historyLimit = 1000;
 const maxMessageLength = 4096;
@@ -74,7 +73,7 @@ export class ConfigReleases {
    * @throws {ConfigError} `CONFIG_INVALID` if a secret is to be decrypted and cannot be.
    */
   async get(options: GetReleaseOptions = {}): Promise<Release | undefined> {
-    checkOptions(options, [...waitNames, "version", "secrets"], "get");
+    checkOptions(options, [...callOptionNames, "version", "secrets"], "get");
     checkChoice(options.secrets, ["masked", "encrypted", "decrypted"], "secrets");
     checkInteger(options.version, "version", 0);
     return this.#run(options, async (store) => {
@@ -105,7 +104,7 @@ export class ConfigReleases {
    * @throws {RecipeError} `CONFLICT` if a version is not in the history.
    */
   async diff(to: ConfigTree | number, options: DiffOptions = {}): Promise<ReleaseDiff> {
-    checkOptions(options, [...waitNames, "from", "secrets"], "diff");
+    checkOptions(options, [...callOptionNames, "from", "secrets"], "diff");
     checkInteger(options.from, "from", 0);
     const target = typeof to === "number" ? checkInteger(to, "version", 1) : copyValues(to);
     return this.#run(options, async (store) => {
@@ -172,14 +171,14 @@ export class ConfigReleases {
 
   /** Returns the retained releases, newest first. `limit` defaults to all of them. */
   async history(options: { readonly limit?: number | undefined } & WaitOptions = {}): Promise<readonly ReleaseInfo[]> {
-    checkOptions(options, [...waitNames, "limit"], "history");
+    checkOptions(options, [...callOptionNames, "limit"], "history");
     checkInteger(options.limit, "limit", 1);
     return this.#run(options, (store) => store.history(options.limit ?? 0));
   }
 
   /** Returns the stable release, the unfinished rollout and the state of each running instance. */
   async status(options: WaitOptions = {}): Promise<ReleaseStatus> {
-    checkOptions(options, waitNames, "status");
+    checkOptions(options, callOptionNames, "status");
     return this.#run(options, async (store) => statusOf(this.name, await store.read()));
   }
 

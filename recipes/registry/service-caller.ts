@@ -9,7 +9,7 @@ import type { ActivePick } from "./balancer.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { OutlierDetector, type Verdict } from "./outlier-detection.ts";
 import type { PickStrategy } from "./pick.ts";
-import type { ResolveOptions, Resolver } from "./resolver.ts";
+import { type ResolveOptions, type Resolver, resolveOptionNames } from "./resolver.ts";
 
 /**
  * Limits retries while they do not help, so that they cannot multiply the load on a failing service. Each service has
@@ -50,10 +50,11 @@ export interface ServiceCallOptions
   readonly strategy?: (() => PickStrategy) | undefined;
 }
 
-const resolveOptionNames = ["whenEmpty", "nested", "filter", "near", "maxStale", "backoff", "strategy"];
+/** The options that are passed on to the resolver. One metadata schema cannot describe all the services called. */
+const resolverOptionNames = resolveOptionNames.filter((name) => name !== "metadata");
 export const serviceCallOptionNames: readonly string[] = [
   ...["attemptTimeout", "maxAttempts", "retryBudget", "resolveTimeout", "portName"],
-  ...resolveOptionNames,
+  ...resolverOptionNames,
 ];
 
 /** {@link ServiceCallOptions}, validated and with defaults. */
@@ -214,7 +215,7 @@ export class ServiceCaller {
     if (this.#isClosed) throw new ClosedError("closed before the initial list was loaded");
     const { options } = this.#policy;
     const { strategy, portName, resolveTimeout } = options;
-    const given = Object.entries(options).filter(([name]) => resolveOptionNames.includes(name));
+    const given = Object.entries(options).filter(([name]) => resolverOptionNames.includes(name));
     const resolver = this.#createResolver(this.service, {
       ...Object.fromEntries(given),
       strategy: strategy?.(),

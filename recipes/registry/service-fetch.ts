@@ -243,7 +243,7 @@ class FetchClient {
       if (exchange.failure === "caller") throw exchange.error;
       const code = exchange.failure === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
       const remedy = exchange.failure === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
-      const reason = `attempt ${attempts}, to ${address}: ${describe(exchange.error)}${remedy}`;
+      const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new ServiceFetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
       const code = cause instanceof RecipeError && cause.code === "NO_ENDPOINTS" ? cause.code : "RESOLVE_FAILED";
@@ -256,8 +256,6 @@ class FetchClient {
 }
 
 /** The error for a host name with several addresses has only a code. */
-const describe = (error: unknown): string => reasonOf(error) || String((error as NodeJS.ErrnoException).code);
-
 function endOf(exchange: Exchange): AttemptEnd {
   if (exchange.failure === undefined) {
     const verdict = httpVerdict(exchange.message.statusCode ?? 0);
