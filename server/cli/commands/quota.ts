@@ -8,7 +8,8 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { callQuota, prefixText, quotaMethods } from "../client/quota-calls.ts";
+import { callExtension } from "../client/extension-call.ts";
+import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { isJsonOutput, lines, print, table } from "../config/output.ts";
 
@@ -25,9 +26,11 @@ interface UserLimits {
   readonly writeBytesPerSecond: number;
 }
 
+const feature = "quotas and rate limits";
 const countPollMs = 200;
 
-const list = (context: CommandContext): Promise<QuotaListResponse> => callQuota(context, quotaMethods.quotaList, {});
+const list = (context: CommandContext): Promise<QuotaListResponse> =>
+  callExtension(context, feature, quotaMethods.quotaList, {});
 
 const quotasOf = ({ quotas }: QuotaListResponse) =>
   quotas.map(({ prefix, maxKeys, maxBytes, keys, bytes, isCounting }) => ({
@@ -51,13 +54,13 @@ async function setQuota(context: CommandContext, { prefix, maxKeys, maxBytes }: 
   // Fail on an unsupported output format before anything is changed.
   isJsonOutput(context);
   const request = { prefix: toBytes(prefix), maxKeys: BigInt(maxKeys), maxBytes: BigInt(maxBytes) };
-  return (await callQuota(context, quotaMethods.quotaSet, request)).existed;
+  return (await callExtension(context, feature, quotaMethods.quotaSet, request)).existed;
 }
 
 /** Returns whether the user had a limit. */
 async function setRateLimit(context: CommandContext, limits: UserLimits): Promise<boolean> {
   isJsonOutput(context);
-  const { existed, warning } = await callQuota(context, quotaMethods.rateLimitSet, {
+  const { existed, warning } = await callExtension(context, feature, quotaMethods.rateLimitSet, {
     user: limits.user,
     requestsPerSecond: BigInt(limits.requestsPerSecond),
     writeBytesPerSecond: BigInt(limits.writeBytesPerSecond),

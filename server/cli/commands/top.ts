@@ -1,5 +1,4 @@
 // `top`: the largest prefixes and the busiest clients.
-import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { ClientError, methods } from "../../../sdk/index.ts";
 import { size } from "../../diagnostics/finding.ts";
@@ -9,7 +8,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { isUnimplemented, prefixText, quotaMethods } from "../client/quota-calls.ts";
+import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { print, table } from "../config/output.ts";
 
@@ -29,6 +28,8 @@ interface Page {
 /** A scan on the client reads values, so its pages adapt to their size. etcd counts the remaining keys for every page. */
 const scanPage = { minKeys: 16, maxKeys: 2048, targetBytes: 4 * 1024 * 1024 } as const;
 
+const isUnimplemented = (error: unknown): boolean => error instanceof ClientError && error.code === "UNIMPLEMENTED";
+
 async function serverPage(context: CommandContext, { prefix, depth }: Query, from: ByteString): Promise<Page> {
   const page = await context.call(quotaMethods.topPrefixes, { prefix: bytesOf(prefix), depth, from: bytesOf(from) });
   const groups = page.groups.map((group) => ({
@@ -39,12 +40,23 @@ async function serverPage(context: CommandContext, { prefix, depth }: Query, fro
   return { groups, next: byteStringFrom(page.next) };
 }
 
+/** A serializable read of the keys under `prefix`, starting at `from`. */
+const rangeRequest = (prefix: ByteString, from: ByteString) =>
+  ({
+    key: bytesOf(from || prefix || "\0"),
+    rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0"),
+    serializable: true,
+    ...{ limit: 0n, revision: 0n, keysOnly: false, countOnly: false },
+    sortOrder: 0,
+    sortTarget: 0,
+    ...{ minModRevision: 0n, maxModRevision: 0n, minCreateRevision: 0n, maxCreateRevision: 0n },
+  }) as const;
+
 /** Returns a page reader for etcd, which has no TopPrefixes. */
 function clientPages(context: CommandContext, { prefix, depth }: Query): (from: ByteString) => Promise<Page> {
   let limit: number = scanPage.minKeys;
   return async (from) => {
-    const range = { key: bytesOf(from || prefix || "\0"), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
-    const request = RangeRequest.create({ ...range, limit: BigInt(limit), serializable: true });
+    const request = { ...rangeRequest(prefix, from), limit: BigInt(limit) };
     const response = await context.call(methods.kv.range, request).catch((error: unknown) => {
       if (limit > scanPage.minKeys && error instanceof ClientError && error.code === "RESOURCE_EXHAUSTED") return;
       throw error;
@@ -108,8 +120,7 @@ async function largestPrefixes(context: CommandContext, query: Query) {
 }
 
 async function countKeys(context: CommandContext, prefix: ByteString): Promise<number> {
-  const range = { key: bytesOf(prefix || "\0"), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
-  const request = RangeRequest.create({ ...range, countOnly: true, serializable: true });
+  const request = { ...rangeRequest(prefix, ""), countOnly: true };
   return Number((await context.call(methods.kv.range, request)).count);
 }
 
