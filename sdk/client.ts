@@ -1,21 +1,20 @@
 // The client: wires the components together, tracks the connection status and shuts everything down.
 
 import { EventEmitter } from "node:events";
-import { StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
 import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
-import { authMethods, maintenanceMethods, methodsByPath } from "./call/methods.ts";
+import { handshake } from "./call/handshake.ts";
+import { methodsByPath } from "./call/methods.ts";
 import { ProcessRef } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
-import { isBehind, linearizableHeader, StoreGuard } from "./call/store-guard.ts";
+import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
 import { parseProxy } from "./connection/address.ts";
-import { type Connection, loadGrpc } from "./connection/connection.ts";
+import { loadGrpc } from "./connection/connection.ts";
 import { reservedChannelOptions } from "./connection/connection-options.ts";
-import type { MemberIdentity } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
@@ -40,7 +39,7 @@ import type { WatchOptions } from "./watch/watch-options.ts";
 /**
  * The connection status. `connecting`: no member has been reached yet. `connected`: calls can be made. `suspended`: the
  * client is reconnecting and calls wait. `lost`: the members belong to another cluster or have older data (see
- * `lostReason`); this lasts until the original store returns, unless `onStoreReplaced` is `"follow"`. `closed`:
+ * `lostReason`); this lasts until the original store or a restore of it appears; see `onStoreReplaced`. `closed`:
  * `close()` was called; final.
  */
 export type ClientStatus = "connecting" | "connected" | "suspended" | "lost" | "closed";
@@ -49,7 +48,7 @@ export type ClientStatus = "connecting" | "connected" | "suspended" | "lost" | "
 export interface ClientEvents {
   /** The connection status has changed. */
   status: [status: ClientStatus, previous: ClientStatus];
-  /** The client switched to a replaced store. Emitted only with `onStoreReplaced: "follow"`. */
+  /** The client switched to a restored or replaced store. See {@link ClientOptions.onStoreReplaced}. */
   storeReplaced: [reason: StoreMismatchError];
 }
 
@@ -111,9 +110,14 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       endpoints: settings.endpoints,
       policy: options.loadBalancingPolicy ?? "sticky",
       connection: settings.connection,
-      handshake: (connection, previousMismatch) => this.#handshake(connection, previousMismatch),
+      handshake: (connection, previousMismatch) =>
+        handshake(connection, previousMismatch, {
+          ...options,
+          invoker: this.#invoker,
+          timeoutMs: this.#connectTimeoutMs,
+        }),
       onState: (state) => this.#onPoolState(state),
-      onReplaced: (mismatch) => options.onStoreReplaced === "follow" && this.#follow(mismatch),
+      onReplaced: (mismatch, isMajority) => this.#shouldFollow(mismatch, isMajority) && this.#follow(mismatch),
     });
     const anonymous = new UnaryInvoker({
       pool: this.#pool,
@@ -328,55 +332,6 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     }
   }
 
-  /** Verifies the store identity on a new connection and returns the member's identity. */
-  async #handshake(
-    connection: Connection,
-    previousMismatch: StoreMismatchError | undefined,
-  ): Promise<MemberIdentity | undefined> {
-    const revisionSeen = this.#guard.revision;
-    let bytes: Uint8Array;
-    try {
-      bytes = await connection.unary(maintenanceMethods.status.path, empty, { timeoutMs: this.#connectTimeoutMs });
-    } catch (error) {
-      // The member responds, but Status is unimplemented or needs auth. The first real response will verify the cluster
-      // ID.
-      if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
-      if (previousMismatch !== undefined) await this.#verifyStore(connection, previousMismatch);
-      return undefined;
-    }
-    const { header, version, isLearner } = StatusResponse.decode(bytes);
-    this.#guard.check(header, connection.address.url, "notApplied");
-    const mismatch = isBehind(header, revisionSeen)
-      ? await this.#invoker.verifyRevision(connection, revisionSeen)
-      : undefined;
-    if (mismatch !== undefined) throw mismatch;
-    return { memberId: header?.memberId ?? 0n, version, isLearner };
-  }
-
-  /** With auth enabled, Status identifies nothing. A rejected member stays rejected until it shows the expected store. */
-  async #verifyStore(connection: Connection, mismatch: StoreMismatchError): Promise<void> {
-    const { credentials, token } = this.#options;
-    const { path, request, response } = authMethods.authenticate;
-    const options = { timeoutMs: this.#connectTimeoutMs, metadata: token === undefined ? {} : { token } };
-    const revisionSeen = this.#guard.revision;
-    try {
-      const header =
-        credentials === undefined
-          ? await linearizableHeader(connection, options)
-          : response.decode(
-              await connection.unary(
-                path,
-                request.encode({ name: credentials.username, password: credentials.password }).finish(),
-                options,
-              ),
-            ).header;
-      if (header === undefined || isBehind(header, revisionSeen)) throw mismatch;
-      this.#guard.check(header, connection.address.url, "notApplied");
-    } catch (error) {
-      throw error instanceof CallFailure ? mismatch : error;
-    }
-  }
-
   #warnOfReplacement({ code, message }: StoreMismatchError): void {
     const text =
       `failed to reconnect to the cluster: its store was replaced (${message}). Requests, watches and leases have stopped. ` +
@@ -391,12 +346,21 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     if (this.#closing !== undefined) watch.endWith(closedError("the client"));
   }
 
+  #shouldFollow(mismatch: StoreMismatchError, isMajority: boolean): boolean {
+    const policy = this.#options.onStoreReplaced;
+    // A restore may begin with one member, so it needs no majority of the endpoints.
+    return policy !== "reject" && (this.#guard.isRestore(mismatch) || (policy === "follow" && isMajority));
+  }
+
   /** Discards all state of the old store. Runs before any member of the new store is used. */
   #follow(mismatch: StoreMismatchError): true {
     this.#logger.warn({ reason: mismatch.message }, "the store was replaced; continuing with the new store");
     this.#guard.follow(mismatch);
+    this.#invoker.discardToken();
     this.lease.loseAll(mismatch);
-    for (const watch of [...this.#watches]) watch.restart(mismatch);
+    // Retryable, because a new read or watch will succeed on the new store.
+    const reason = this.#guard.replacementError("notApplied");
+    for (const watch of [...this.#watches]) watch.restart(reason);
     this.emit("storeReplaced", mismatch);
     return true;
   }
@@ -479,7 +443,7 @@ function checkNames(options: ClientOptions): void {
     if (name in channelOptions) throw new InvalidArgumentError(`unsupported channel option "${name}": use ${instead}`);
   }
   checkChoice(options.loadBalancingPolicy, ["sticky", "pickFirst", "roundRobin"], "loadBalancingPolicy");
-  checkChoice(options.onStoreReplaced, ["reject", "follow"], "onStoreReplaced");
+  checkChoice(options.onStoreReplaced, ["followRestore", "reject", "follow"], "onStoreReplaced");
 }
 
 /** Validates at run time, because endpoints often come from JavaScript or from an unset environment variable. */

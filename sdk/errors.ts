@@ -249,6 +249,11 @@ export class StoreMismatchError extends ClientError {
 export interface StoreIdentity {
   readonly clusterId: bigint;
   readonly revision: bigint;
+  /**
+   * Identifies a Quorate cluster together with its restores. Absent for etcd, and if the mismatch was detected on an open
+   * connection.
+   */
+  readonly lineageId?: number;
 }
 
 /** A compare-and-swap conflicted with other writers on every attempt. */

@@ -69,14 +69,19 @@ export interface ClientOptions {
   /**
    * What to do if the cluster was wiped, restored from a backup or replaced by another.
    *
-   * With `reject` (default), the status becomes `lost`, and calls, watches and leases fail with `StoreMismatchError`.
-   * The client logs a warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
+   * - `followRestore` (default) follows a cluster that `quorate snapshot restore` made from a snapshot of this one, or of
+   *   one of its restores, if its revision is above every revision that the client has seen. It rejects any other store,
+   *   including one restored with `--exact`.
+   * - `reject` rejects every other store, and `follow` follows any that most endpoints have.
    *
-   * With `follow`, the client continues with the new store and emits `storeReplaced`. Its leases, locks and
-   * registrations are lost, pending writes fail without being sent, and watches and collections receive the full state
-   * as a `resync`. Earlier revisions and lease IDs are no longer valid.
+   * A client that follows emits `storeReplaced`. Its leases and locks are lost, registrations are written again, pending
+   * writes fail without being sent, and watches and collections receive the full state as a `resync`. Earlier revisions
+   * and lease IDs are no longer valid.
+   *
+   * A client that rejects has the status `lost`, and its calls, watches and leases fail with `StoreMismatchError`. It logs a
+   * warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
    */
-  readonly onStoreReplaced?: "reject" | "follow";
+  readonly onStoreReplaced?: "followRestore" | "reject" | "follow";
   /** With `true`, `connect()` returns without waiting for a connection. Default `false`. */
   readonly lazy?: boolean;
   /**

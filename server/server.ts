@@ -4,7 +4,8 @@ import { randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
-import { publish } from "./bootstrap/publish.ts";
+import { beginHistory, publish } from "./bootstrap/publish.ts";
+import { openRestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig, TlsConfig } from "./config.ts";
 import {
   dataDirMismatchError,
@@ -277,6 +278,7 @@ async function buildMember(
     defragment: () => replica.maintenance.defragment(),
     logger: logger.child("bootstrap/defragmentation"),
   });
+  const fence = await openRestoreFence({ disk, dir, clock, logger: logger.child("bootstrap/restore"), onOpened });
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
   const membership = openMembership(context, core, identity.clusterId);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
@@ -412,11 +414,14 @@ async function buildMember(
   for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsDoor.listen(url, "http")).url);
 
   // The listeners are opened first, so that probes and monitoring can tell a member without a quorum from a dead one.
+  await fence?.wait();
   await core.start().catch((error: unknown) => {
     throw error instanceof DataDirMismatchError ? dataDirMismatchError(identity, config, error) : error;
   });
   await ready.promise;
   await untilCurrent(replica, clock);
+  await beginHistory(replica, fence?.lineageId ?? 0, { randomId, clock, logger });
+  await fence?.finish();
   if (config.initialCorruptCheck) await compareBeforeServing(replica);
   const versionMonitor = new FeatureVersionMonitor({
     replica,

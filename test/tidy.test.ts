@@ -213,6 +213,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/bootstrap/",
     may: [
+      "server/transport/listen-url.ts",
       "server/pki/",
       "server/config.ts",
       "server/peers/",

@@ -568,6 +568,12 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"revisions","jsonName":"revisions","number":2,"type":"quoratepb.RevisionMetadata","isRepeated":true},
   ],
+  "quoratepb.LineageRequest": [
+  ],
+  "quoratepb.LineageResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"lineage_id","jsonName":"lineageId","number":2,"type":"uint32"},
+  ],
   "quoratepb.ResizeRequest": [
     {"name":"size","jsonName":"size","number":1,"type":"uint32"},
   ],
@@ -790,6 +796,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Lineage/Get": {"request":"quoratepb.LineageRequest","response":"quoratepb.LineageResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Membership/Resize": {"request":"quoratepb.ResizeRequest","response":"quoratepb.ResizeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Quota/QuotaSet": {"request":"quoratepb.QuotaSetRequest","response":"quoratepb.QuotaSetResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Quota/RateLimitSet": {"request":"quoratepb.RateLimitSetRequest","response":"quoratepb.RateLimitSetResponse","requestStream":false,"responseStream":false},

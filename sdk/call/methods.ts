@@ -9,6 +9,7 @@ import {
   type ResponseHeader,
   WatchDefinition,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { LineageDefinition } from "../../proto/gen/quoratepb/lineage.ts";
 import type { MessageType } from "../connection/connection-options.ts";
 import type { CallKind } from "./server-errors.ts";
 
@@ -102,8 +103,11 @@ export const authMethods = {
   roleRevokePermission: method(AuthDefinition, auth.roleRevokePermission, "write"),
 } as const;
 
+/** Only Quorate implements this method. */
+export const lineageMethod = method(LineageDefinition, LineageDefinition.methods.get, "read");
+
 export const methodsByPath: ReadonlyMap<string, Method<unknown, unknown>> = new Map(
-  [kvMethods, { watchMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
+  [kvMethods, { watchMethod, lineageMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
     .flatMap((methods): Method<unknown, unknown>[] => Object.values(methods))
     .map((entry) => [entry.path, entry]),
 );

@@ -4,9 +4,10 @@
 // A lower revision alone proves nothing, because the member may be lagging. A mismatch is reported only if a request
 // that goes through Raft also returns the lower revision.
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
-import { type Outcome, StoreMismatchError } from "../errors.ts";
+import { type Outcome, type StoreIdentity, StoreMismatchError } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
 import { sleep } from "../internal/sleep.ts";
 import { kvMethods } from "./methods.ts";
@@ -24,6 +25,7 @@ const emptyTxn = TxnRequest.encode({
 
 export class StoreGuard {
   #clusterId: bigint | undefined;
+  #lineageId: number | undefined;
   #revision = 0n;
   #generation = 0;
   #lastMismatch: StoreMismatchError | undefined;
@@ -52,15 +54,34 @@ export class StoreGuard {
     this.#lastMismatch = mismatch;
     // Set now, so that a member that still has the old store cannot define the cluster ID by responding first.
     this.#clusterId = mismatch.found.clusterId;
+    this.#lineageId = mismatch.found.lineageId;
     this.#revision = mismatch.found.revision;
+  }
+
+  /** Whether a mismatching store is a restore of the current one, and is ahead of every revision seen. */
+  isRestore({ found: { lineageId, clusterId, revision } }: StoreMismatchError): boolean {
+    if (this.#clusterId === undefined || clusterId === this.#clusterId || revision <= this.#revision) return false;
+    // etcd has no lineage ID. A restore of its snapshot derives one from the cluster ID.
+    return lineageId === (this.#lineageId ?? Number(this.#clusterId >> 32n));
+  }
+
+  /** Like {@link check}, and records the lineage ID of the first member that reports one. */
+  checkLineage({ header, lineageId }: LineageResponse, endpoint: string): void {
+    if (header === undefined) return;
+    this.#checkCluster({ ...header, lineageId }, endpoint, "notApplied");
+    this.#lineageId ??= lineageId;
   }
 
   /** Throws {@link StoreMismatchError} if the store has been replaced since `generation`. */
   checkGeneration(generation: number, outcome: Outcome): void {
-    if (generation === this.#generation) return;
+    if (generation !== this.#generation) throw this.replacementError(outcome);
+  }
+
+  /** The error for a request or watch that began before the last {@link follow}. */
+  replacementError(outcome: Outcome): StoreMismatchError {
     const { code, message, found, endpoint } = this.#lastMismatch!;
     const text = `the store was replaced during the request: ${message}`;
-    throw new StoreMismatchError(code as "CLUSTER_MISMATCH", text, found, {
+    return new StoreMismatchError(code as "CLUSTER_MISMATCH", text, found, {
       outcome,
       endpoint,
       retryable: outcome !== "applied",
@@ -71,18 +92,16 @@ export class StoreGuard {
   check(header: ResponseHeader | undefined, endpoint: string, outcome: Outcome): void {
     // Some responses (Defragment, MoveLeader) have no header.
     if (header === undefined) return;
-    if (header.clusterId !== 0n) {
-      this.#clusterId ??= header.clusterId;
-      if (header.clusterId !== this.#clusterId) {
-        throw new StoreMismatchError(
-          "CLUSTER_MISMATCH",
-          `${endpoint} belongs to cluster ${header.clusterId.toString(16)}, expected ${this.#clusterId.toString(16)}`,
-          header,
-          { endpoint, outcome },
-        );
-      }
-    }
+    this.#checkCluster(header, endpoint, outcome);
     this.see(header.revision);
+  }
+
+  #checkCluster(found: StoreIdentity, endpoint: string, outcome: Outcome): void {
+    if (found.clusterId === 0n) return;
+    this.#clusterId ??= found.clusterId;
+    if (found.clusterId === this.#clusterId) return;
+    const text = `${endpoint} belongs to cluster ${found.clusterId.toString(16)}, expected ${this.#clusterId.toString(16)}`;
+    throw new StoreMismatchError("CLUSTER_MISMATCH", text, found, { endpoint, outcome });
   }
 
   /** Raises the highest seen revision. */

@@ -123,6 +123,11 @@ export class UnaryInvoker {
     if (token !== undefined) this.#tokens?.invalidate(token);
   }
 
+  /** Discards the current token, which another cluster issued. */
+  discardToken(): void {
+    this.invalidateToken(this.#tokens?.known);
+  }
+
   /** See {@link TokenSource.renew}. */
   async renewToken(token: string | undefined): Promise<void> {
     if (token !== undefined) await this.#tokens?.renew(token);

@@ -27,8 +27,11 @@ export interface PoolOptions {
   readonly handshake: Handshake;
   /** Called on each state change. */
   readonly onState: (state: PoolState) => void;
-  /** Called when the store has been replaced. Returns true to continue with the new store. */
-  readonly onReplaced: (mismatch: StoreMismatchError) => boolean;
+  /**
+   * Called when no member is usable and one has a different store. Returns true to continue with that store.
+   * @param isMajority Whether most endpoints have a different store.
+   */
+  readonly onReplaced: (mismatch: StoreMismatchError, isMajority: boolean) => boolean;
 }
 
 /** Delay before the next member is tried in parallel with a pending connection attempt. */
@@ -240,8 +243,11 @@ export class EndpointPool {
   }
 
   /** Returns true if the client switches to the new store. Rejected endpoints are then retried immediately. */
-  #isFollowed(mismatch: StoreMismatchError): boolean {
-    if (!this.#options.onReplaced(mismatch)) return false;
+  #followsReplacement(): boolean {
+    const isMajority = this.mismatch !== undefined;
+    const isFollowed = ({ mismatch }: Endpoint) =>
+      mismatch !== undefined && this.#options.onReplaced(mismatch, isMajority);
+    if (!this.#endpoints.some(isFollowed)) return false;
     for (const endpoint of this.#endpoints) endpoint.clearMismatch();
     return true;
   }
@@ -287,11 +293,8 @@ export class EndpointPool {
         this.#setState("ready");
         return;
       }
-      const { mismatch } = this;
-      if (mismatch !== undefined) {
-        if (this.#isFollowed(mismatch)) continue;
-        this.#setState("rejected");
-      }
+      if (this.#followsReplacement()) continue;
+      if (this.mismatch !== undefined) this.#setState("rejected");
       // Wake the waiters after each round, so that they notice a store mismatch.
       this.#search?.resolve();
       this.#search = createDeferred<void>();

@@ -21,7 +21,7 @@ export interface WatchBatch<T> {
   readonly kind: BatchKind;
   /**
    * All events up to and including this revision are in this or an earlier batch. It decreases only after a store
-   * replacement with `onStoreReplaced: "follow"`, which starts with a full resync.
+   * replacement that the client follows (`onStoreReplaced`), which starts with a full resync.
    */
   readonly revision: bigint;
   readonly events: readonly WatchEvent<T>[];

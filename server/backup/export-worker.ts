@@ -12,6 +12,7 @@ import { isNoSpaceError } from "../lib/disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import { CorruptRecordError } from "../state/errors.ts";
 import { SnapshotExporter } from "./snapshot-export.ts";
+import { writeOrigin } from "./snapshot-origin.ts";
 
 export interface ExportWorkerData {
   /** Where to create the spool file. If undefined, only the hash is computed. */
@@ -142,6 +143,7 @@ function startPass(write: (pages: Buffer) => void) {
     add: (chunk: Buffer) => exporter.add(chunk),
     finish: () => {
       exporter.finish();
+      writeOrigin(file, exporter.origin);
       return file.finish();
     },
   };

@@ -5,21 +5,25 @@
 //     authUsers, authRoles  -> the buckets of the same names, unchanged
 //     meta                  -> meta      consistent index, term and compact revision
 //                           -> auth      whether auth is enabled, and the auth revision
+//     meta, members         -> quorate   the lineage ID and the peer URLs (snapshot-origin.ts)
 //
-// Membership is omitted, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
+// etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
 
 import type { BucketsWriter } from "../bbolt/file-writer.ts";
 import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyOnly } from "../bbolt/rows.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { decodeCheckedRow } from "../state/checked-row.ts";
+import { lineageOf } from "../state/cluster/lineage.ts";
+import { decodeMember } from "../state/cluster/member-codec.ts";
 import { decodeLeaseRow } from "../state/lease/lease-store.ts";
-import { type MetaReader, readAuthPosition, readPosition } from "../state/meta.ts";
+import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../state/meta.ts";
 import { decodeEventRow } from "../state/mvcc/record.ts";
 import { revisionOfEventKey } from "../state/mvcc/revision.ts";
 import { revisionLogPrefix } from "../state/mvcc/revision-log.ts";
 import { decodeBatch } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
+import type { SnapshotOrigin } from "./snapshot-origin.ts";
 
 /** The tables that a dump must include to be exported. */
 export const exportedTables = [
@@ -28,6 +32,7 @@ export const exportedTables = [
   "leases",
   "authUsers",
   "authRoles",
+  "members",
 ] as const satisfies readonly TableName[];
 
 type ExportedTable = (typeof exportedTables)[number];
@@ -36,6 +41,8 @@ export class SnapshotExporter {
   readonly #file: BucketsWriter;
   /** The rows of the `meta` table, kept until `finish`. */
   readonly #meta = new Map<ByteString, Uint8Array>();
+  readonly #metaReader = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
+  readonly #peerUrls: string[] = [];
 
   readonly #converters: { readonly [T in ExportedTable]: (key: Buffer, value: Buffer) => void } = {
     meta: (key, value) => {
@@ -59,6 +66,9 @@ export class SnapshotExporter {
     },
     authUsers: (key, value) => this.#addAuthRow("authUsers", key, value),
     authRoles: (key, value) => this.#addAuthRow("authRoles", key, value),
+    members: (key, value) => {
+      this.#peerUrls.push(...decodeMember(decodeCheckedRow("members", byteStringFrom(key), value)).peerUrls);
+    },
   };
 
   /** @param file Receives the converted rows. */
@@ -81,11 +91,16 @@ export class SnapshotExporter {
     this.#file.bucket(table).add(key, decodeCheckedRow(table, byteStringFrom(key), value));
   }
 
+  /** Available after the last chunk. It is not written by {@link finish}, because it is no part of etcd's hash. */
+  get origin(): SnapshotOrigin {
+    return { lineageId: lineageOf(readHistoryId(this.#metaReader)), peerUrls: this.#peerUrls };
+  }
+
   /** Writes the `meta` and `auth` buckets. Call this after the last chunk. */
   finish(): void {
     // etcd's own snapshots contain every bucket, even empty ones.
     for (const name of bucketNames) this.#file.bucket(name);
-    const meta = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
+    const meta = this.#metaReader;
     const { appliedIndex, appliedTerm, mvcc } = readPosition(meta);
     const { compactRevision, sweptRevision } = mvcc;
     const rows: [name: string, value: Buffer][] = [

@@ -1,6 +1,14 @@
 // Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
 import { type BboltReader, CorruptFileError, type FileRow } from "../bbolt/file-reader.ts";
-import { compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber, readCompaction } from "../bbolt/rows.ts";
+import {
+  type ChangeKey,
+  compactRevisionOf,
+  decodeChangeKey,
+  decodeLease,
+  decodeNumber,
+  readCompaction,
+} from "../bbolt/rows.ts";
+import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
@@ -8,18 +16,22 @@ import { decodeRole, decodeUser } from "../state/auth/user-role-codec.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
 import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";
 import { HistoryImporter } from "../state/mvcc/history-importer.ts";
-import { decodeKeyValue } from "../state/mvcc/key-value.ts";
+import { decodeKeyValue, type KeyValue } from "../state/mvcc/key-value.ts";
 import { MvccStore } from "../state/mvcc/mvcc-store.ts";
 import { initialRevision, type Revision } from "../state/mvcc/revision.ts";
 import type { Backend } from "../storage/backend.ts";
 
 export interface ImportOptions {
-  /** The amount to add to the snapshot's revision (`--bump-revision`). */
+  /**
+   * The amount to add to the snapshot's revision. Unless it is 0, all history is marked as compacted, so that watchers of
+   * the old cluster cannot resume.
+   */
   readonly bumpRevision: number;
   /**
-   * Whether to mark all history as compacted (`--mark-compacted`), so that watchers of the old cluster cannot resume.
+   * Revokes the sessions of the old cluster: leases with at most this TTL, and those that have held a lock. Requires a
+   * bump. Undefined keeps all leases.
    */
-  readonly isCompacted: boolean;
+  readonly sessionTtlMs: number | undefined;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 }
@@ -30,12 +42,26 @@ export interface ImportResult {
   readonly isAuthEnabled: boolean;
   /** The number of alarms in the snapshot. They are not imported, because their members are not in the new cluster. */
   readonly alarmCount: number;
+  readonly revokedLeaseCount: number;
+  readonly keptLeaseCount: number;
+  /** The longest TTL among the leases that have held a lock; 0 if there is none or all leases were kept. */
+  readonly maxLockTtlMs: number;
 }
 
 /** Flush when the write buffer exceeds this size. */
 const maxBufferedBytes = 32 * 1024 * 1024;
 /** Yield to the event loop and check the abort signal after this many rows. */
 const turnRows = 2000;
+
+/**
+ * Returns the store's revision at the time of the snapshot.
+ * @throws CorruptFileError
+ */
+export function revisionOf(file: BboltReader): number {
+  let last = initialRevision;
+  for (const { key } of file.rows("key")) last = decodeChangeKey(key).main;
+  return Math.max(last, compactRevisionOf(readCompaction(file)) ?? 0);
+}
 
 /**
  * Fills an empty store from a snapshot. The applied index is 0, because the new cluster starts a new Raft log.
@@ -51,22 +77,65 @@ export async function importSnapshot(
   const leases = new LeaseStore(backend, mvcc.keySpace);
   importLeases(file, leases);
   const isAuthEnabled = importAuth(file, backend);
-  const lastRevision = await importChanges(file, mvcc, leases, options);
+  const history = new HistoryImporter(mvcc, leases);
+  const lockLeases = new Set<bigint>();
+  const pause = createPause(backend, options);
+  const lastRevision = await importChanges(file, history, pause, ({ key, lease }) => {
+    if (lease !== 0n && leases.has(lease) && isLockKey(key, lease)) lockLeases.add(lease);
+  });
   const compactRevision = compactRevisionOf(compaction) ?? -1;
   const revision = Math.max(initialRevision, lastRevision, compactRevision) + options.bumpRevision;
+  const { sessionTtlMs } = options;
+  const sessions =
+    sessionTtlMs === undefined
+      ? []
+      : [...leases.list()].filter(({ id, ttlSeconds }) => ttlSeconds * 1000 <= sessionTtlMs || lockLeases.has(id));
+  assert(sessions.length === 0 || options.bumpRevision > 0, "revoking sessions requires a new revision");
+  let sub = 0;
+  let maxLockTtlMs = 0;
+  for (const { id, ttlSeconds } of sessions) {
+    for (const key of leases.fewKeysOf(id, Number.MAX_SAFE_INTEGER) ?? []) {
+      history.delete({ main: revision, sub: sub++ }, key);
+      await pause();
+    }
+    leases.remove(id);
+    if (lockLeases.has(id)) maxLockTtlMs = Math.max(maxLockTtlMs, ttlSeconds * 1000);
+  }
   writePosition(backend, {
     appliedIndex: 0,
     appliedTerm: 0,
     mvcc: {
       currentRevision: revision,
-      compactRevision: options.isCompacted ? revision : compactRevision,
+      compactRevision: options.bumpRevision > 0 ? revision : compactRevision,
       // The member resumes any unfinished physical compaction when it starts.
       sweptRevision: 0,
       sweptSub: 0,
     },
   });
   await backend.flush(() => undefined);
-  return { revision, isAuthEnabled, alarmCount: [...file.rows("alarm")].length };
+  const alarmCount = [...file.rows("alarm")].length;
+  const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };
+  return { revision, isAuthEnabled, alarmCount, ...leaseCounts, maxLockTtlMs };
+}
+
+/**
+ * The keys of locks, elections and semaphores, etcd's and ours, have a segment with their lease ID in hexadecimal. Short,
+ * explicitly chosen IDs also occur in unrelated keys, which must not be deleted.
+ */
+function isLockKey(key: string, lease: bigint): boolean {
+  const id = lease.toString(16);
+  return id.length >= 12 && key.includes(id);
+}
+
+/** Returns a function to call after each row. It bounds the write buffer and keeps the import abortable. */
+function createPause(backend: Backend, { clock, signal }: ImportOptions): () => Promise<void> | undefined {
+  let rows = 0;
+  const pause = async (): Promise<void> => {
+    if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);
+    await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    signal.throwIfAborted();
+  };
+  return () => (++rows % turnRows === 0 || backend.bufferedBytes > maxBufferedBytes ? pause() : undefined);
 }
 
 function importLeases(file: BboltReader, leases: LeaseStore): void {
@@ -96,31 +165,27 @@ function importAuth(file: BboltReader, backend: Backend): boolean {
 /** Imports the key history, and returns the revision of its last event. */
 async function importChanges(
   file: BboltReader,
-  mvcc: MvccStore,
-  leases: LeaseStore,
-  { clock, signal }: ImportOptions,
+  history: HistoryImporter,
+  pause: () => Promise<void> | undefined,
+  onKeyValue: (keyValue: KeyValue) => void,
 ): Promise<number> {
-  const { backend } = mvcc;
-  const history = new HistoryImporter(mvcc, leases);
   let last: Revision = { main: 0, sub: 0 };
-  let rows = 0;
   for (const row of file.rows("key")) {
     const change = decodeChangeKey(row.key);
     if (change.main === last.main && change.sub === last.sub) {
       throw corruptRow("key", row, "duplicate revision");
     }
     last = change;
-    importChange(history, change, row);
-    if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);
-    if (++rows % turnRows !== 0) continue;
-    await new Promise<void>((resolve) => clock.nextTurn(resolve));
-    signal.throwIfAborted();
+    const keyValue = decoded("key", row, decodeKeyValue);
+    importChange(history, change, row, keyValue);
+    onKeyValue(keyValue);
+    const paused = pause();
+    if (paused !== undefined) await paused;
   }
   return last.main;
 }
 
-function importChange(history: HistoryImporter, change: ReturnType<typeof decodeChangeKey>, row: FileRow): void {
-  const keyValue = decoded("key", row, decodeKeyValue);
+function importChange(history: HistoryImporter, change: ChangeKey, row: FileRow, keyValue: KeyValue): void {
   // Skip the placeholder row that `etcdutl snapshot restore --bump-revision` writes to record the revision.
   if (keyValue.key === "") return;
   if (change.isDelete) {

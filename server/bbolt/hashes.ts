@@ -10,25 +10,36 @@ export interface FileStatus {
   readonly hash: number;
   /** The revision of the last event, or 0 if there is none. */
   readonly revision: number;
-  /** The total number of rows in all buckets. */
-  readonly rowCount: number;
+  /** The number of keys that exist at that revision. */
+  readonly keyCount: number;
   readonly sizeBytes: number;
+  /** etcd's storage version, such as "3.7.0". Empty for etcd 3.5 and Quorate, whose files every release accepts. */
+  readonly version: string;
 }
 
-/** @throws CorruptFileError */
+/**
+ * Memory use is proportional to the number of keys.
+ * @throws CorruptFileError
+ */
 export function statusOf(file: BboltReader): FileStatus {
   let hash = 0;
-  let rowCount = 0;
+  const keys = new Set<string>();
+  let version = "";
   let revision = 0;
   for (const bucket of file.bucketNames) {
     hash = crc32c(Buffer.from(bucket, "latin1"), 0, bucket.length, hash);
     for (const row of file.rows(bucket)) {
       hash = addRow(hash, row);
-      rowCount++;
-      if (bucket === "key") revision = decodeChangeKey(row.key).main;
+      if (bucket === "meta" && byteStringFrom(row.key) === "storageVersion") version = row.value.toString();
+      if (bucket !== "key") continue;
+      const { main, isDelete } = decodeChangeKey(row.key);
+      revision = main;
+      const key = keyOfKeyValue(row.value)?.toString("latin1") ?? "";
+      if (isDelete) keys.delete(key);
+      else keys.add(key);
     }
   }
-  return { hash, revision, rowCount, sizeBytes: file.sizeBytes };
+  return { hash, revision, keyCount: keys.size, sizeBytes: file.sizeBytes, version };
 }
 
 export interface KeyValueHash {

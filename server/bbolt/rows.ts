@@ -31,7 +31,7 @@ const deleteKeyBytes = 18;
 const underscore = 0x5f;
 const deleteMark = 0x74;
 /** The largest supported revision. At a million writes per second, reaching it takes nine years. */
-const maxRevision = 2 ** 48 - 1;
+export const maxRevision = 2 ** 48 - 1;
 
 /** Encodes the main revision (8 bytes), `_` and the sub-revision (8 bytes), followed by `t` for a tombstone. */
 export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {

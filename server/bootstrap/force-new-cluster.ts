@@ -9,6 +9,7 @@ import { decodeConfChange, encodeConfChange } from "../raft/conf-change-codec.ts
 import type { ConfState, Entry } from "../raft/types.ts";
 import { stepsOf } from "../replica/membership/checks.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { historyIdIn, lineageOf } from "../state/cluster/lineage.ts";
 import type { MembershipCommand } from "../state/command.ts";
 import { decodeEnvelope, encodeInternalCommand } from "../state/command-codec.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -72,7 +73,8 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     const data = encodeConfChange({ transition: "auto", steps: stepsOf(command), context });
     return { index: first + at, term, kind: "conf-change", data };
   });
-  const begin = { kind: "history-begin", historyId: options.historyId, isForced: true } as const;
+  const historyId = historyIdIn(lineageOf(machine.historyId), options.historyId);
+  const begin = { kind: "history-begin", historyId, isForced: true } as const;
   const data = encodeInternalCommand(noProposal, systemUser, begin);
   await wal.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
   await directories.setForced(true);

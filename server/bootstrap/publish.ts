@@ -8,35 +8,49 @@ import { ReplicaError } from "../replica/errors.ts";
 import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { historyIdIn } from "../state/cluster/lineage.ts";
 import type { MemberAttributes } from "../state/command.ts";
 
 const retryMs = 200;
 
+interface PublishOptions {
+  /** Returns a unique 64-bit ID. */
+  readonly randomId: () => bigint;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
 /**
  * Resolves once the attributes are applied. Retries without a time limit.
  *
- * @param randomId Returns a unique 64-bit ID.
  * @throws ReplicaError `stopped`, `stopped-waiting`
  */
-export async function publish(
-  replica: Replica,
-  member: MemberAttributes,
-  { randomId, clock, logger }: { readonly randomId: () => bigint; readonly clock: Clock; readonly logger: Logger },
-): Promise<void> {
-  const propose = async (command: InternalCommand): Promise<void> => {
-    for (;;) {
-      try {
-        await replica.proposeInternal(command, systemUser);
-        return;
-      } catch (error) {
-        if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
-        logger.log("warn", "failed to publish member attributes; retrying", { error: error.code });
-        await sleep(clock, retryMs);
-      }
+export async function publish(replica: Replica, member: MemberAttributes, options: PublishOptions): Promise<void> {
+  await beginHistory(replica, 0, options);
+  await propose(replica, { kind: "member-publish", member }, options);
+}
+
+/**
+ * Assigns the cluster's history ID unless it has one.
+ *
+ * @param lineageId The lineage that a restored cluster continues; 0 starts a new one.
+ * @throws ReplicaError `stopped`, `stopped-waiting`
+ */
+export async function beginHistory(replica: Replica, lineageId: number, options: PublishOptions): Promise<void> {
+  if (replica.machine.historyId !== 0n) return;
+  const historyId = historyIdIn(lineageId, options.randomId());
+  await propose(replica, { kind: "history-begin", historyId, isForced: false }, options);
+}
+
+async function propose(replica: Replica, command: InternalCommand, { clock, logger }: PublishOptions): Promise<void> {
+  for (;;) {
+    try {
+      await replica.proposeInternal(command, systemUser);
+      return;
+    } catch (error) {
+      if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
+      logger.log("warn", "failed to publish member attributes; retrying", { error: error.code });
+      await sleep(clock, retryMs);
     }
-  };
-  if (replica.machine.historyId === 0n) {
-    await propose({ kind: "history-begin", historyId: randomId(), isForced: false });
   }
-  await propose({ kind: "member-publish", member });
 }

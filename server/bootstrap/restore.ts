@@ -3,28 +3,58 @@
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { bumpOf, RevisionError } from "../backup/restore-revision.ts";
 import { digestOf, hasDigest } from "../backup/snapshot-file.ts";
-import { type ImportOptions, type ImportResult, importSnapshot } from "../backup/snapshot-import.ts";
+import { type ImportOptions, type ImportResult, importSnapshot, revisionOf } from "../backup/snapshot-import.ts";
+import { readOrigin, type SnapshotOrigin } from "../backup/snapshot-origin.ts";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { MemberConfig } from "../config.ts";
 import { parentsToSync, syncNames } from "../datadir/data-dir.ts";
 import { DataDirLockedError, lockDir } from "../datadir/dir-lock.ts";
-import { type FirstMember, StartError, unfinishedName, writeOriginalIdentity } from "../datadir/identity.ts";
+import {
+  type FirstMember,
+  otherPeerUrls,
+  StartError,
+  unfinishedName,
+  writeOriginalIdentity,
+} from "../datadir/identity.ts";
 import { noMetrics } from "../lib/metrics.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { openForReading } from "../lib/system-read-file.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../storage/generations.ts";
 import { LmdbStore } from "../storage/lmdb-store.ts";
+import { type RestoreRecord, restoreRecordName, waitMsFor, writeRestoreRecord } from "./restore-fence.ts";
 
-export interface RestoreOptions extends ImportOptions {
+export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
   readonly path: string;
   readonly member: FirstMember & Pick<MemberConfig, "dataDir" | "walDir">;
+  /** The amount to add to the revision, or `"auto"` to choose it from the clock. See {@link ImportOptions}. */
+  readonly bumpRevision: number | "auto";
+  /**
+   * Set if the new cluster takes over the clients of the old one, which requires a bump; see restore-fence.ts. Undefined
+   * makes an independent copy with all leases, as etcdutl does.
+   */
+  readonly takeover: Takeover | undefined;
   /** Accept a snapshot whose hash is missing or does not match. */
   readonly skipsHashCheck: boolean;
   /** Called periodically with the completed fraction, from 0 to 1. */
   readonly onProgress: (part: number) => void;
 }
+
+export interface Takeover {
+  /** The longest session TTL in the old cluster. Default: a minute, or the longest TTL of a lock in the snapshot. */
+  readonly maxSessionTtlMs: number | undefined;
+  readonly skipsOldClusterCheck: boolean;
+}
+
+export interface RestoreResult extends ImportResult {
+  /** What the member does at its first start. Undefined without a takeover. */
+  readonly record: RestoreRecord | undefined;
+}
+
+/** The default session TTL of etcd's Go client. The SDK's is shorter. */
+const defaultSessionTtlMs = 60_000;
 
 /** The restore failed, and its partial output was removed. */
 export class RestoreError extends Error {
@@ -32,17 +62,17 @@ export class RestoreError extends Error {
 }
 
 /** @throws RestoreError, StorageError, or the signal's abort reason. */
-export async function restoreMember(options: RestoreOptions): Promise<ImportResult> {
+export async function restoreMember(options: RestoreOptions): Promise<RestoreResult> {
   const { path, member } = options;
   checkEmpty("data-dir", member.dataDir);
   if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir);
   const file = openSnapshot(path);
   try {
-    return await restoreFrom(withProgress(file, options.onProgress), options);
+    return await restoreFrom(file, options);
   } catch (cause) {
     if (cause instanceof CorruptFileError)
       throw new RestoreError(`snapshot ${path} is corrupt: ${cause.message}`, { cause });
-    if (cause instanceof StartError || cause instanceof DataDirLockedError)
+    if (cause instanceof StartError || cause instanceof DataDirLockedError || cause instanceof RevisionError)
       throw new RestoreError(cause.message, { cause });
     throw cause;
   } finally {
@@ -86,8 +116,37 @@ function withProgress(file: ReadableFile, onProgress: RestoreOptions["onProgress
   };
 }
 
-async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise<ImportResult> {
-  const { member, clock, signal, skipsHashCheck, bumpRevision, isCompacted } = options;
+/** @throws RestoreError if several members would each choose their own bump. */
+function chooseBump(snapshot: BboltReader, { bumpRevision, member, clock }: RestoreOptions): number {
+  if (bumpRevision === 0) return 0;
+  const bump = bumpOf(revisionOf(snapshot), bumpRevision, clock.wallMs());
+  if (bumpRevision !== "auto" || member.initialCluster.length === 1) return bump;
+  throw new RestoreError(
+    "failed to choose a revision: all members in --initial-cluster must start at the same one. Restore only one member " +
+      "and start the others with --join, or restore the same file on every member with these same flags: " +
+      `--bump-revision=${bump} --mark-compacted`,
+  );
+}
+
+function recordOf(
+  origin: SnapshotOrigin,
+  { member }: RestoreOptions,
+  takeover: Takeover,
+  imported: ImportResult,
+): RestoreRecord {
+  // The other restored members may reuse old addresses and start first. Each checks its own address and waits.
+  const newPeerUrls = otherPeerUrls(member);
+  const oldPeerUrls = origin.peerUrls.filter((url) => !newPeerUrls.includes(url));
+  return {
+    lineageId: origin.lineageId,
+    oldPeerUrls: takeover.skipsOldClusterCheck ? [] : oldPeerUrls,
+    waitMs: waitMsFor(takeover.maxSessionTtlMs ?? Math.max(defaultSessionTtlMs, imported.maxLockTtlMs)),
+  };
+}
+
+async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Promise<RestoreResult> {
+  const { member, clock, signal, skipsHashCheck, takeover } = options;
+  const file = withProgress(plainFile, options.onProgress);
   if (!hasDigest(file) && !skipsHashCheck) {
     throw new CorruptFileError(
       "snapshot missing hash but --skip-hash-check=false; " +
@@ -96,6 +155,8 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
   }
   const digest = await digestOf(file, { clock, signal, isCompared: !skipsHashCheck });
   const snapshot = new BboltReader(file);
+  const bumpRevision = chooseBump(new BboltReader(plainFile), options);
+  const sessionTtlMs = takeover && (takeover.maxSessionTtlMs ?? defaultSessionTtlMs);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
   const parents = parentsToSync(resolve(dataDir));
@@ -105,11 +166,14 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   const lock = await lockDir(dir, { clock, onLost: () => undefined });
   try {
-    for (const name of ["store", "identity.json"]) rmSync(join(dir, name), { recursive: true, force: true });
+    for (const name of ["store", "identity.json", restoreRecordName])
+      rmSync(join(dir, name), { recursive: true, force: true });
     // The cluster ID depends on this, so members restored from different data cannot join each other.
-    const origin = Buffer.concat([digest, Buffer.from(` ${bumpRevision} ${isCompacted}`)]);
-    await writeOriginalIdentity(systemDisk, dir, member, origin);
-    const unpacked = await fillStore(join(dir, "store"), snapshot, options);
+    const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
+    await writeOriginalIdentity(systemDisk, dir, member, Buffer.concat([digest, Buffer.from(settings)]));
+    const imported = await fillStore(join(dir, "store"), snapshot, { bumpRevision, sessionTtlMs, clock, signal });
+    const record = takeover && recordOf(readOrigin(snapshot), options, takeover, imported);
+    if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
     await lock.release();
     await fsyncCurrentGeneration(join(dir, "store"));
     await systemDisk.syncDir(dir);
@@ -117,7 +181,7 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
     isRenamed = true;
     await systemDisk.syncDir(dataDir);
     await syncNames(parents);
-    return unpacked;
+    return { ...imported, record };
   } catch (error) {
     await lock.release();
     // Undo the rename first, so that an interrupted removal cannot leave a partial `member` directory.
@@ -127,7 +191,7 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
   }
 }
 
-async function fillStore(dir: string, snapshot: BboltReader, options: RestoreOptions): Promise<ImportResult> {
+async function fillStore(dir: string, snapshot: BboltReader, options: ImportOptions): Promise<ImportResult> {
   const backend = new BufferedBackend(new LmdbStore({ dir: dir, clock: options.clock, metrics: noMetrics }));
   try {
     return await importSnapshot(snapshot, backend, options);

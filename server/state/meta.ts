@@ -79,7 +79,7 @@ export function writeConfiguration(backend: Backend, configuration: Uint8Array):
 const historyKey = "history";
 
 /** Returns the history ID, a random value that identifies the cluster's lineage, or 0n if it is not set yet. */
-export function readHistoryId(backend: Backend): bigint {
+export function readHistoryId(backend: MetaReader): bigint {
   const bytes = backend.get("meta", historyKey);
   if (bytes === undefined) return 0n;
   const row = Buffer.from(bytes);

@@ -1,5 +1,5 @@
 // Clients that keep running while their cluster is restored from a snapshot. A restored etcd keeps its cluster ID; our
-// member gets a new one, so its clients continue only with `onStoreReplaced: "follow"`.
+// member gets a new one, which its clients follow. test/robustness/disaster covers the default restore.
 import assert from "node:assert/strict";
 import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -34,7 +34,6 @@ async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
   const open = async (options: Partial<ClientOptions> = {}): Promise<Client> => {
     const client = await connect({
       endpoints: server.endpoint,
-      onStoreReplaced: target.name === "quorate" ? "follow" : "reject",
       ...fastClient,
       ...lenientLiveness,
       ...(hasAuth ? { credentials } : {}),
@@ -56,7 +55,11 @@ async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
     await using client = await open();
     for await (const chunk of client.maintenance.snapshot()) appendFileSync(path, chunk.blob);
   };
-  return { server, open, save, restore: (flags?: readonly string[]) => server.restore(path, flags) };
+  const restore = (flags: readonly string[] = []): Promise<void> => {
+    const ours = flags.length === 0 ? "--exact" : "--max-session-ttl=0s";
+    return server.restore(path, target.name === "quorate" ? [...flags, ours] : flags);
+  };
+  return { server, open, save, restore };
 }
 
 for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOnly)) {

@@ -70,6 +70,9 @@ export function targets(): readonly Target[] {
   return found;
 }
 
+/** Returns a target for a specific etcd binary. */
+export const etcdTarget = (program: string): Target => createTarget("etcd", program, []);
+
 function createTarget(name: "quorate" | "etcd", program: string, programArgs: readonly string[]): Target {
   const create = (options: StartOptions, member: MemberPlan): ServerUnderTest =>
     new ServerUnderTest(name, program, programArgs, options, member);

@@ -69,6 +69,8 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
   const isTls = tls !== undefined || !flags.boolean("dest-insecure-transport");
   return connect({
     ...readTimes(flags),
+    // A restored destination lacks writes that it has acknowledged.
+    onStoreReplaced: "reject",
     endpoints: withScheme([endpoint], isTls),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),

@@ -101,7 +101,7 @@ export class CommandContext implements AsyncDisposable {
   /** Creates a client for the given endpoints only. It is closed when the command ends. */
   async connect(
     endpoints: readonly string[],
-    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy"> = {},
+    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy" | "onStoreReplaced"> = {},
   ): Promise<Client> {
     this.#options ??= readClientOptions(this.flags, this.io);
     return this.#keep(await connectTo(endpoints, this.flags, { ...(await this.#options), ...more }));

@@ -20,7 +20,7 @@ export const commands: readonly Command[] = [
     summary: "Mirrors keys to another cluster until interrupted",
     details:
       "The mirror recovers from outages and compactions. On exit it prints the --rev to resume from. Keys " +
-      "that are deleted while no mirror runs remain at the destination unless --rev or --delete is set.",
+      "that are deleted while no mirror runs remain at the destination unless --rev or --delete is set. Leases are not mirrored, so leased keys do not expire at the destination.",
     flags: [
       flag.string("prefix", "Key prefix to mirror"),
       flag.string("dest-prefix", "Prefix that replaces --prefix at the destination"),
@@ -50,7 +50,8 @@ async function run(context: CommandContext): Promise<void> {
   if (maxOperations < 1) throw badArguments(`invalid --max-txn-ops: expected at least 1, got ${maxOperations}`);
 
   using stop = onStop();
-  const source = await context.client();
+  // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
+  const source = await context.connect(await context.endpoints(), { onStoreReplaced: "reject" });
   const destination = await context.connectToDestination(endpoint);
   if (source.clusterId === destination.clusterId && isOverlapping(prefix, destinationPrefix)) {
     throw badArguments("source and destination prefixes overlap in the same cluster: set a different --dest-prefix");

@@ -3,6 +3,7 @@
 import { statSync } from "node:fs";
 import { BboltReader, CorruptFileError } from "../../bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
+import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
 import type { Command } from "../client/command.ts";
@@ -25,7 +26,7 @@ const identityFlags = [
 const status: Command = {
   name: "snapshot status",
   usage: "<file>",
-  summary: "Shows the hash, revision, key count and size of a snapshot",
+  summary: "Shows the hash, revision, key count, size and storage version of a snapshot",
   async run(context) {
     const path = context.onlyArgument("snapshot status requires exactly one argument");
     await context.print({ kind: "snapshot-status", ...readFile(path, statusOf) });
@@ -46,53 +47,48 @@ const hashKv: Command = {
 
 const restore: Command = {
   name: "snapshot restore",
-  usage: "<file>",
+  usage: "<file|directory|s3://...>",
   summary: "Creates the data directory of a new member from a Quorate or etcd snapshot",
   details:
-    "Restore every member of the new cluster from the same file and with the same --initial-cluster. " +
-    "Users, roles and leases are restored too.",
+    "A directory or an S3 prefix stands for its latest backup. Stop the old cluster, restore one member, start it, and " +
+    "start the others with --join. The revision is bumped above all earlier ones and marked compacted, sessions are " +
+    "revoked with their keys, and the first start waits until the old sessions have expired.",
   flags: [
     ...identityFlags,
-    flag.integer("bump-revision", "Amount to add to the snapshot's revision"),
+    flag.boolean("exact", "Restore as etcdutl does: no automatic bump, keep all leases, and start without waiting"),
+    flag.duration(
+      "max-session-ttl",
+      "Longest TTL of a session that holds locks. Leases up to it are revoked, and the first start waits for it. " +
+        "If not set, a lock with a longer TTL in the snapshot extends the wait",
+      "60s",
+    ),
+    flag.boolean("skip-old-cluster-check", "Start even if a process listens at a peer URL of the old cluster"),
+    flag.integer("bump-revision", "Amount to add to the snapshot's revision; chosen from the clock if not set"),
     flag.boolean("mark-compacted", "Mark the bumped revision as compacted; required with --bump-revision"),
     flag.boolean("skip-hash-check", "Accept a file without a checksum, such as a copy of an etcd db file"),
     flag.integer("initial-memory-map-size", "Ignored (etcdutl compatibility)"),
   ],
   async run(context) {
     const path = context.onlyArgument("snapshot restore requires exactly one argument");
-    const { flags } = context;
-    const bumpRevision = Number(flags.integer("bump-revision"));
-    const isCompacted = flags.boolean("mark-compacted");
-    if (bumpRevision < 0) throw badArguments("--bump-revision must not be negative");
-    if (bumpRevision > 0 !== isCompacted) {
-      throw new CommandError("--mark-compacted required if --bump-revision > 0, and disallowed otherwise");
-    }
+    const mode = modeOf(context);
     const member = await memberOf(context);
     const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
     using stop = onStop();
     const megabytes = sizeOf(path) / 1_000_000;
     const progress = context.progressBar("restoring");
     try {
-      const { revision, isAuthEnabled, alarmCount } = await restoreMember({
+      const result = await restoreMember({
         path,
         member,
-        bumpRevision,
-        isCompacted,
-        skipsHashCheck: flags.boolean("skip-hash-check"),
+        ...mode,
+        skipsHashCheck: context.flags.boolean("skip-hash-check"),
         clock: systemClock,
         signal: stop.signal,
         onProgress: (part) => progress.update(part, `${Math.floor(part * megabytes)} of ${Math.ceil(megabytes)} MB`),
       });
       progress.clear();
-      context.warn(`Restored ${path} at revision ${revision} into ${member.dataDir}.`);
-      if (isAuthEnabled) context.warn("Users and roles were restored, and authentication is enabled.");
-      if (alarmCount > 0) context.warn("The alarms in the snapshot were not restored.");
-      const dirFlags = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
-      const peerUrls = member.initialAdvertisePeerUrls.join(",");
-      context.warn(
-        `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${dirFlags}`,
-      );
-      context.warn(`Its peer URLs are ${peerUrls}; --initial-advertise-peer-urls at startup does not change them.`);
+      context.warn(`Restored ${path} at revision ${result.revision} into ${member.dataDir}.`);
+      await printNextSteps(context, member, result);
     } catch (cause) {
       progress.clear();
       if (cause instanceof RestoreError) throw new CommandError(cause.message, undefined, { cause });
@@ -101,6 +97,59 @@ const restore: Command = {
     }
   },
 };
+
+function modeOf({ flags }: CommandContext): Pick<RestoreOptions, "bumpRevision" | "takeover"> {
+  const bump = Number(flags.integer("bump-revision"));
+  if (bump < 0) throw badArguments("--bump-revision must not be negative");
+  if (bump > 0 !== flags.boolean("mark-compacted")) {
+    throw new CommandError("--mark-compacted required if --bump-revision > 0, and disallowed otherwise");
+  }
+  // etcdutl's flags can also ask for no bump explicitly.
+  const isUnbumped = bump === 0 && (flags.isSet("bump-revision") || flags.isSet("mark-compacted"));
+  if (flags.boolean("exact") || isUnbumped) {
+    if (flags.isSet("max-session-ttl")) throw badArguments("--max-session-ttl cannot be used with an exact restore");
+    return { bumpRevision: bump, takeover: undefined };
+  }
+  const maxSessionTtlMs = flags.isSet("max-session-ttl") ? flags.durationMs("max-session-ttl") : undefined;
+  if (maxSessionTtlMs !== undefined && maxSessionTtlMs < 0)
+    throw badArguments("--max-session-ttl must not be negative");
+  return {
+    bumpRevision: bump > 0 ? bump : "auto",
+    takeover: { maxSessionTtlMs, skipsOldClusterCheck: flags.boolean("skip-old-cluster-check") },
+  };
+}
+
+async function printNextSteps(
+  context: CommandContext,
+  member: RestoreOptions["member"],
+  result: RestoreResult,
+): Promise<void> {
+  const { isAuthEnabled, alarmCount, revokedLeaseCount, keptLeaseCount, record } = result;
+  if (isAuthEnabled) context.warn("Users and roles were restored, and authentication is enabled.");
+  if (alarmCount > 0) context.warn("The alarms in the snapshot were not restored.");
+  if (record !== undefined) {
+    if (revokedLeaseCount + keptLeaseCount > 0) {
+      context.warn(`Leases: ${revokedLeaseCount} revoked as sessions, with their keys; ${keptLeaseCount} kept.`);
+    }
+    if (record.waitMs > 0) {
+      context.warn(
+        `The first start waits ${Math.ceil(record.waitMs / 1000)} s, until the locks of the old cluster have expired ` +
+          "(--max-session-ttl).",
+      );
+    }
+    if (record.lineageId === 0)
+      context.warn("The snapshot does not identify its cluster; restart running SDK clients.");
+    const { findListening, stillRunning } = await import("../../bootstrap/restore-fence.ts");
+    const running = await findListening(record.oldPeerUrls, systemClock);
+    if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
+  }
+  const dirFlags = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
+  const peerUrls = member.initialAdvertisePeerUrls.join(",");
+  context.warn(
+    `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${dirFlags}`,
+  );
+  context.warn(`Its peer URLs are ${peerUrls}; --initial-advertise-peer-urls at startup does not change them.`);
+}
 
 /** Resolves the member flags with the server's own validation and defaults. */
 async function memberOf({ flags }: CommandContext) {

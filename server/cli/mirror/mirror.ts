@@ -29,6 +29,7 @@ export class Mirror {
   /** The segments of the initial copy in key order: each start key with the revision it was read at. */
   readonly #segments: { readonly from: Uint8Array; readonly revision: bigint }[] = [];
   #revision: bigint;
+  #hasWarnedOfLeases = false;
 
   constructor(options: MirrorOptions) {
     const { signal, log } = options;
@@ -91,7 +92,8 @@ export class Mirror {
         found = await this.#nextPresent(present);
       }
     };
-    for await (const { key, value } of wanted) {
+    for await (const { key, value, leaseId } of wanted) {
+      this.#checkLease(leaseId);
       const target = this.#destinationKey(key);
       await passUntil(target);
       const isThere = found !== undefined && Buffer.compare(found.key, target) === 0;
@@ -125,12 +127,22 @@ export class Mirror {
         changes = [];
       }
       revision = event.modRevision;
+      if (event.type === "put") this.#checkLease(event.kv.leaseId);
       changes.push({
         key: this.#destinationKey(event.keyBytes),
         value: event.type === "delete" ? undefined : event.kv.value,
       });
     }
     if (changes.length > 0) yield changes;
+  }
+
+  #checkLease(leaseId: bigint | undefined): void {
+    if (!leaseId || this.#hasWarnedOfLeases) return;
+    this.#hasWarnedOfLeases = true;
+    this.#options.log(
+      "Warning: the source has keys with leases, and make-mirror drops leases. Once the mirror stops, locks and " +
+        "registrations at the destination never expire. To move a cluster, use `snapshot save` and `snapshot restore`.",
+    );
   }
 
   #copiedAt(key: Uint8Array): bigint {
@@ -162,6 +174,7 @@ const compacted = (revision: bigint): CommandError =>
 interface ScannedKey {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
+  readonly leaseId: bigint | undefined;
 }
 
 interface ByteRange {
@@ -194,8 +207,8 @@ async function* longScan(
         break;
       }
       if (next.done) return;
-      const { keyBytes, value } = next.value;
-      yield { key: keyBytes, value };
+      const { keyBytes, value, leaseId } = next.value;
+      yield { key: keyBytes, value, leaseId };
       start = Buffer.concat([keyBytes, Buffer.alloc(1)]);
     }
   }

@@ -113,7 +113,6 @@ export const fieldsViews: Views = {
           field("Leader", status.leader),
           field("IsLearner", status.isLearner),
           field("RaftIndex", status.raftIndex),
-          field("RaftTerm", status.raftTerm),
           field("RaftAppliedIndex", status.raftAppliedIndex),
           `"Errors" : [${status.errors.map((error) => goQuote(error)).join(" ")}]\n`,
           field("Endpoint", endpoint),
@@ -137,8 +136,14 @@ export const fieldsViews: Views = {
     list
       .map(({ endpoint, hash }) => [header(hash), field("Endpoint", endpoint), field("Hash", hash.hash), "\n"].join(""))
       .join(""),
-  "snapshot-status": ({ hash, revision, rowCount, sizeBytes }) =>
-    [field("Hash", hash), field("Revision", revision), field("Keys", rowCount), field("Size", sizeBytes)].join(""),
+  "snapshot-status": ({ hash, revision, keyCount, sizeBytes, version }) =>
+    [
+      field("Hash", hash),
+      field("Revision", revision),
+      field("Keys", keyCount),
+      field("Size", sizeBytes),
+      `"Version" : ${version}\n`,
+    ].join(""),
   "file-hash": ({ hash, revision, compactRevision }) =>
     [field("Hash", hash), field("Hash revision", revision), field("Compact revision", compactRevision)].join(""),
   alarm: ({ response }) =>

@@ -168,8 +168,8 @@ export const jsonViews: Views = {
         HashKV: withHeader(hash, { hash: hash.hash, compact_revision: hash.compactRevision }),
       })),
     ),
-  "snapshot-status": ({ hash, revision, rowCount, sizeBytes }) =>
-    line({ hash, revision, totalKey: rowCount, totalSize: sizeBytes }),
+  "snapshot-status": ({ hash, revision, keyCount, sizeBytes, version }) =>
+    line({ hash, revision, totalKey: keyCount, totalSize: sizeBytes, version }),
   "file-hash": ({ hash, revision, compactRevision }) => line({ hash, hashRevision: revision, compactRevision }),
   alarm: ({ response }) => line(alarms(response)),
   downgrade: ({ response }) => line(withHeader(response, { version: response.version })),

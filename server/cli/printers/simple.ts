@@ -65,11 +65,18 @@ export const memberCells = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.
 
 const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join("");
 
-export const snapshotCells = ({ hash, revision, rowCount, sizeBytes }: PrintableOf<"snapshot-status">): string[] => [
+export const snapshotCells = ({
+  hash,
+  revision,
+  keyCount,
+  sizeBytes,
+  version,
+}: PrintableOf<"snapshot-status">): string[] => [
   hash.toString(16),
   String(revision),
-  String(rowCount),
+  String(keyCount),
   goSize(sizeBytes),
+  version,
 ];
 
 export const simpleViews: Views = {

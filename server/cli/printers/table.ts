@@ -63,7 +63,8 @@ export const tableViews: Views = {
         metadata === undefined ? "" : JSON.stringify(metadata),
       ]),
     ),
-  "snapshot-status": (status) => drawTable(["Hash", "Revision", "Total Keys", "Total Size"], [snapshotCells(status)]),
+  "snapshot-status": (status) =>
+    drawTable(["Hash", "Revision", "Total Keys", "Total Size", "Version"], [snapshotCells(status)]),
   "file-hash": ({ hash, revision, compactRevision }) =>
     drawTable(["Hash", "Hash Revision", "Compact Revision"], [[hash, revision, compactRevision].map(String)]),
 };

@@ -119,6 +119,8 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   // The service also requires read access to each key.
   "/quoratepb.History/Attribute": "user",
 
+  "/quoratepb.Lineage/Get": "anyone",
+
   "/grpc.health.v1.Health/Check": "anyone",
   "/grpc.health.v1.Health/Watch": "anyone",
 };

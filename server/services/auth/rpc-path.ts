@@ -11,6 +11,7 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
+import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
@@ -31,6 +32,7 @@ export const serviceDefinitions = [
   QuotaDefinition,
   HealthDefinition,
   HistoryDefinition,
+  LineageDefinition,
 ] as const;
 
 type Definition = (typeof serviceDefinitions)[number];

@@ -36,6 +36,7 @@ const learnerPaths: ReadonlySet<string> = new Set([
   "/etcdserverpb.Maintenance/Defragment",
   "/etcdserverpb.KV/Range",
   "/quoratepb.Quota/TopClients",
+  "/quoratepb.Lineage/Get",
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/Watch",
 ]);

@@ -3,6 +3,7 @@
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
+import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
@@ -38,6 +39,7 @@ import { createHistoryService } from "./history-service.ts";
 import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
+import { createLineageService } from "./lineage-service.ts";
 import { createLockService } from "./lock-service.ts";
 import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
@@ -136,5 +138,6 @@ export function createServices(options: ServicesOptions): BoundService[] {
   all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
   all.push(bindService(HistoryDefinition, createHistoryService(shared)));
   all.push(bindService(QuotaDefinition, createQuotaService(shared)));
+  all.push(bindService(LineageDefinition, createLineageService(shared)));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

@@ -19,6 +19,7 @@ import {
   WatchDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 
@@ -58,6 +59,7 @@ for (const definition of [
   LockDefinition,
   ElectionDefinition,
   HealthDefinition,
+  LineageDefinition,
 ] as readonly Definition[])
   for (const method of Object.values(definition.methods))
     methods.set(`${definition.name}/${method.name}`, { ...method, path: `/${definition.fullName}/${method.name}` });

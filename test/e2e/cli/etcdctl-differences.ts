@@ -11,12 +11,12 @@ interface Difference {
 const differences: readonly Difference[] = [
   {
     row: /^-w fields endpoint status$/,
-    reason: "repeats RaftTerm after RaftIndex, as 3.5.30 does; 3.5.37 prints it only in the header",
+    reason: "prints RaftTerm only in the header, as 3.5.37 and 3.7 do; 3.5.30 repeats it after RaftIndex",
     matches: (ours, theirs) =>
       ours.error === theirs.error &&
       differsOnlyInStderr(ours, {
         ...theirs,
-        stdout: theirs.stdout.replace('"RaftIndex" : 0\n', '$&"RaftTerm" : 0\n'),
+        stdout: theirs.stdout.replace('"RaftIndex" : 0\n"RaftTerm" : 0\n', '"RaftIndex" : 0\n'),
       }),
   },
   {

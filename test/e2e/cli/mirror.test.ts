@@ -100,6 +100,24 @@ test("make-mirror copies keys and changes despite disconnects and compactions", 
       async () => (await contentOf(destination.client, "m/")) === "2=49 5=new other=foreign",
     );
   });
+
+  const warningsIn = (lines: readonly string[]) => lines.filter((line) => line.includes("drops leases")).length;
+  await t.test("leased keys cause one warning, in a change or in the initial copy", async () => {
+    assert.equal(warningsIn(said), 0);
+    const { id: leaseId } = await source.client.lease.grant({ ttl: "1h" });
+    for (const key of ["a6", "a7"]) await source.client.kv.put(key, "leased", { leaseId });
+    await waitFor("the keys are copied", async () => (await destination.client.kv.get("m/7")) !== undefined);
+    assert.equal(warningsIn(said), 1);
+    const [lines, again] = [[] as string[], new AbortController()];
+    const copying = new Mirror({ ...options, signal: again.signal, log: (line) => lines.push(line) });
+    const ended = assert.rejects(copying.run());
+    await waitFor("the initial copy is complete", () => copying.revision !== undefined);
+    again.abort();
+    await ended;
+    assert.equal(warningsIn(lines), 1);
+    const { revision } = (await source.client.kv.delete({ from: "a6", to: "a8" })).header;
+    await waitFor("the deletes are copied", () => mirror.revision === revision);
+  });
   stop.abort();
   await assert.rejects(running);
   assert.equal(await contentOf(destination.client, "zz"), "=foreign");

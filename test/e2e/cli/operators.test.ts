@@ -25,7 +25,7 @@ test("a snapshot's hash matches the member's, and restore can bump the revision"
   ];
   assert.equal((JSON.parse(await run("hashkv", file, "-w", "json")) as { readonly hash: number }).hash, HashKV.hash);
 
-  await run("snapshot", "restore", file, "--data-dir", dataDir, "--bump-revision=1000", "--mark-compacted");
+  await run("snapshot", "restore", file, "--data-dir", dataDir, "--exact", "--bump-revision=1000", "--mark-compacted");
   await using restored = await startLocalMember(dataDir);
   await using client = await connect(restored.clientUrls[0] as string);
   assert.equal((await client.kv.get("k"))?.value, "2");

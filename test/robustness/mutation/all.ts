@@ -3,6 +3,7 @@ import { peersMutants } from "./peers.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
+import { restoreMutants } from "./restore.ts";
 import { servicesMutants } from "./services.ts";
 import { stateMutants } from "./state.ts";
 import { storageMutants } from "./storage.ts";
@@ -15,6 +16,7 @@ export const allMutants: readonly Mutant[] = [
   ...raftMutants,
   ...recipeMutants,
   ...replicaMutants,
+  ...restoreMutants,
   ...servicesMutants,
   ...stateMutants,
   ...storageMutants,

@@ -84,7 +84,7 @@ test("a bumped revision marks the history as compacted for clients of the old cl
   const path = join(dir, "snapshot");
   writeFileSync(path, snapshotOf(5));
   const dataDir = join(dir, "data");
-  await restoreInto(dataDir, path, { bumpRevision: 1000, isCompacted: true });
+  await restoreInto(dataDir, path, { bumpRevision: 1000 });
   const { mvcc } = openState(t, dataDir);
   assert.equal(mvcc.currentRevision, 1006);
   assert.throws(() => mvcc.resolveRevision(6), /compacted/);

@@ -55,7 +55,8 @@ export async function startFrom(
   onRestore?: (pid: number) => void,
 ): Promise<ServerUnderTest> {
   const dataDir = join(dir, `${side.target.name}-from-snapshot`);
-  await run([...side.restore, "snapshot", "restore", path, "--data-dir", dataDir], onRestore);
+  const exact = side.target.name === "quorate" ? ["--exact"] : [];
+  await run([...side.restore, "snapshot", "restore", path, "--data-dir", dataDir, ...exact], onRestore);
   return side.target.start({ dataDir, startTimeoutMs: 120_000 });
 }
 

@@ -26,7 +26,7 @@ export function restoreInto(dataDir: string, path: string, changes: Partial<Rest
       walDir: undefined,
     },
     bumpRevision: 0,
-    isCompacted: false,
+    takeover: undefined,
     skipsHashCheck: false,
     clock: systemClock,
     signal: new AbortController().signal,

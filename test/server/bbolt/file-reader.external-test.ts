@@ -22,8 +22,10 @@ test("hashes of etcd's snapshots match those reported by etcd and etcdutl", () =
   for (const name of names) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
     const file = new BboltReader(fileOf(readFileSync(join(samples, name))));
-    const { hash, revision, rowCount, sizeBytes } = statusOf(file);
-    const status = { hash, revision, totalKey: rowCount, totalSize: sizeBytes };
+    const { hash, revision, sizeBytes } = statusOf(file);
+    // etcdutl 3.5 counts the rows of all buckets, whereas later releases and Quorate count keys.
+    const totalKey = [...file.bucketNames].reduce((sum, bucket) => sum + [...file.rows(bucket)].length, 0);
+    const status = { hash, revision, totalKey, totalSize: sizeBytes };
     assert.deepEqual(status, listing.status["etcdutl 3.5.30"], name);
     const ofKeys = keyValueHashOf(file);
     assert.deepEqual({ hash: ofKeys.hash, compact_revision: ofKeys.compactRevision }, listing.hashkv, name);

@@ -16,8 +16,15 @@ const differences: readonly Difference[] = [
   },
   {
     step: /snapshot status/,
-    reason: "Quorate snapshots omit membership records, which a restore would discard",
-    normalize: (ours) => ({ ...ours, stdout: ours.stdout.replace(/23(, | │)28/, "23$134") }),
+    reason: "counts keys instead of database rows and adds the storage version, as etcdutl does since 3.6",
+    normalize: (ours) => ({
+      ...ours,
+      stdout: ours.stdout
+        .replace(/^[0-9a-f]+, 23, 3, SIZE, $/m, "HASH, 23, 34, SIZE")
+        .replace(/23 │3 │SIZE │ ?│/, "23 │34 │SIZE │")
+        .replace("VERSION │", "")
+        .replace(/─[┬┼┴](?=─[┐┤┘])/g, ""),
+    }),
   },
   {
     step: /snapshot restore/,

@@ -104,6 +104,7 @@ test("restore survives file-system faults", (t) =>
     const restore = [
       ...["snapshot", "restore", snapshot, `--data-dir=${spec.dataDir}`, `--name=${spec.name}`],
       ...[`--initial-cluster=${spec.initialCluster}`, `--initial-advertise-peer-urls=${spec.peerUrl}`],
+      "--max-session-ttl=0s",
     ];
     return {
       faultDir: spec.dataDir,

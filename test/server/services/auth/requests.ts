@@ -181,6 +181,7 @@ const managementRows: readonly Row[] = [
   { method: `${auth}RoleDelete`, request: { role: "nobody" }, need: "root" },
   { method: `${auth}RoleGrantPermission`, request: { name: "nobody", perm: { key: "a" } }, need: "root" },
   { method: `${auth}RoleRevokePermission`, request: { role: "nobody", key: "a" }, need: "root" },
+  { method: "/quoratepb.Lineage/Get", request: {}, need: "nothing" },
   { method: "/grpc.health.v1.Health/Check", request: {}, need: "nothing" },
   { method: "/grpc.health.v1.Health/Watch", request: {}, need: "nothing" },
 ];

@@ -1,0 +1,57 @@
+// Which cluster a snapshot was taken from. Quorate records this in a bucket of its own, which etcd and older builds
+// ignore. For etcd's snapshots it is derived from the `members` bucket.
+import { type BboltReader, CorruptFileError } from "../bbolt/file-reader.ts";
+import type { BucketsWriter } from "../bbolt/file-writer.ts";
+import { lineageOf } from "../state/cluster/lineage.ts";
+import { clusterIdOf } from "../state/cluster/member-id.ts";
+
+export interface SnapshotOrigin {
+  /** See state/cluster/lineage.ts. 0 if unknown. */
+  readonly lineageId: number;
+  /** The peer URLs of all members at the time of the snapshot. Empty if unknown. */
+  readonly peerUrls: readonly string[];
+}
+
+const originBucket = "quorate";
+const originKey = "origin";
+
+export function writeOrigin(file: BucketsWriter, origin: SnapshotOrigin): void {
+  file.bucket(originBucket).add(Buffer.from(originKey), Buffer.from(JSON.stringify(origin)));
+}
+
+/** @throws CorruptFileError */
+export function readOrigin(file: BboltReader): SnapshotOrigin {
+  const ids: bigint[] = [];
+  const peerUrls: string[] = [];
+  for (const { key, value } of file.rows("members")) {
+    const id = key.toString("latin1");
+    if (!/^[0-9a-f]{1,16}$/.test(id)) throw new CorruptFileError("bucket members: invalid member ID");
+    ids.push(BigInt(`0x${id}`));
+    peerUrls.push(...urlsOf("members", parse("members", value)["peerURLs"]));
+  }
+  // Checked first, because etcd carries our bucket along if it was restored from one of our snapshots. It does not store
+  // its cluster ID, but derives it from its initial members, so the result is right unless the membership has changed.
+  if (ids.length > 0) return { lineageId: lineageOf(clusterIdOf(ids)), peerUrls };
+  for (const { key, value } of file.rows(originBucket)) {
+    if (key.toString("latin1") !== originKey) continue;
+    const { lineageId, peerUrls } = parse(originBucket, value);
+    if (typeof lineageId !== "number" || lineageId !== lineageId >>> 0)
+      throw new CorruptFileError(`bucket ${originBucket}: invalid lineage ID`);
+    return { lineageId, peerUrls: urlsOf(originBucket, peerUrls) };
+  }
+  return { lineageId: 0, peerUrls: [] };
+}
+
+function parse(bucket: string, value: Buffer): { readonly [name: string]: unknown } {
+  try {
+    return { ...JSON.parse(value.toString()) };
+  } catch (cause) {
+    throw new CorruptFileError(`bucket ${bucket}: ${(cause as Error).message}`);
+  }
+}
+
+function urlsOf(bucket: string, value: unknown): readonly string[] {
+  if (value === undefined || value === null) return [];
+  if (Array.isArray(value) && value.every((url) => typeof url === "string")) return value;
+  throw new CorruptFileError(`bucket ${bucket}: invalid peer URLs`);
+}

@@ -1,0 +1,30 @@
+// The disaster drill on one member, and the mutants that its checker must catch. s3-drill.test.ts has the full cluster.
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { tempDir } from "../../support/temp-dir.ts";
+import { mutateEach } from "../mutation/mutate.ts";
+import { type DrillOptions, runDrill } from "./drill.ts";
+import { startLocalSite } from "./local-site.ts";
+
+const mutants: readonly (readonly [name: string, options: DrillOptions, violation: RegExp])[] = [
+  ["restore/fixed-bump", { backups: ["new", "same"], sessionTtlSeconds: 4 }, /fencing token of .* fell/],
+  // The mutant does not wait, so a long session costs no time and is still valid however slow the machine is.
+  ["restore/serves-at-once", { backups: ["new"], sessionTtlSeconds: 3600 }, /locks\/partitioned has two holders/],
+];
+const builds = mutateEach(mutants.map(([name]) => name));
+
+describe("disaster drill", () => {
+  test("services survive a restore, the same restore again, and a restore of a restore", async (t) => {
+    await using site = await startLocalSite(tempDir(t));
+    await runDrill(site, { backups: ["new", "same", "new"], sessionTtlSeconds: 4 });
+  });
+
+  for (const [name, options, message] of mutants) {
+    test(`${name} is killed`, async (t) => {
+      const url = new URL("test/robustness/disaster/local-site.js", builds.get(name));
+      const mutated: typeof import("./local-site.ts") = await import(url.href);
+      await using site = await mutated.startLocalSite(tempDir(t));
+      await assert.rejects(runDrill(site, options), { name: "LockViolation", message });
+    });
+  }
+});

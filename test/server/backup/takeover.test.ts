@@ -1,0 +1,180 @@
+// What a default restore enforces: one bump, revoked sessions, a stopped old cluster, and clients that follow only restores.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readdirSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { Mutex } from "../../../recipes/index.ts";
+import { connect } from "../../../sdk/index.ts";
+import { findListening, openRestoreFence, writeRestoreRecord } from "../../../server/bootstrap/restore-fence.ts";
+import { readCheckedJson } from "../../../server/lib/checked-json.ts";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemDisk as disk } from "../../../server/lib/system-disk.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
+import { openState } from "./restored.ts";
+
+const noWait = "--max-session-ttl=0s";
+
+describe("snapshot restore", { concurrency: true }, () => {
+  test("revokes sessions with their keys, keeps other leases, and waits for the longest lock", async (t) => {
+    const dir = tempDir(t);
+    await using site = await startLocalSite(dir);
+    await using client = await connect(site.clientOptions);
+    for (const [key, ttl, id] of [
+      ["session", "60s", 1n],
+      ["cache/2", "61s", 2n],
+    ] as const)
+      await client.kv.put(key, "", { leaseId: (await client.lease.grant({ ttl, id })).id });
+    await site.backUp(0n);
+    let count = 0;
+    const restore = async (...flags: readonly string[]) => {
+      const dataDir = join(dir, `copy-${count++}`);
+      const text = await quorate("snapshot", "restore", site.snapshot, `--data-dir=${dataDir}`, ...flags);
+      const { leases, mvcc } = openState(t, dataDir);
+      const keys = ["session", "cache/2"].filter((key) => mvcc.current(key) !== undefined);
+      return { text, keys, leaseCount: leases.size, revisions: [mvcc.currentRevision, mvcc.compactRevision] };
+    };
+    const skip = "--skip-old-cluster-check";
+    const bumped = await restore(skip);
+    assert.deepEqual([bumped.keys, bumped.leaseCount], [["cache/2"], 1]);
+    assert(bumped.revisions[0]! > 5e12 && bumped.revisions[0] === bumped.revisions[1]);
+    assert.match(bumped.text, /1 revoked as sessions.*1 kept.*waits 67 s/s);
+    assert.deepEqual((await restore(skip, "--bump-revision=10", "--mark-compacted")).revisions, [13, 13]);
+    for (const flag of ["--exact", "--bump-revision=0", "--mark-compacted=false"]) {
+      const { keys, revisions, text } = await restore(flag);
+      assert.deepEqual(
+        [keys, revisions],
+        [
+          ["session", "cache/2"],
+          [3, -1],
+        ],
+      );
+      assert.doesNotMatch(text, /waits/);
+    }
+
+    // The session is idle in the snapshot, but its history shows that it takes locks.
+    await (await new Mutex(client, "lock", { session: { ttl: "100s" } }).acquire()).release();
+    await site.backUp(0n);
+    assert.match((await restore(skip)).text, /2 revoked as sessions.*1 kept.*waits 111 s/s);
+  });
+
+  test("gives several members one bump, and different cluster IDs if they disagree", async (t) => {
+    const dir = tempDir(t);
+    await using site = await startLocalSite(dir);
+    await site.backUp(0n);
+    await site.destroy();
+    let count = 0;
+    const restore = async (name: "a" | "b", ...flags: readonly string[]) => {
+      const dataDir = join(dir, `member-${count++}`);
+      const { status, stderr } = await runInProcess([
+        ...["snapshot", "restore", site.snapshot, `--data-dir=${dataDir}`, `--name=${name}`, ...flags],
+        ...["--initial-cluster=a=http://a:2380,b=http://b:2380", `--initial-advertise-peer-urls=http://${name}:2380`],
+      ]);
+      const identity = status === 0 ? readCheckedJson(disk, join(dataDir, "member", "identity.json")) : {};
+      return { stderr, clusterId: (identity as { clusterId?: string }).clusterId };
+    };
+    const rejected = await restore("a");
+    assert.equal(rejected.clusterId, undefined);
+    assert(!readdirSync(dir).includes("member-0"));
+    const flags = /--bump-revision=\d+ --mark-compacted/.exec(rejected.stderr)![0].split(" ");
+    const { clusterId } = await restore("a", ...flags);
+    assert.equal((await restore("b", ...flags)).clusterId, clusterId);
+    for (const other of [
+      ["--bump-revision=5", "--mark-compacted"],
+      [...flags, noWait],
+      [...flags, "--exact"],
+    ]) {
+      const result = await restore("b", ...other);
+      assert(result.clusterId !== undefined && result.clusterId !== clusterId, result.stderr);
+    }
+  });
+
+  test("the member does not start while the old cluster runs, and checks only until it has served", async (t) => {
+    const dir = tempDir(t);
+    await using site = await startLocalSite(dir);
+    await site.backUp(0n);
+    const dataDir = join(dir, "restored");
+    const running = new RegExp(`is still running at ${site.peerUrl}\\.`);
+    assert.match(await quorate("snapshot", "restore", site.snapshot, `--data-dir=${dataDir}`, noWait), running);
+    await assert.rejects(startLocalMember(dataDir), { name: "StartError", message: running });
+    await site.destroy();
+    await (await startLocalMember(dataDir)).close();
+    // A member that joins may have an old address.
+    await site.start();
+    await (await startLocalMember(dataDir)).close();
+  });
+
+  for (const [what, flags, isOwn] of [
+    ["an unrelated cluster that had the same cluster ID", [noWait], false],
+    ["an exact restore", ["--exact", "--bump-revision=1000", "--mark-compacted"], true],
+    ["a bump below a revision that it has seen", ["--bump-revision=1", "--mark-compacted", noWait], true],
+  ] as const) {
+    test(`a client rejects ${what}`, async (t) => {
+      await using site = await startLocalSite(tempDir(t));
+      await site.backUp(0n);
+      if (!isOwn) {
+        await site.destroy();
+        await site.start();
+      }
+      await using client = await connect({
+        ...site.clientOptions,
+        logger: { ...console, warn() {}, info() {}, debug() {} },
+      });
+      for (const value of ["1", "2", "3"]) await client.kv.put("k", value);
+      await site.destroy();
+      await site.restore(flags);
+      await waitFor("the client is lost", () => client.status === "lost");
+      await assert.rejects(client.kv.put("k", "4"), { code: "CLUSTER_MISMATCH", outcome: "notApplied" });
+    });
+  }
+
+  test("a client follows the only restored member among its three endpoints", async (t) => {
+    await using site = await startLocalSite(tempDir(t));
+    const endpoints = [site.endpoint, "http://127.0.0.1:1", "http://127.0.0.1:2"];
+    await using client = await connect({ ...site.clientOptions, endpoints });
+    await site.backUp(0n);
+    await client.kv.put("k", "undone");
+    const followed = once(client, "storeReplaced");
+    await site.destroy();
+    await site.restore([noWait]);
+    await followed;
+    assert.equal(await client.kv.get("k"), undefined);
+  });
+});
+
+test("the fence waits for the whole period, and again after an interrupted start", async (t) => {
+  const [dir, clock] = [tempDir(t), new VirtualClock()];
+  await writeRestoreRecord(disk, dir, { lineageId: 7, oldPeerUrls: [], waitMs: 67_000 });
+  let close = (): void => undefined;
+  const open = () => openRestoreFence({ disk, dir, clock, logger: silentLogger, onOpened: (given) => (close = given) });
+  const interrupted = assert.rejects((await open())!.wait(), { name: "AbortError" });
+  await clock.advance(60_000);
+  close();
+  await interrupted;
+  const fence = (await open())!;
+  let isOver = false;
+  void fence.wait().then(() => (isOver = true));
+  await clock.advance(66_999);
+  assert.equal(isOver, false);
+  await clock.advance(1);
+  assert.equal(isOver, true);
+  await fence.finish();
+  assert.equal(await open(), undefined);
+});
+
+test("a port forwarder without a backend is not a running member", async (t) => {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  // Without a timer, only the closed connection can end the check.
+  const clock = { ...systemClock, setTimer: () => ({ cancel: () => undefined }) };
+  assert.deepEqual(await findListening([url, "http://127.0.0.1:1", "not a URL"], clock), []);
+});
