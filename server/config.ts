@@ -104,6 +104,11 @@ export interface MemberConfig {
   readonly clientTls: TlsConfig | AutoTls | undefined;
   /** TLS settings for incoming and outgoing `https` peer connections. Default undefined: no TLS. */
   readonly peerTls: TlsConfig | AutoTls | undefined;
+  /**
+   * Makes the member create and renew the certificates in `dir` (`--pki-dir`), to which `clientTls` and `peerTls` must refer.
+   * With `isInit` (`quorate init`), it also creates the CAs and the root user, and enables auth. Default: off.
+   */
+  readonly pki?: { readonly dir: string; readonly isInit: boolean } | undefined;
   /** Requires a peer to connect from a host that its certificate names. Default true. */
   readonly verifyPeerAddresses: boolean;
   /** Serves the profiling endpoints on the client URLs. Default false. */

@@ -6,7 +6,7 @@ import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
 import { openRestoreFence } from "./bootstrap/restore-fence.ts";
-import type { MemberConfig, TlsConfig } from "./config.ts";
+import type { MemberConfig } from "./config.ts";
 import {
   dataDirMismatchError,
   type Identity,
@@ -24,13 +24,14 @@ import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { openAudit } from "./member/audit.ts";
-import { certificatesOf } from "./member/certificates.ts";
+import { certificatesOf, openTls } from "./member/certificates.ts";
 import { createClientHttpHandler } from "./member/client-http-handler.ts";
 import { connectionLimits } from "./member/connection-limits.ts";
 import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
+import { openManagedPki } from "./member/managed-pki.ts";
 import { MemberMemory } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory } from "./member/metrics.ts";
 import {
@@ -65,7 +66,6 @@ import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
-import { TlsContext } from "./transport/tls/tls-context.ts";
 
 /** Options of {@link startMember}. */
 export interface StartOptions {
@@ -93,6 +93,8 @@ export interface Member {
   /** URLs of the HTTP-only client listeners; empty unless `listenClientHttpUrls` is set. */
   readonly httpUrls: readonly string[];
   readonly metricsUrls: readonly string[];
+  /** The first join token, if this start has initialized the cluster (`pki.isInit`). It expires after 24 hours. */
+  readonly joinToken?: string | undefined;
   /** Shuts down gracefully: transfers leadership, drains in-flight calls and flushes the store. Idempotent. */
   close(): Promise<void>;
   /** Releases the object at the end of an `await using` block. */
@@ -192,21 +194,17 @@ async function buildMember(
   const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened });
   const { dir } = dirs;
+  const context = { env, config, logger, metrics, parts, onFailed };
+  const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
   const ask = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
-  const openTls = async (certificates: TlsConfig | undefined): Promise<{ readonly tls?: TlsContext }> => {
-    if (certificates === undefined) return {};
-    const tls = await TlsContext.open(certificates, clock, logger);
-    parts.add(() => tls.close());
-    return { tls };
-  };
-  const listenerTls = await openTls(peerTls);
-  const context = { env, config, logger, metrics, parts, onFailed };
+  const listenerTls = await openTls(context, "peer", peerTls);
   const identity = await loadIdentity(disk, dir, config, ask, () =>
     joinOverNetwork(context, dir, callTls, listenerTls),
   );
+  await pki?.afterJoin(identity);
 
   const store = await env.openStore(dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
@@ -285,6 +283,7 @@ async function buildMember(
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
     onNewMember: (request) => membership.handle(request),
+    protocol: pki?.enrollment(replica),
     onCaller: (caller) => transport?.meet(caller),
     versions,
     clock,
@@ -318,6 +317,7 @@ async function buildMember(
     hasDivergedPeer: () => core.peerVerifier.meetsOtherHistory,
     snapshots,
     authComponents: accounts,
+    caHash: pki?.caHash,
     hub,
     responsePool: memory.transportPools.sendQuota.large,
     serving,
@@ -379,7 +379,11 @@ async function buildMember(
   describeDisks(metrics, disk, dirs);
 
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
-  const clientTls = await openTls(await certificatesOf(config.clientTls, dir, "client", listenUrls, clock));
+  const clientTls = await openTls(
+    context,
+    "client",
+    await certificatesOf(config.clientTls, dir, "client", listenUrls, clock),
+  );
   const { reusePort } = config;
   const clientDoor = new ConnectionMux({
     grpc,
@@ -436,6 +440,7 @@ async function buildMember(
   await versionMonitor.start();
   await adoptPeerUrls(context, replica);
   membership.start();
+  const joinToken = await pki?.start(replica);
   isStarting = false;
   clientDoor.onStarted();
 
@@ -463,6 +468,7 @@ async function buildMember(
     clientUrls,
     httpUrls,
     metricsUrls,
+    joinToken,
     replica,
     close: () => parts.close(),
     [Symbol.asyncDispose]: () => parts.close(),

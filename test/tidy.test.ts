@@ -34,14 +34,20 @@ const rules: readonly Rule[] = [
   },
   {
     prefix: "server/pki/",
-    may: ["server/replica/", "server/state/", "server/transport/", "server/lib/", "node:"],
+    may: [
+      "server/peers/line-reader.ts",
+      "server/replica/",
+      "server/state/",
+      "server/transport/",
+      "server/lib/",
+      "node:",
+    ],
   },
   { prefix: "server/watch/", may: ["server/state/", "server/lib/"] },
   {
     prefix: "server/peers/",
     may: [
       "server/config.ts",
-      "server/pki/",
       "server/replica/",
       "server/raft/",
       "server/wal/",

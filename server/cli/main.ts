@@ -3,15 +3,15 @@
 // one.
 
 /**
- * `serve`, no arguments, or only flags start a member. Everything else is a client command, which may be preceded by
+ * `serve`, `init`, no arguments, or only flags start a member. Everything else is a client command, which may be preceded by
  * global flags.
  */
 async function main(args: readonly string[]): Promise<number | undefined> {
   const [first] = args;
   const isServe = first === "serve" || first === undefined || (first.startsWith("-") && !(await hasCommandWord(args)));
-  if (isServe) {
+  if (isServe || first === "init") {
     const { serve } = await import("./serve/serve.ts");
-    return first === "serve" ? serve(args.slice(1), true) : serve(args, false);
+    return first === "serve" || first === "init" ? serve(args.slice(1), first) : serve(args, undefined);
   }
   const [{ runClient }, { exactArguments }, { processIo }] = await Promise.all([
     import("./client/run.ts"),

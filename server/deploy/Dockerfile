@@ -14,7 +14,7 @@ COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules
 COPY --from=build /src/dist ./dist
 RUN ln -s /opt/quorate/dist/bin/quorate.js /usr/local/bin/quorate \
-    && install -d -o node -g node -m 0700 /var/lib/quorate
+    && install -d -o node -g node -m 0700 /var/lib/quorate /var/lib/quorate.pki
 
 # These rank below flags, QUORATE_* and ETCD_* variables and a config file. The URLs do not apply once TLS is configured.
 ENV NODE_ENV=production \
@@ -24,6 +24,8 @@ ENV NODE_ENV=production \
     QUORATE_DEFAULT_LISTEN_PEER_URLS=http://0.0.0.0:2380
 USER node
 VOLUME /var/lib/quorate
+# Holds the CAs of a cluster that was created with `quorate init`.
+VOLUME /var/lib/quorate.pki
 EXPOSE 2379 2380
 # With TLS on the client port, probe --listen-metrics-urls or pass the certificates in ETCDCTL_* variables.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["quorate", "endpoint", "health"]

@@ -33,6 +33,13 @@ import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { receiveSnapshot } from "./snapshot-stream.ts";
 
+/** Another protocol on the TLS peer port, which callers select by ALPN. */
+export interface PeerProtocol {
+  readonly name: string;
+  /** Takes over a connection even if the caller's certificate was rejected. It must authenticate the caller itself. */
+  serve(socket: TLSSocket, verification: ClientVerification): Promise<void>;
+}
+
 export interface PeerListenerOptions {
   readonly clusterId: bigint;
   readonly ownId: bigint;
@@ -51,6 +58,7 @@ export interface PeerListenerOptions {
   readonly onCaller: (caller: PeerAddress) => void;
   /** Handles a request from a member that has no ID yet. Default: the connection is closed. */
   readonly onNewMember?: (request: NewMemberRequest) => Promise<NewMemberResponse>;
+  readonly protocol?: PeerProtocol | undefined;
   /** Required for `https` URLs. */
   readonly tls?: TlsContext;
   /** Whether a peer must connect from one of the hosts that its certificate names. Default: false. */
@@ -88,7 +96,7 @@ export class PeerListener {
 
   #acceptor(isTls: boolean): (socket: Socket) => void {
     if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#greet(plain));
-    const { tls } = this.#options;
+    const { tls, protocol } = this.#options;
     if (tls === undefined) throw new Error("an https peer URL requires a certificate and a key");
     const close = (socket: Socket, refusal: Rejection): void => {
       this.#note(socket, refusal);
@@ -97,7 +105,12 @@ export class PeerListener {
     const startTls = createTlsAcceptor({
       tls,
       handshakeTimeoutMs: handshakeTimeoutMs,
+      ...(protocol === undefined ? {} : { protocols: [protocol.name] }),
       onVerified: (socket, verdict) => {
+        if (protocol !== undefined && socket.alpnProtocol === protocol.name) {
+          protocol.serve(socket, verdict).catch((error: unknown) => this.#reject(socket, String(error)));
+          return;
+        }
         this.#verify(socket, verdict).then(
           (refusal) => {
             if (refusal === undefined) this.#greet(socket);

@@ -277,6 +277,19 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "gauge",
     help: "Whether this member rejects writes because a disk is full (1) or not (0).",
   },
+  quorate_certificate_expiry_timestamp_seconds: {
+    kind: "gauge",
+    help: "Unix time at which a certificate in use expires: client or peer (the ports' own), peer-client, client-ca or peer-ca.",
+    labels: ["use"],
+  },
+  quorate_certificate_renewals_total: {
+    kind: "counter",
+    help: "Managed certificates that this member issued to itself.",
+  },
+  quorate_certificate_renewal_failures_total: {
+    kind: "counter",
+    help: "Failed attempts to renew managed certificates.",
+  },
   quorate_storage_stalled: {
     kind: "gauge",
     help: "Whether this member's WAL or apply loop is stalled (1) or not (0).",

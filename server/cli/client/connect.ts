@@ -1,6 +1,6 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import type { Logger } from "../../../sdk/index.ts";
 import { type Client, type ClientOptions, type Credentials, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { badArguments } from "./command-error.ts";
@@ -59,7 +59,21 @@ export function connectTo(
   options: Omit<ClientOptions, "endpoints">,
 ): Promise<Client> {
   const isTls = options.tls !== undefined || !flags.boolean("insecure-transport");
-  return connect({ ...options, endpoints: withScheme(endpoints, isTls) });
+  return connect({ ...options, ...followRenewals(flags, options), endpoints: withScheme(endpoints, isTls) });
+}
+
+/**
+ * A file that holds both the certificate and its key is replaced atomically, as managed certificates are. It is read for
+ * every connection, so that a long-running command outlives the certificate that it started with.
+ */
+function followRenewals(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
+  const file = flags.string("cert");
+  if (typeof tls !== "object" || tls.cert === undefined || file !== flags.string("key")) return {};
+  const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;
+  const caFile = flags.string("cacert");
+  // A pipe cannot be read again.
+  if (![file, caFile || file].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile())) return {};
+  return { tls: { ...rest, certFile: file, keyFile: file, ...(caFile === "" ? {} : { caFile }) } };
 }
 
 /** Connects to the cluster described by the `--dest-*` flags. Timeouts come from the global flags. */

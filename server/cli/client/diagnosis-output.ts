@@ -27,6 +27,7 @@ const connectionFlags = [
   "cacert",
   "cert",
   "key",
+  "pki-dir",
   "insecure-transport",
   "insecure-skip-tls-verify",
   "discovery-srv",

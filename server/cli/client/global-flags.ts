@@ -15,6 +15,10 @@ export const globalFlags: readonly ClientFlag[] = [
   flag.string("cacert", "CA bundle for verifying server certificates"),
   flag.string("cert", "Client certificate file"),
   flag.string("key", "Private key file for --cert"),
+  flag.string(
+    "pki-dir",
+    "A member's PKI directory, for endpoints and root credentials; defaults to ~/.config/quorate/pki",
+  ),
   flag.boolean("insecure-transport", "Use plaintext for endpoints that have no URL scheme", "true"),
   flag.boolean("insecure-skip-tls-verify", "Skip server certificate verification (for testing only)"),
   flag.string("discovery-srv", "Domain to query for SRV records of the cluster's endpoints", "", "d"),

@@ -9,6 +9,7 @@ import { CommandContext } from "./context.ts";
 import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
+import { localCredentials } from "./local-credentials.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { withTlsFlags } from "./tls-advice.ts";
@@ -36,7 +37,9 @@ async function runCommand(
   out: Output,
 ): Promise<void> {
   const globals = command.isStandalone ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
-  const flags = new FlagValues(flagsOf(command), given, io.environment, globals);
+  const explicit = new FlagValues(flagsOf(command), given, io.environment, globals);
+  const local = command.isStandalone ? undefined : localCredentials(command.name, explicit, io.environment);
+  const flags = local ? new FlagValues(flagsOf(command), given, { ...io.environment, ...local }, globals) : explicit;
   const printer = command.isStandalone
     ? await createPrinter("simple", false)
     : await createPrinter(flags.string("write-out"), flags.boolean("hex"));

@@ -354,6 +354,18 @@ export const flagGroups: readonly FlagGroup[] = [
         "false",
         "Do not check a peer's source address against the SANs of its certificate.",
       ),
+      used(
+        "pki-dir",
+        "string",
+        "",
+        "Directory of the managed CAs and certificates. Defaults to <data-dir>.pki with `init` or its join tokens.",
+      ),
+      used(
+        "advertise-host",
+        "string",
+        "",
+        "Host in the default advertised URLs with managed certificates. Defaults to this machine's address.",
+      ),
       used("self-signed-cert-validity", "integer", "1", "Validity of generated self-signed certificates, in years."),
       used("cipher-suites", "list", "", "Comma-separated TLS cipher suites to allow."),
       used("tls-min-version", "string", "TLS1.2", "Minimum TLS version.", { choices: ["TLS1.2", "TLS1.3"] }),

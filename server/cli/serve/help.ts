@@ -2,16 +2,19 @@
 import type { Argv } from "yargs";
 import { loadCommands } from "../client/command-description.ts";
 import { commandTable } from "../client/commands-table.ts";
+import { init } from "../commands/init.ts";
 import { addFlagHelp, createYargs } from "../yargs.ts";
 import type { Flag } from "./flag.ts";
 import { featureGates, flagGroups, olderFlags } from "./flags-table.ts";
 
-/** Returns the help for the server flags, preceded by a list of the client commands if `withCommands` is set. */
-export async function serveHelp(withCommands: boolean): Promise<string> {
+/** Returns the help for the server flags, preceded by a list of the client commands if no command was named. */
+export async function serveHelp(command: "serve" | "init" | undefined): Promise<string> {
   const parser = createYargs().usage(
-    `quorate [serve] [flags]\n${withCommands ? "quorate <command> [flags]" : "\nRuns a cluster member."}`,
+    command === "init"
+      ? `quorate init [flags]\n\n${init.summary}. ${init.details}`
+      : `quorate [serve] [flags]\n${command === undefined ? "quorate <command> [flags]" : "\nRuns a cluster member."}`,
   );
-  if (withCommands) await addCommands(parser);
+  if (command === undefined) await addCommands(parser);
   for (const { title, flags } of flagGroups) {
     addFlagHelp(parser, flags.filter(({ effect }) => effect.kind === "used").map(withChoices), `${title}:`);
   }

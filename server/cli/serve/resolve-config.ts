@@ -23,6 +23,7 @@ import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
 import { resolveJoin } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
+import { resolvePki } from "./resolve-pki.ts";
 import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
@@ -48,8 +49,16 @@ const maxRequestBytesLimit = 32 * 1024 * 1024;
 const watchProgressMsDefault = 600_000;
 const watchProgressMsMin = 100;
 
-/** Parses and validates all settings. The only I/O is reading --config-file. */
-export async function resolveConfig(args: readonly string[], environment: Environment): Promise<Resolved> {
+/**
+ * Parses and validates all settings. It writes nothing.
+ *
+ * @param isInit Whether the command is `quorate init`.
+ */
+export async function resolveConfig(
+  args: readonly string[],
+  environment: Environment,
+  isInit = false,
+): Promise<Resolved> {
   const flags = parseFlags(args);
   const asked = flags.settings.filter(({ text }) => text === "true").map(({ flag }) => flag.name);
   if (asked.includes("help") || args.includes("-h")) return { kind: "help" };
@@ -58,10 +67,17 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   const variables = parseEnvironment(environment);
   const file = await fileSettings([flags, variables]);
   const all = [flags, variables, file];
-  const settings = all.flatMap((part) => part.settings);
+  const {
+    pki,
+    settings,
+    problems: pkiProblems,
+  } = await resolvePki(
+    all.flatMap((part) => part.settings),
+    isInit,
+  );
   const dropped = plaintextImageDefaults(mergeSettings(settings).table);
   const merged = mergeSettings(settings.filter((setting) => !dropped.includes(setting)));
-  const problems = [...all.flatMap((part) => part.problems), ...merged.problems];
+  const problems = [...all.flatMap((part) => part.problems), ...pkiProblems, ...merged.problems];
   const warnings = [...all.flatMap((part) => part.warnings), ...merged.warnings, ...tlsWarnings(merged.table)];
   for (const { label, text, flag } of dropped) {
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
@@ -74,7 +90,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   return {
     kind: "config",
     config: {
-      member: memberOf(member, discovery),
+      member: memberOf(pki === undefined ? member : { ...member, pki }, discovery),
       discovery,
       log,
       sidecars: resolveSidecars(merged.table),

@@ -14,6 +14,7 @@ import type { Member } from "../../server.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { gitSha, productVersion } from "../../version.ts";
 import { programName } from "../program-name.ts";
+import { clientCommandOf, initializedText } from "./announce-pki.ts";
 import type { LogSettings, WriteLine } from "./log-output.ts";
 import { openLogOutputs } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
@@ -35,14 +36,17 @@ const failureStatus = 1;
 /**
  * Runs `quorate serve`. Resolves with an exit status, or with undefined once the member is running.
  *
- * @param isNamed Whether the `serve` word was given. If not, --help also lists the client commands.
+ * @param command The command word. Without one, --help also lists the client commands.
  */
-export async function serve(args: readonly string[], isNamed: boolean): Promise<number | undefined> {
-  const resolved = await resolveConfig(args, process.env);
+export async function serve(
+  args: readonly string[],
+  command: "serve" | "init" | undefined,
+): Promise<number | undefined> {
+  const resolved = await resolveConfig(args, process.env, command === "init");
   switch (resolved.kind) {
     case "help": {
       const { serveHelp } = await import("./help.ts");
-      process.stdout.write(await serveHelp(!isNamed));
+      process.stdout.write(await serveHelp(command));
       return 0;
     }
     case "version":
@@ -216,7 +220,9 @@ interface LogTarget {
 }
 
 /** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
-function announce(member: Member, { name, dataDir }: MemberConfig, { logger, format, write }: LogTarget): void {
+function announce(member: Member, config: MemberConfig, { logger, format, write }: LogTarget): void {
+  const { name, dataDir, pki } = config;
+  const client = pki && clientCommandOf(pki, programName(), process.env);
   logger.log("info", "ready to serve client requests", {
     name,
     "data-dir": dataDir,
@@ -227,20 +233,26 @@ function announce(member: Member, { name, dataDir }: MemberConfig, { logger, for
     "metrics-urls": member.metricsUrls,
     pid: process.pid,
   });
-  if (format === "friendly") write(welcome({ name, dataDir, ...member }, programName()));
+  if (member.joinToken !== undefined) {
+    process.stdout.write(initializedText(config, member.joinToken, programName(), client ?? programName()));
+  } else if (format === "friendly") write(welcome({ name, dataDir, ...member }, programName(), client));
   // `npm start` is interactive even if its output is piped. The banner goes to stdout, apart from the log.
   else if (process.env["npm_lifecycle_event"] === "start") {
-    process.stdout.write(welcome({ name, dataDir, ...member }, programName()));
+    process.stdout.write(welcome({ name, dataDir, ...member }, programName(), client));
   }
 }
 
 type WelcomeInfo = Pick<MemberConfig, "name" | "dataDir"> & Pick<Member, "clientUrls" | "metricsUrls">;
 
-/** Returns the welcome banner, with the listen URLs and example commands that start with `program`. */
-export function welcome({ name, dataDir, clientUrls, metricsUrls }: WelcomeInfo, program: string): string {
+/** Returns the welcome banner, with the listen URLs and example commands that start with `client` or `program`. */
+export function welcome(
+  { name, dataDir, clientUrls, metricsUrls }: WelcomeInfo,
+  program: string,
+  client?: string,
+): string {
   const [url = ""] = clientUrls;
   const isUsual = /^http:\/\/(localhost|127\.0\.0\.1):2379\/?$/.test(url);
-  const command = isUsual ? program : `${program} --endpoints=${url.replace("0.0.0.0", "127.0.0.1")}`;
+  const command = client ?? (isUsual ? program : `${program} --endpoints=${url.replace("0.0.0.0", "127.0.0.1")}`);
   const metrics = metricsUrls.length === 0 ? "" : `\n  metrics    ${metricsUrls.join(", ")}`;
   return `
 Quorate member "${name}" is ready to serve client requests.

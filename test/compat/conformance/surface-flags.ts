@@ -142,6 +142,12 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     "peer-auto-tls",
     peerTls("peer TLS: --peer-auto-tls generates certificates, and a member of another cluster is rejected"),
   ],
+  [
+    "pki-dir advertise-host",
+    inFile("server/pki/enrollment")(
+      "managed certificates change the defaults of the URLs and reject conflicting flags",
+    ),
+  ],
   ["cipher-suites tls-min-version tls-max-version", tls("member: --tls-min-version, --tls-max-version")],
   [
     "auth-token",

@@ -53,6 +53,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
+  own.push("pki-dir", "advertise-host");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after");
   own.push("audit-log", "audit-log-writes");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
@@ -491,7 +492,7 @@ test("logging flags set outputs, level and rotation", async () => {
 });
 
 test("help lists every flag by group, with its default", async () => {
-  const text = await serveHelp(true);
+  const text = await serveHelp(undefined);
   for (const [name, { effect }] of flagsByName) if (effect.kind !== "ignored") assert(text.includes(`--${name}`), name);
   for (const { title } of flagGroups.filter(({ flags }) => flags.some(({ effect }) => effect.kind === "used"))) {
     assert(text.includes(`${title}:`), title);

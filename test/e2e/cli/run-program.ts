@@ -1,4 +1,5 @@
 // Runs `quorate` or another program to completion and returns its output and exit status.
+import { devNull } from "node:os";
 import { Readable, Writable } from "node:stream";
 import { runClient } from "../../../server/cli/client/run.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -28,9 +29,9 @@ export const longTimeouts = { QUORATECTL_DIAL_TIMEOUT: "20s", QUORATECTL_COMMAND
 
 /** Returns the environment without Quorate's and etcd's variables. */
 export function cleanEnvironment(): { [name: string]: string | undefined } {
-  return Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !/^(QUORATE|ETCD|QUORATECTL|ETCDCTL)_/.test(name)),
-  );
+  const kept = Object.entries(process.env).filter(([name]) => !/^(QUORATE|ETCD|QUORATECTL|ETCDCTL)_/.test(name));
+  // Commands must not find the root credentials of the developer's own cluster.
+  return { ...Object.fromEntries(kept), XDG_CONFIG_HOME: devNull };
 }
 
 export async function runProgram(

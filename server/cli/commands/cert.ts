@@ -1,0 +1,133 @@
+// `cert issue|list|create-ca|rotate-ca`. They work on the PKI directory of a member, without contacting the cluster.
+
+import { X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
+import { expiryMsOf, PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
+import { caDirOf, caFileOf, caNames, leafFileOf } from "../../pki/pki-paths.ts";
+import { generateKeys, keyPem, signLeaf } from "../../pki/x509.ts";
+import { certificateNames } from "../../transport/tls/certificate.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments, CommandError } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
+import { lines, print, shortTime, table } from "../config/output.ts";
+
+function openDir(path: string | undefined): PkiDir {
+  const dir = path === undefined ? undefined : new PkiDir(path);
+  if (dir?.canSign === true) return dir;
+  throw new CommandError(
+    `failed to find the CA keys${path === undefined ? "" : ` in ${path}`}; run this command on a member of a cluster ` +
+      "created with `quorate init`, as the member's user, and set --pki-dir",
+  );
+}
+
+const ownDir = ({ flags, io }: CommandContext): PkiDir => openDir(pkiDirOf(flags, io.environment));
+const expiryOf = (certificate: X509Certificate): string => shortTime(new Date(expiryMsOf(certificate)).toISOString());
+
+/** Reports file system and parse errors without a stack trace. */
+const explained =
+  (action: string, run: Command["run"]): Command["run"] =>
+  (context) =>
+    run(context).catch((error: Error) => {
+      throw error instanceof CommandError ? error : new CommandError(`failed to ${action}: ${error.message}`);
+    });
+
+const issue: Command = {
+  name: "cert issue",
+  usage: "<user>",
+  summary: "Issues a client certificate that authenticates as a user",
+  details:
+    "Writes ca.pem, cert.pem and key.pem, replacing earlier ones. The certificate has the permissions of the user, " +
+    "so create it with `user add <user> --no-password` and grant it a role.",
+  flags: [
+    flag.duration("ttl", "Lifetime of the certificate", "8760h"),
+    flag.string("out", "Directory for the files; defaults to <user>-cert"),
+  ],
+  run: explained("issue the certificate", async (context) => {
+    const user = context.onlyArgument("cert issue takes one user name");
+    // RFC 5280 limits a common name to 64 characters.
+    if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
+    const dir = ownDir(context);
+    const authority = dir.authority("client");
+    const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];
+    if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
+      throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(authority.certificate)}`);
+    }
+    const out = context.flags.string("out") || `${encodeURIComponent(user)}-cert`;
+    const { privateKey, publicKey } = generateKeys();
+    const pem = await signLeaf(authority, publicKey, { unit: "client", commonName: user, hosts: [], ttlMs }, nowMs);
+    const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
+    await writePrivateFile(files.cacert, dir.trusted("client").join(""));
+    await writePrivateFile(files.key, keyPem(privateKey));
+    await writePrivateFile(files.cert, pem);
+    const certificate = new X509Certificate(pem);
+    const [expires, endpoints] = [expiryOf(certificate), readEndpoints(dir.path)];
+    const variables = Object.entries({ endpoints: endpoints.join(), ...files }).map(
+      ([name, value]) => `  QUORATECTL_${name.toUpperCase()}=${shellQuote(value)}`,
+    );
+    await print(context, { user, serialNumber: certificate.serialNumber, expires, endpoints, ...files }, () =>
+      lines([`Issued a certificate for ${user} that expires at ${expires}. To use it, set:`, "", ...variables]),
+    );
+  }),
+};
+
+const list: Command = {
+  name: "cert list",
+  summary: "Lists the CAs and certificates of this member, with their expiry",
+  run: explained("list the certificates", async (context) => {
+    context.expectAtMost(0, "cert list takes no arguments");
+    const dir = ownDir(context);
+    const found = [
+      ...caNames.flatMap((ca) => dir.trusted(ca).map((certificate) => [caFileOf(dir.path, ca), certificate] as const)),
+      ...(["peer", "server", "root"] as const).map((leaf) => [leafFileOf(dir.path, leaf), dir.leaf(leaf)] as const),
+    ];
+    const entries = found.flatMap(([file, certificate]) => {
+      if (certificate === undefined) return [];
+      const { commonName, dnsNames, ipAddresses } = certificateNames(certificate);
+      return [{ file, commonName, hosts: [...dnsNames, ...ipAddresses], expires: expiryOf(certificate) }];
+    });
+    const rows = entries.map(({ file, commonName, hosts, expires }) => [file, commonName, hosts.join(), expires]);
+    await print(context, entries, () => table(["File", "Common name", "Hosts", "Expires"], rows));
+  }),
+};
+
+const createCa: Command = {
+  name: "cert create-ca",
+  usage: "<dir>",
+  summary: "Creates a new peer CA and client CA in <dir>/ca, for rotate-ca",
+  run: explained("create the CAs", async (context) => {
+    const path = context.onlyArgument("cert create-ca takes one directory");
+    if (existsSync(caDirOf(path))) throw new Error(`${caDirOf(path)} exists`);
+    await new PkiDir(path).createAuthorities(Date.now());
+    await print(context, { dir: caDirOf(path) }, () => `Created the CAs in ${caDirOf(path)}\n`);
+  }),
+};
+
+const nextSteps = {
+  trust: "When every member has done this, and every client trusts the new ca/client-ca.pem, run the step `sign`.",
+  sign: "When every member has done this, issue new certificates to all clients and run the step `finish`.",
+  finish: "When every member has done this, restart them one at a time and replace the backup of the CAs.",
+} as const;
+
+const rotateCa: Command = {
+  name: "cert rotate-ca",
+  usage: `<${rotationSteps.join("|")}> <dir>`,
+  summary: "Replaces this member's CAs with those from create-ca, one step at a time",
+  details:
+    "Complete each step on every member before the next. `trust` adds the new CAs, `sign` makes the member use them, " +
+    "and `finish` removes the old ones. Needed only if the CA keys have leaked; the CAs do not expire.",
+  run: explained("rotate the CAs", async (context) => {
+    const step = rotationSteps.find((name) => name === context.args[0]);
+    if (step === undefined || context.args.length !== 2) {
+      throw badArguments(`cert rotate-ca takes a step (${rotationSteps.join(", ")}) and a directory`);
+    }
+    await rotateAuthorities(ownDir(context), openDir(context.args[1]), step);
+    await print(context, { step, next: nextSteps[step] }, () => `Done. ${nextSteps[step]}\n`);
+  }),
+};
+
+export const commands: readonly Command[] = [issue, list, createCa, rotateCa];

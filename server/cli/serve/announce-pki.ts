@@ -1,0 +1,30 @@
+// What a member with managed certificates tells the operator once it is ready.
+import { resolve } from "node:path";
+import type { MemberConfig } from "../../config.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
+import { caDirOf } from "../../pki/pki-paths.ts";
+import type { Environment } from "../client/flag-values.ts";
+import { linkPkiDir } from "../client/local-credentials.ts";
+
+/** Makes the member's credentials the default of client commands, and returns how to invoke them. */
+export function clientCommandOf({ dir }: NonNullable<MemberConfig["pki"]>, program: string, env: Environment): string {
+  return linkPkiDir(dir, env) ? program : `${program} --pki-dir=${shellQuote(resolve(dir))}`;
+}
+
+/** The output of `quorate init`. It contains the token, so it goes to stdout and never to the log. */
+export function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
+  return `
+Created a cluster with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
+
+  ${program} --join ${config.initialAdvertisePeerUrls.join()} --token ${token}
+
+On this machine, client commands authenticate as root:
+
+  ${client} member list
+  ${client} token create      # a new join command
+  ${client} cert issue USER   # a certificate for an application
+
+Back up ${resolve(caDirOf(config.pki?.dir ?? ""))} and keep it secret: snapshots do not contain the CAs.
+
+`;
+}

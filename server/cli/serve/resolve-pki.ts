@@ -1,0 +1,180 @@
+// Managed certificates: `quorate init`, a join token with a CA hash, or --pki-dir. This mode only changes defaults, so the
+// rest of the configuration is resolved as for any member with mutual TLS.
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { existsSync, readFileSync } from "node:fs";
+import { isIP, isIPv6 } from "node:net";
+import { networkInterfaces } from "node:os";
+import { join, relative, resolve } from "node:path";
+import type { MemberConfig } from "../../config.ts";
+import { parseJoinToken } from "../../pki/join-token.ts";
+import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
+import { hostPort, parseListenUrl } from "../../transport/listen-url.ts";
+import { flagsByName } from "./flags-table.ts";
+import { clusterOf } from "./initial-cluster.ts";
+import type { Problem, Setting } from "./setting.ts";
+import { mergeSettings, type SettingsTable } from "./settings-table.ts";
+
+export interface ResolvedPki {
+  readonly pki: MemberConfig["pki"];
+  /** The given settings, with the defaults of this mode. */
+  readonly settings: readonly Setting[];
+  readonly problems: readonly Problem[];
+}
+
+const sides = [
+  { listen: "listen-peer-urls", advertise: "initial-advertise-peer-urls", port: 2380 },
+  { listen: "listen-client-urls", advertise: "advertise-client-urls", port: 2379 },
+] as const;
+const urlFlags: readonly string[] = sides.flatMap(({ listen, advertise }) => [listen, advertise]);
+const ownPkiFlags = [
+  ...["cert-file", "key-file", "trusted-ca-file", "auto-tls"].flatMap((name) => [name, `peer-${name}`]),
+  ...["peer-client-cert-file", "peer-client-key-file", "peer-cert-allowed-cn"],
+];
+
+export async function resolvePki(given: readonly Setting[], isInit: boolean): Promise<ResolvedPki> {
+  // An image's default URLs are plaintext.
+  const kept = given.filter(({ source, flag }) => source !== "image default" || !urlFlags.includes(flag.name));
+  const { table } = mergeSettings(kept);
+  const dataDir = table.setting("data-dir")?.text ?? `${table.string("name")}.quorate`;
+  const dir = table.string("pki-dir") || `${resolve(dataDir)}.pki`;
+  if (!isInit && !isManaged(table, dir)) {
+    const problems = table.string("advertise-host") === "" ? [] : [unusedHost(table)];
+    return { pki: undefined, settings: given, problems };
+  }
+  const urls = await defaultUrls(table);
+  const peer = tcpTargets([
+    urls["initial-advertise-peer-urls"] ?? table.list("initial-advertise-peer-urls")[0] ?? "",
+  ])[0];
+  const defaults = {
+    ...urls,
+    // Unique in the cluster, unlike "default".
+    name: peer === undefined ? "default" : peer.port === 2380 ? peer.host : hostPort(peer.host, peer.port),
+    "data-dir": dataDir,
+    "rejoin-file": join(dir, "rejoin.json"),
+    "cert-file": leafFileOf(dir, "server"),
+    "key-file": leafFileOf(dir, "server"),
+    "trusted-ca-file": caFileOf(dir, "client"),
+    "peer-cert-file": leafFileOf(dir, "peer"),
+    "peer-key-file": leafFileOf(dir, "peer"),
+    "peer-trusted-ca-file": caFileOf(dir, "peer"),
+  };
+  const added = Object.entries(defaults)
+    .filter(([name]) => table.setting(name) === undefined || ownPkiFlags.includes(name))
+    .map(
+      ([name, text]): Setting => ({ flag: flagsByName.get(name)!, text, source: "image default", label: `--${name}` }),
+    );
+  // Conflicts are reported as problems; an empty value must not replace a default either.
+  const settings = [...kept.filter(({ flag }) => !ownPkiFlags.includes(flag.name)), ...added];
+  return { pki: { dir, isInit }, settings, problems: conflicts(table, isInit, dataDir) };
+}
+
+function isManaged(table: SettingsTable, dir: string): boolean {
+  // An image may say where the directory is without enabling the mode.
+  if (table.string("pki-dir") !== "" && table.setting("pki-dir")?.source !== "image default") return true;
+  if (table.list("join").length === 0) return false;
+  // A member that has joined no longer needs its token.
+  if (existsSync(caDirOf(dir))) return true;
+  const tokenFile = table.string("token-file");
+  try {
+    const token = tokenFile === "" ? table.string("token") : readFileSync(tokenFile, "utf8").trim();
+    return parseJoinToken(token)?.caHash !== undefined;
+  } catch {
+    // Reported with the other flags for joining.
+    return false;
+  }
+}
+
+const unusedHost = (table: SettingsTable): Problem => ({
+  label: table.label("advertise-host"),
+  found: "a member without managed certificates",
+  expected: "`quorate init`, a join token from such a cluster, or --pki-dir",
+  type: "--initial-advertise-peer-urls and --advertise-client-urls",
+});
+
+function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Problem[] {
+  const isSet = (name: string): boolean =>
+    flagsByName.get(name)!.type === "boolean" ? table.boolean(name) : table.string(name) !== "";
+  const remove = (name: string, found: string, expected: string): Problem => {
+    const label = table.label(name);
+    return { label, found, expected, type: `removing ${label}` };
+  };
+  const plaintext = ["join", "listen-peer-urls", "initial-advertise-peer-urls"].flatMap((name) =>
+    (table.setting(name) === undefined ? [] : table.list(name))
+      .filter((url) => !url.startsWith("https://"))
+      .map((url) => ({
+        label: table.label(name),
+        found: url,
+        expected: "an https URL, because the cluster manages its certificates",
+        type: `--${name}=${url.replace(/^\w+:/, "https:")}`,
+      })),
+  );
+  const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(name));
+  const dir = table.string("pki-dir");
+  const isInside = dir !== "" && !relative(dataDir, dir).startsWith("..");
+  return [
+    ...(isInside ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
+    ...ownPkiFlags
+      .filter(isSet)
+      .map((name) =>
+        remove(name, "a TLS setting for your own PKI", "none, because the cluster manages its certificates"),
+      ),
+    ...notForInit.map((name) => remove(name, "a way to find an existing cluster", "none, because `init` creates one")),
+    ...(isInit && table.setting("initial-cluster") !== undefined && clusterOf(table.list("initial-cluster")).length > 1
+      ? [remove("initial-cluster", "several members", "only this member, because the others join with a token")]
+      : []),
+    ...plaintext,
+  ];
+}
+
+/** Invalid URLs are skipped here and reported with the other settings. */
+function tcpTargets(urls: readonly string[]): { readonly host: string; readonly port: number }[] {
+  return urls.flatMap((url) => {
+    try {
+      const { target } = parseListenUrl(url);
+      return target.kind === "tcp" ? [target] : [];
+    } catch {
+      return [];
+    }
+  });
+}
+
+/** Completes the listen and advertise URLs from those that are set. */
+async function defaultUrls(table: SettingsTable): Promise<{ [flag: string]: string }> {
+  const first = (name: string) => (table.setting(name) === undefined ? undefined : tcpTargets(table.list(name))[0]);
+  const hostOf = ({ listen, advertise }: (typeof sides)[number]): string | undefined =>
+    [first(advertise)?.host, first(listen)?.host].find((host) => host && host !== "0.0.0.0" && host !== "::");
+  const explicit = table.string("advertise-host").replace(/^\[(.*)\]$/, "$1");
+  const common = explicit || (hostOf(sides[0]) ?? (await detectAddress(tcpTargets(table.list("join"))[0]?.host)));
+  const urls: { [flag: string]: string } = {};
+  for (const side of sides) {
+    const host = explicit || (hostOf(side) ?? common);
+    const port = (first(side.listen) ?? first(side.advertise))?.port ?? side.port;
+    const listenHost = /^(localhost|127(\.\d+){3}|::1)$/.test(host) ? host : isIPv6(host) ? "::" : "0.0.0.0";
+    if (table.setting(side.listen) === undefined) urls[side.listen] = `https://${hostPort(listenHost, port)}`;
+    if (table.setting(side.advertise) === undefined) urls[side.advertise] = `https://${hostPort(host, port)}`;
+  }
+  return urls;
+}
+
+/** An address reserved for documentation (RFC 5737), which only the default route covers. */
+const remoteAddress = "203.0.113.1";
+
+/** Returns the source address of connections to `peerHost`, or of the default route, or of the first interface. */
+async function detectAddress(peerHost: string | undefined): Promise<string> {
+  for (const target of peerHost === undefined ? [remoteAddress] : [peerHost, remoteAddress]) {
+    // Connecting a UDP socket selects a route and sends nothing.
+    const socket = createSocket(isIP(target) === 6 ? "udp6" : "udp4");
+    try {
+      socket.connect(9, target);
+      await once(socket, "connect");
+      return socket.address().address;
+    } catch {
+      // No route, or the name does not resolve.
+    } finally {
+      socket.close();
+    }
+  }
+  const addresses = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
+  return addresses.find(({ internal, family }) => !internal && family === "IPv4")?.address ?? "127.0.0.1";
+}

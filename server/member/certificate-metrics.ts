@@ -1,0 +1,42 @@
+// Exports when the certificates and CAs of the listeners expire, whoever issued them.
+import type { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import type { TlsConfig } from "../config.ts";
+import { expiryMsOf, parseCertificates } from "../pki/pki-dir.ts";
+import type { PrometheusMetrics } from "../services/metrics.ts";
+import type { TlsContext } from "../transport/tls/tls-context.ts";
+
+/** Reports what the listener has loaded, which is not what the files contain while a reload fails. */
+export function describeCertificates(
+  metrics: PrometheusMetrics,
+  side: "client" | "peer",
+  tls: TlsContext,
+  { clientCertFile }: TlsConfig,
+): void {
+  const parsed = new Map<string, Buffer>();
+  const report = (use: string, read: () => Buffer | undefined): void => {
+    try {
+      const pem = read();
+      if (pem === undefined || parsed.get(use) === pem) return;
+      const expiryMs = earliestExpiryMs(parseCertificates(pem));
+      if (Number.isFinite(expiryMs))
+        metrics.gauge("quorate_certificate_expiry_timestamp_seconds", { use }).set(expiryMs / 1000);
+      parsed.set(use, pem);
+    } catch {
+      // A file that is being replaced must not fail the scrape. The previous value stays.
+    }
+  };
+  metrics.beforeScrape(() => {
+    report(side, () => tls.secureOptions.cert as Buffer);
+    report(`${side}-ca`, () => tls.secureOptions.ca as Buffer | undefined);
+    // Read for every outgoing connection, so the file is what counts.
+    if (clientCertFile !== undefined) report("peer-client", () => readFileSync(clientCertFile));
+  });
+}
+
+/** Of several certificates with one subject only the latest counts, because it is the renewal of the others. */
+function earliestExpiryMs(certificates: readonly X509Certificate[]): number {
+  const latest = new Map<string, number>();
+  for (const each of certificates) latest.set(each.subject, Math.max(expiryMsOf(each), latest.get(each.subject) ?? 0));
+  return Math.min(...latest.values());
+}

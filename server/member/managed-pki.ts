@@ -1,0 +1,240 @@
+// The certificates of a member that has a PKI directory: obtains them at the first start, renews them, and enrolls other
+// members. See ../pki/DESIGN.md.
+import { existsSync } from "node:fs";
+import type { MemberConfig } from "../config.ts";
+import { type Identity, StartError } from "../datadir/identity.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { Metrics } from "../lib/metrics.ts";
+import { sleep } from "../lib/sleep.ts";
+import { hasDirectoryId } from "../peers/known-directories.ts";
+import type { PeerProtocol } from "../peers/peer-listener.ts";
+import { type EnrollmentOptions, enroll, fetchCaKeys } from "../pki/enrollment-client.ts";
+import { enrollmentProtocol } from "../pki/enrollment-protocol.ts";
+import { EnrollmentServer } from "../pki/enrollment-server.ts";
+import { initializeCluster } from "../pki/initialize-cluster.ts";
+import { type JoinToken, parseJoinToken } from "../pki/join-token.ts";
+import {
+  caHashOf,
+  expiryMsOf,
+  hostsOfUrls,
+  type MemberHosts,
+  PkiDir,
+  withLoopbackSources,
+  writePrivateFile,
+} from "../pki/pki-dir.ts";
+import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
+import type { Replica } from "../replica/replica.ts";
+import type { DisposableStack } from "./disposable-stack.ts";
+import type { Env } from "./env.ts";
+
+export interface ManagedPkiOptions {
+  readonly env: Pick<Env, "clock" | "disk">;
+  readonly config: MemberConfig;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly parts: DisposableStack;
+}
+
+/** Interval of the check whether a certificate is due. It compares wall clock times, so it survives a suspend. */
+export const renewalCheckIntervalMs = 60_000;
+const endpointsIntervalMs = 1000;
+/** An enrolled certificate is reused only if it lasts long enough to finish joining. */
+const minRemainingMs = 3600_000;
+
+/**
+ * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
+ *
+ * @param memberDir The member directory, which must be locked.
+ * @throws StartError
+ */
+export async function openManagedPki(options: ManagedPkiOptions, memberDir: string): Promise<ManagedPki | undefined> {
+  const { config, env } = options;
+  if (config.pki === undefined) return undefined;
+  const pki = new ManagedPki(options, new PkiDir(config.pki.dir));
+  await pki.prepare(env.disk.list(memberDir).includes("identity.json"), hasDirectoryId(env.disk, memberDir));
+  return pki;
+}
+
+export class ManagedPki {
+  readonly #options: ManagedPkiOptions;
+  readonly #dir: PkiDir;
+  readonly #logger: Logger;
+  readonly #closed = new AbortController();
+  readonly #tasks: Promise<void>[] = [];
+  /** Undefined until the member has started; until then the certificates name only the configured hosts. */
+  #replica: Replica | undefined;
+  #recordedEndpoints = "";
+
+  constructor(options: ManagedPkiOptions, dir: PkiDir) {
+    this.#options = options;
+    this.#dir = dir;
+    this.#logger = options.logger.child("member/managed-pki");
+    options.parts.add(async () => {
+      this.#closed.abort();
+      await Promise.all(this.#tasks);
+    });
+  }
+
+  /** The hash of the signing peer CA, for join tokens. */
+  readonly caHash = (): string => caHashOf(this.#dir.authority("peer").certificate);
+
+  /**
+   * See {@link openManagedPki}.
+   *
+   * @param hasRun False for an empty or a freshly restored data directory. A member that has run may have peers and clients
+   *   that trust its lost CAs, so it does not create new ones.
+   */
+  prepare(hasData: boolean, hasRun: boolean): Promise<void> {
+    const { config, env } = this.#options;
+    const dir = this.#dir;
+    const token = parseJoinToken(config.join?.token ?? "");
+    return this.#explained(async () => {
+      if (config.pki?.isInit === true && !hasRun && !existsSync(caDirOf(dir.path))) {
+        await dir.createAuthorities(env.clock.wallMs());
+        this.#logger.log("info", "created the peer and client CAs", { audit: "pki.create", dir: caDirOf(dir.path) });
+      }
+      if (!dir.canSign) return this.#enroll(token, hasData);
+      // Otherwise the token would be sent to a cluster that was verified with a CA other than the token's.
+      if (!hasData && token?.caHash !== undefined && !this.#trusts(token)) {
+        throw new Error(
+          "the CA in that directory does not match the hash in the token. To join the token's cluster, delete the " +
+            "directory; if the CA was rotated, remove the token",
+        );
+      }
+      await this.#startRenewal();
+    });
+  }
+
+  /**
+   * Fetches the CA keys if the member lacks them. Call it once the member is in the member list and before it starts
+   * Raft, so that every voter can renew certificates and enroll members by itself.
+   *
+   * @throws StartError
+   */
+  async afterJoin({ memberId, initialPeers }: Identity): Promise<void> {
+    if (this.#dir.canSign) return;
+    const peerUrls = initialPeers.filter(({ id }) => id !== memberId).flatMap((peer) => peer.peerUrls);
+    await this.#explained(async () => {
+      await fetchCaKeys(this.#enrollmentOptions(peerUrls));
+      await this.#startRenewal();
+    });
+  }
+
+  /** Returns the enrollment endpoint of the peer listener. */
+  enrollment(replica: Replica): PeerProtocol {
+    const { config, env } = this.#options;
+    const { verifyPeerAddresses: checksAddresses } = config;
+    const server = new EnrollmentServer({ dir: this.#dir, replica, checksAddresses, ...env, logger: this.#logger });
+    return { name: enrollmentProtocol, serve: (socket, verification) => server.serve(socket, verification) };
+  }
+
+  /** Call it before serving clients. Returns the first join token if this start has initialized the cluster. */
+  async start(replica: Replica): Promise<string | undefined> {
+    const { config, env } = this.#options;
+    this.#replica = replica;
+    await this.#renew();
+    await this.#recordEndpoints(replica);
+    this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints(replica));
+    return config.pki?.isInit === true ? initializeCluster(replica, this.caHash(), env.clock.wallMs()) : undefined;
+  }
+
+  #trusts({ caHash }: JoinToken): boolean {
+    return this.#dir.trusted("peer").some((certificate) => caHashOf(certificate) === caHash);
+  }
+
+  async #enroll(token: JoinToken | undefined, hasData: boolean): Promise<void> {
+    const { config, env } = this.#options;
+    if (token?.caHash === undefined) {
+      throw new Error(
+        `${caDirOf(this.#dir.path)} does not contain the CA keys. Copy them there from another member or a backup, or ` +
+          "start with the --join and --token that `quorate token create` prints" +
+          (hasData ? `. To create new CAs for a single member, run \`quorate cert create-ca ${this.#dir.path}\`` : ""),
+      );
+    }
+    // An interrupted join continues with its certificate, because the token may have expired since.
+    const own = this.#dir.leaf("peer");
+    const isUsable = own !== undefined && expiryMsOf(own) - env.clock.wallMs() > minRemainingMs;
+    if (hasData && isUsable && this.#trusts(token)) return;
+    await enroll(token, hostsOfUrls(config.initialAdvertisePeerUrls), this.#enrollmentOptions([]));
+  }
+
+  #enrollmentOptions(moreUrls: readonly string[]): EnrollmentOptions {
+    const { config, env } = this.#options;
+    const all = new Set([...(config.join?.urls ?? []), ...moreUrls]);
+    const urls = [...all].filter((url) => !config.initialAdvertisePeerUrls.includes(url));
+    if (urls.length === 0) throw new Error("--join lists only this member; give it the peer URL of a running member");
+    return { dir: this.#dir, urls, clock: env.clock, logger: this.#logger, signal: this.#closed.signal };
+  }
+
+  async #startRenewal(): Promise<void> {
+    const error = await this.#renew();
+    // A full disk must not keep a member from starting while its certificates are valid.
+    const nowMs = this.#options.env.clock.wallMs();
+    const leaves = [this.#dir.leaf("peer"), this.#dir.leaf("server")];
+    if (error !== undefined && leaves.some((leaf) => leaf === undefined || expiryMsOf(leaf) <= nowMs)) throw error;
+    this.#repeat(renewalCheckIntervalMs, () => this.#renew());
+  }
+
+  /** The listeners notice the new files by themselves. Returns the error, which it has logged, if it fails. */
+  async #renew(): Promise<Error | undefined> {
+    const { env, metrics } = this.#options;
+    const renewals = metrics.counter("quorate_certificate_renewals_total");
+    const failures = metrics.counter("quorate_certificate_renewal_failures_total");
+    try {
+      await this.#dir.renew(this.#hosts(), env.clock.wallMs(), (issued) => {
+        renewals.add(1);
+        this.#logger.log("info", "issued certificate", { audit: "pki.renew", ...issued });
+      });
+      return undefined;
+    } catch (error) {
+      failures.add(1);
+      this.#logger.log("error", "failed to renew certificates", { dir: this.#dir.path, error: String(error) });
+      return error as Error;
+    }
+  }
+
+  #hosts(): MemberHosts {
+    const { config } = this.#options;
+    // `member update` changes the peer URLs without changing the flags.
+    const listed = this.#replica?.machine.members.get(this.#replica.memberId)?.peerUrls ?? [];
+    const { advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
+    const clientUrls = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
+    return {
+      peer: withLoopbackSources(hostsOfUrls([...config.initialAdvertisePeerUrls, ...listed])),
+      server: withLoopbackSources([...hostsOfUrls(clientUrls), "localhost"]),
+    };
+  }
+
+  async #recordEndpoints({ machine, memberId }: Replica): Promise<void> {
+    const others = machine.members.list().filter(({ id }) => id !== memberId);
+    const urls = [this.#options.config.advertiseClientUrls, ...others.map(({ clientUrls }) => clientUrls)];
+    const text = urls.flatMap((list) => list.find((url) => url.startsWith("https://")) ?? []).join("\n");
+    if (text === this.#recordedEndpoints) return;
+    // Not retried until the list changes: only the defaults of the CLI depend on the file.
+    this.#recordedEndpoints = text;
+    await writePrivateFile(endpointsFileOf(this.#dir.path), `${text}\n`).catch((error: unknown) =>
+      this.#logger.log("warn", "failed to record the client URLs for the CLI", { error: String(error) }),
+    );
+  }
+
+  #repeat(intervalMs: number, task: () => Promise<unknown>): void {
+    const { signal } = this.#closed;
+    const run = async (): Promise<void> => {
+      for (;;) {
+        await sleep(this.#options.env.clock, intervalMs, signal);
+        if (signal.aborted) return;
+        await task();
+      }
+    };
+    this.#tasks.push(run());
+  }
+
+  async #explained(work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (cause) {
+      const message = `failed to set up the certificates in ${this.#dir.path}: ${(cause as Error).message}`;
+      throw new StartError(message, { cause });
+    }
+  }
+}

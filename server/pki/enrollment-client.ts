@@ -1,0 +1,156 @@
+// The joining member's side of the enrollment protocol.
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import { type ConnectionOptions, connect } from "node:tls";
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
+import { sleep } from "../lib/sleep.ts";
+import { readLine } from "../peers/line-reader.ts";
+import { parseListenUrl } from "../transport/listen-url.ts";
+import {
+  type EnrollmentRequest,
+  type EnrollmentResponse,
+  enrollmentProtocol,
+  maxResponseBytes,
+} from "./enrollment-protocol.ts";
+import { formatJoinToken, type JoinToken } from "./join-token.ts";
+import { caHashOf, type PkiDir, parseCertificates, writePrivateFile } from "./pki-dir.ts";
+import { caFileOf, leafFileOf } from "./pki-paths.ts";
+import { generateKeys, keyPem, spkiOf } from "./x509.ts";
+
+export interface EnrollmentOptions {
+  readonly dir: PkiDir;
+  /** Peer URLs of running members. */
+  readonly urls: readonly string[];
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** A rejection that a retry cannot fix. */
+export class EnrollmentError extends Error {
+  override readonly name = "EnrollmentError";
+}
+
+const connectTimeoutMs = 5000;
+const responseTimeoutMs = 25_000;
+const backoffMs = { initial: 250, max: 10_000 } as const;
+
+/**
+ * Obtains a short-lived peer certificate and stores it with the peer CA. The token is sent only on a connection that
+ * was verified with the CA whose hash it contains. Retries while a member is unavailable.
+ *
+ * @throws EnrollmentError
+ */
+export function enroll(token: JoinToken, hosts: readonly string[], options: EnrollmentOptions): Promise<void> {
+  const { dir } = options;
+  return untilDone("obtain a certificate", options, async (url) => {
+    const offered = await call(url, { kind: "ca" }, { rejectUnauthorized: false }, options);
+    const pinned = parseCertificates(offered.ca ?? "").find((certificate) => caHashOf(certificate) === token.caHash);
+    if (pinned === undefined) {
+      throw new EnrollmentError(
+        "its CA does not match the hash in the token, so it belongs to another cluster. The token was not sent",
+      );
+    }
+    const { privateKey, publicKey } = generateKeys();
+    const request: EnrollmentRequest = {
+      kind: "certificate",
+      token: formatJoinToken(token),
+      publicKey: spkiOf(publicKey).toString("base64"),
+      hosts: [...hosts],
+    };
+    const { ca, certificate } = await call(url, request, { ca: pinned.toString() }, options);
+    if (ca === undefined || certificate === undefined) throw new EnrollmentError("its response is incomplete");
+    await dir.writeTrusted("peer", parseCertificates(ca));
+    await writePrivateFile(leafFileOf(dir.path, "peer"), certificate + keyPem(privateKey));
+  });
+}
+
+/**
+ * Fetches and stores the CA keys. The member must be in the member list. Retries while a member is unavailable.
+ *
+ * @throws EnrollmentError
+ */
+export function fetchCaKeys(options: EnrollmentOptions): Promise<void> {
+  const { dir } = options;
+  const own = readFileSync(leafFileOf(dir.path, "peer"));
+  const tls = { ca: readFileSync(caFileOf(dir.path, "peer")), cert: own, key: own };
+  return untilDone("fetch the CA keys", options, async (url) => {
+    const { caFiles } = await call(url, { kind: "ca-keys" }, tls, options);
+    if (caFiles === undefined) throw new EnrollmentError("its response is incomplete");
+    await dir.writeCaFiles(caFiles);
+  });
+}
+
+/** Tries each URL in turn. Fails once all have rejected the request permanently: one may be stale, and the others right. */
+async function untilDone(
+  action: string,
+  { urls, clock, logger, signal }: EnrollmentOptions,
+  attempt: (url: string) => Promise<void>,
+): Promise<void> {
+  for (let delayMs: number = backoffMs.initial; ; delayMs = Math.min(2 * delayMs, backoffMs.max)) {
+    const rejections: string[] = [];
+    for (const url of urls) {
+      signal.throwIfAborted();
+      try {
+        return await attempt(url);
+      } catch (error) {
+        const reason = (error as Error).message;
+        if (error instanceof EnrollmentError) rejections.push(`${url}: ${reason}`);
+        logger.log("warn", `failed to ${action}`, { url, reason });
+      }
+    }
+    if (rejections.length === urls.length)
+      throw new EnrollmentError(`failed to ${action} from ${rejections.join("; ")}`);
+    await sleep(clock, delayMs, signal);
+  }
+}
+
+async function call(
+  url: string,
+  request: EnrollmentRequest,
+  tls: ConnectionOptions,
+  { clock, signal }: EnrollmentOptions,
+): Promise<EnrollmentResponse> {
+  const { isTls, target } = parseListenUrl(url);
+  if (!isTls || target.kind !== "tcp") throw new EnrollmentError("expected an https:// peer URL");
+  const { host, port } = target;
+  const servername = isIP(host) === 0 ? { servername: host } : {};
+  // Set explicitly, because NODE_TLS_REJECT_UNAUTHORIZED changes the default.
+  const verified = { rejectUnauthorized: true, ...tls };
+  const socket = connect({ host, port, ...servername, ALPNProtocols: [enrollmentProtocol], ...verified });
+  socket.on("error", () => undefined);
+  const timer = clock.setTimer(connectTimeoutMs, () => socket.destroy(new Error("connection timed out")));
+  const notManaged = "it is not the peer port of a member with managed certificates";
+  try {
+    await once(socket, "secureConnect", { signal }).catch((error: NodeJS.ErrnoException) => {
+      if (/NO_APPLICATION_PROTOCOL|WRONG_VERSION_NUMBER/.test(error.code ?? "")) throw new EnrollmentError(notManaged);
+      if (!socket.authorizationError) throw error;
+      throw new EnrollmentError(`failed to verify its certificate with the cluster's CA: ${error.message}`);
+    });
+    timer.cancel();
+    if (socket.alpnProtocol !== enrollmentProtocol) throw new EnrollmentError(notManaged);
+    socket.write(`${JSON.stringify(request)}\n`);
+    const { text } = await readLine(socket, clock, maxResponseBytes, responseTimeoutMs);
+    const response = parseResponse(text);
+    if (response.error === undefined) return response;
+    // An unverified listener chooses this text.
+    const reason = String(response.error)
+      .slice(0, 500)
+      .replace(/\p{Cc}/gu, " ");
+    throw response.isRetryable === true ? new Error(reason) : new EnrollmentError(reason);
+  } finally {
+    timer.cancel();
+    socket.destroy();
+  }
+}
+
+function parseResponse(text: string): EnrollmentResponse {
+  try {
+    return { ...(JSON.parse(text) as object) };
+  } catch {
+    // The parser's message quotes the input, which may contain a key.
+    throw new Error("its response is not JSON");
+  }
+}

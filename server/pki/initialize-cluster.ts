@@ -1,0 +1,36 @@
+// The replicated part of `quorate init`: the root user, auth, and the first join token.
+import type { InternalCommand } from "../replica/options.ts";
+import type { Replica } from "../replica/replica.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
+import { defaultTokenTtlMs, formatJoinToken, generateJoinToken } from "./join-token.ts";
+import { registerJoinToken } from "./token-store.ts";
+
+/** Set last, so that an interrupted initialization is resumed, and a finished one does not undo later changes. */
+const doneSetting = "pki/initialized";
+const settingsFeatureVersion = 3;
+
+/**
+ * Returns the join token, or undefined if the cluster was already initialized or cannot store tokens yet.
+ *
+ * @throws ReplicaError, StateError
+ */
+export async function initializeCluster(replica: Replica, caHash: string, nowMs: number): Promise<string | undefined> {
+  const { auth, settings } = replica.machine;
+  if (settings.get(doneSetting) !== undefined) return undefined;
+  const propose = async (command: InternalCommand): Promise<void> => {
+    const { result } = await replica.proposeInternal(command, systemUser);
+    if (result.kind === "rejected") throw result.error;
+  };
+  if (!auth.isEnabled) {
+    const name = "root";
+    if (auth.role(name) === undefined) await propose({ kind: "role-add", name });
+    if (auth.user(name) === undefined) await propose({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
+    await propose({ kind: "user-grant-role", name, role: name });
+    await propose({ kind: "auth-enable" });
+  }
+  if (replica.machine.featureVersion < settingsFeatureVersion) return undefined;
+  const token = generateJoinToken(caHash);
+  await registerJoinToken(replica, token, { nowMs, ttlMs: defaultTokenTtlMs, description: "created by quorate init" });
+  await propose({ kind: "setting", name: doneSetting, value: "true" });
+  return formatJoinToken(token);
+}

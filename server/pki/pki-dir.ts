@@ -1,0 +1,206 @@
+// Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
+import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { systemDisk } from "../lib/system-disk.ts";
+import { parseListenUrl } from "../transport/listen-url.ts";
+import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
+import { type CaName, caDirOf, caFileOf, caKeyFileOf, caNames, type LeafName, leafFileOf } from "./pki-paths.ts";
+import {
+  type Authority,
+  createAuthority,
+  dayMs,
+  extendAuthority,
+  generateKeys,
+  keyPem,
+  type LeafProfile,
+  signLeaf,
+  spkiOf,
+} from "./x509.ts";
+
+/** The contents of the CA files, in PEM. */
+export type CaFiles = { readonly [ca in CaName]: { readonly certificates: string; readonly key: string } };
+
+/** The hosts that the certificates of a member must name. */
+export type MemberHosts = { readonly [leaf in "peer" | "server"]: readonly string[] };
+
+export interface Issued {
+  readonly file: string;
+  readonly expires: string;
+}
+
+const leafTtlMs = 90 * dayMs;
+/** Leaves two months to notice and fix a failing renewal. */
+const leafRenewalMs = 60 * dayMs;
+/** Twice the default lifetime of a client certificate: clients get the extended CA with their next certificate. */
+const caRenewalMs = 730 * dayMs;
+
+const issuers: { readonly [leaf in LeafName]: CaName } = { peer: "peer", server: "client", root: "client" };
+
+export const parseCertificates = (pem: string | Buffer): X509Certificate[] =>
+  pemBlocks(Buffer.from(pem), "CERTIFICATE").map((der) => new X509Certificate(der));
+
+export const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
+
+/** Identifies a CA by its public key, so that the hash survives an extension of its certificate. */
+export const caHashOf = (certificate: X509Certificate): string =>
+  createHash("sha256").update(spkiOf(certificate.publicKey)).digest("hex");
+
+/** Returns the canonical hosts of TCP URLs, without duplicates and wildcard addresses. */
+export function hostsOfUrls(urls: readonly string[]): string[] {
+  const hosts = urls
+    .map((url) => parseListenUrl(url).target)
+    .flatMap((target) =>
+      target.kind === "tcp" ? [normalizeAddress(target.host.replace(/%.*/, "")).toLowerCase()] : [],
+    );
+  return [...new Set(hosts)].filter((host) => !["", "0.0.0.0", "::"].includes(host));
+}
+
+export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
+
+/** A connection from any loopback host has 127.0.0.1 or ::1 as its source address, which peers verify. */
+export const withLoopbackSources = (hosts: readonly string[]): string[] => [
+  ...new Set([...hosts, ...(hosts.some(isLoopback) ? ["127.0.0.1", "::1"] : [])]),
+];
+
+/** Replaces a file atomically and durably. Only its owner can read it. */
+export async function writePrivateFile(path: string, text: string): Promise<void> {
+  const dir = dirname(resolve(path));
+  const created = mkdirSync(dir, { recursive: true, mode: 0o700 });
+  // The name is unique, because the CLI writes to the directory of a running member.
+  const temporary = `${path}.${randomBytes(4).toString("hex")}.tmp`;
+  try {
+    const file = await open(temporary, "wx", 0o600);
+    try {
+      await file.writeFile(text);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    renameSync(temporary, path);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
+  await systemDisk.syncDir(dir);
+  if (created !== undefined) await systemDisk.syncDir(dirname(dir));
+}
+
+export class PkiDir {
+  readonly path: string;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  /** False for a member that has not yet received the CA keys. */
+  get canSign(): boolean {
+    return caNames.every((ca) => existsSync(caKeyFileOf(this.path, ca)));
+  }
+
+  /** Returns the trusted certificates of a CA; none if the file does not exist. */
+  trusted(ca: CaName): X509Certificate[] {
+    const file = caFileOf(this.path, ca);
+    return existsSync(file) ? parseCertificates(readFileSync(file)) : [];
+  }
+
+  /** @throws Error if the key is missing or malformed, or matches no trusted certificate. */
+  authority(ca: CaName): Authority {
+    const keyFile = caKeyFileOf(this.path, ca);
+    const key = createPrivateKey(readFileSync(keyFile));
+    const certificate = this.trusted(ca).find((candidate) => candidate.checkPrivateKey(key));
+    if (certificate === undefined) throw new Error(`${keyFile} matches no certificate in ${caFileOf(this.path, ca)}`);
+    return { certificate, key };
+  }
+
+  /** Returns undefined if the file is missing or malformed, or its key does not match. It can then be issued again. */
+  leaf(name: LeafName): X509Certificate | undefined {
+    const file = leafFileOf(this.path, name);
+    if (!existsSync(file)) return undefined;
+    const pem = readFileSync(file);
+    try {
+      const certificate = new X509Certificate(pem);
+      return certificate.checkPrivateKey(createPrivateKey(pem)) ? certificate : undefined;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Creates both CAs, or neither if it is interrupted. @throws Error if the CA directory is not empty. */
+  async createAuthorities(nowMs: number): Promise<void> {
+    const staging = new PkiDir(join(this.path, "ca.tmp"));
+    rmSync(staging.path, { recursive: true, force: true });
+    for (const ca of caNames) {
+      const { certificate, key } = await createAuthority(`Quorate ${ca} CA`, nowMs);
+      await staging.writeTrusted(ca, [certificate]);
+      await writePrivateFile(caKeyFileOf(staging.path, ca), keyPem(key));
+    }
+    try {
+      renameSync(caDirOf(staging.path), caDirOf(this.path));
+    } finally {
+      rmSync(staging.path, { recursive: true, force: true });
+    }
+    await systemDisk.syncDir(this.path);
+    await systemDisk.syncDir(dirname(resolve(this.path)));
+  }
+
+  readCaFiles(): CaFiles {
+    const read = (ca: CaName) => ({
+      certificates: readFileSync(caFileOf(this.path, ca), "utf8"),
+      key: readFileSync(caKeyFileOf(this.path, ca), "utf8"),
+    });
+    return { peer: read("peer"), client: read("client") };
+  }
+
+  /** Writes the keys last, so that {@link PkiDir.canSign} implies a complete directory. */
+  async writeCaFiles(files: CaFiles): Promise<void> {
+    for (const ca of caNames) await this.writeTrusted(ca, parseCertificates(files[ca].certificates));
+    for (const ca of caNames) await writePrivateFile(caKeyFileOf(this.path, ca), files[ca].key);
+  }
+
+  writeTrusted(ca: CaName, certificates: readonly X509Certificate[]): Promise<void> {
+    return writePrivateFile(caFileOf(this.path, ca), certificates.join(""));
+  }
+
+  /**
+   * Extends the CAs if they expire soon. Issues each certificate of the member, with a new key, if it is missing, expires
+   * soon, lacks a host or was signed by another CA.
+   */
+  async renew(hosts: MemberHosts, nowMs: number, onIssued: (issued: Issued) => void): Promise<void> {
+    const report = (file: string, certificate: X509Certificate): void =>
+      onIssued({ file, expires: new Date(expiryMsOf(certificate)).toISOString() });
+    for (const ca of caNames) {
+      const authority = this.authority(ca);
+      if (expiryMsOf(authority.certificate) - nowMs > caRenewalMs) continue;
+      const extended = await extendAuthority(authority, nowMs);
+      const others = this.trusted(ca).filter((certificate) => !certificate.checkPrivateKey(authority.key));
+      await this.writeTrusted(ca, [extended, ...others]);
+      report(caFileOf(this.path, ca), extended);
+    }
+    const profiles: readonly [LeafName, LeafProfile][] = [
+      ["peer", { unit: "peer", hosts: hosts.peer, ttlMs: leafTtlMs }],
+      ["server", { unit: "server", hosts: hosts.server, ttlMs: leafTtlMs }],
+      ["root", { unit: "client", commonName: "root", hosts: [], ttlMs: leafTtlMs }],
+    ];
+    for (const [name, profile] of profiles) {
+      if (this.#isFresh(name, profile, nowMs)) continue;
+      const { privateKey, publicKey } = generateKeys();
+      const certificate = await signLeaf(this.authority(issuers[name]), publicKey, profile, nowMs);
+      await writePrivateFile(leafFileOf(this.path, name), certificate + keyPem(privateKey));
+      report(leafFileOf(this.path, name), new X509Certificate(certificate));
+    }
+  }
+
+  /** Whether a certificate exists and was signed with the current key of its CA. */
+  isSignedByCurrentCa(name: LeafName): boolean {
+    return this.leaf(name)?.verify(this.authority(issuers[name]).certificate.publicKey) === true;
+  }
+
+  #isFresh(name: LeafName, { hosts }: LeafProfile, nowMs: number): boolean {
+    const certificate = this.leaf(name);
+    if (certificate === undefined || !this.isSignedByCurrentCa(name)) return false;
+    const { dnsNames, ipAddresses } = certificateNames(certificate);
+    const hasHosts = hosts.every((host) => dnsNames.includes(host) || ipAddresses.includes(host));
+    return hasHosts && expiryMsOf(certificate) - nowMs > leafRenewalMs;
+  }
+}

@@ -1,0 +1,120 @@
+// Creates X.509 certificates with ECDSA P-256 keys. The library is loaded lazily, because importing it takes several
+// hundred milliseconds and most starts issue nothing.
+import { generateKeyPairSync, type KeyObject, randomBytes, webcrypto, X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+
+/** A CA that can sign. */
+export interface Authority {
+  readonly certificate: X509Certificate;
+  readonly key: KeyObject;
+}
+
+export interface LeafProfile {
+  /** The role of the certificate, as its organizational unit. It has no effect on verification. */
+  readonly unit: string;
+  /** The RBAC user. Absent in the certificates of members, so that they authenticate as no user. */
+  readonly commonName?: string;
+  /** Host names and canonical IP addresses. A certificate without any is valid only for clients. */
+  readonly hosts: readonly string[];
+  readonly ttlMs: number;
+}
+
+export const dayMs = 24 * 3600_000;
+const caTtlMs = 3650 * dayMs;
+const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+
+export const generateKeys = (): { privateKey: KeyObject; publicKey: KeyObject } =>
+  generateKeyPairSync("ec", { namedCurve: "P-256" });
+
+export const keyPem = (key: KeyObject): string => key.export({ format: "pem", type: "pkcs8" }) as string;
+export const spkiOf = (publicKey: KeyObject): Buffer => publicKey.export({ format: "der", type: "spki" });
+
+async function library() {
+  await import("reflect-metadata");
+  return import("@peculiar/x509");
+}
+
+const signingKeyOf = (key: KeyObject) =>
+  webcrypto.subtle.importKey("pkcs8", key.export({ format: "der", type: "pkcs8" }), algorithm, false, ["sign"]);
+
+/** A positive 128-bit number without leading zeros. */
+const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}`;
+
+/**
+ * Validity starts when the CA's does, so that a member whose clock runs ahead cannot issue a certificate that the
+ * others reject as not yet valid. A new CA is backdated by a day for the same reason.
+ */
+const startOf = (ca: X509Certificate | undefined, nowMs: number): Date =>
+  new Date(Math.min(nowMs - dayMs, ca === undefined ? nowMs : Date.parse(ca.validFrom)));
+
+/** Creates a CA. Its name ends in a random suffix, so that two CAs in one bundle never share a name. */
+export async function createAuthority(name: string, nowMs: number): Promise<Authority> {
+  const { privateKey: key, publicKey } = generateKeys();
+  const subject = `O=Quorate, CN=${name} ${randomBytes(4).toString("hex")}`;
+  return { key, certificate: await signAuthority(subject, key, publicKey, undefined, nowMs) };
+}
+
+/** Extends a CA. The name and the key stay the same, so the old and the new certificate verify the same leaves. */
+export const extendAuthority = ({ certificate, key }: Authority, nowMs: number): Promise<X509Certificate> =>
+  signAuthority(certificate, key, certificate.publicKey, certificate, nowMs);
+
+async function signAuthority(
+  name: string | X509Certificate,
+  key: KeyObject,
+  publicKey: KeyObject,
+  previous: X509Certificate | undefined,
+  nowMs: number,
+): Promise<X509Certificate> {
+  const x509 = await library();
+  const subject = typeof name === "string" ? name : new x509.X509Certificate(name.raw).subjectName;
+  const spki = new x509.PublicKey(spkiOf(publicKey));
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: serialNumber(),
+    subject,
+    issuer: subject,
+    notBefore: startOf(previous, nowMs),
+    notAfter: new Date(nowMs + caTtlMs),
+    publicKey: spki,
+    signingKey: await signingKeyOf(key),
+    signingAlgorithm: algorithm,
+    extensions: [
+      new x509.BasicConstraintsExtension(true, 0, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+      await x509.SubjectKeyIdentifierExtension.create(spki),
+    ],
+  });
+  return new X509Certificate(Buffer.from(certificate.rawData));
+}
+
+/** Returns a certificate for `publicKey` in PEM. */
+export async function signLeaf(
+  authority: Authority,
+  publicKey: KeyObject,
+  { unit, commonName, hosts, ttlMs }: LeafProfile,
+  nowMs: number,
+): Promise<string> {
+  const x509 = await library();
+  const issuer = new x509.X509Certificate(authority.certificate.raw);
+  const names = hosts.map((value) => ({ type: isIP(value) === 0 ? ("dns" as const) : ("ip" as const), value }));
+  const { clientAuth, serverAuth } = x509.ExtendedKeyUsage;
+  // The object form takes the name literally, whereas a string would be parsed for escapes and hexadecimal values.
+  const user = commonName === undefined ? [] : [{ CN: [{ utf8String: commonName }] }];
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: serialNumber(),
+    subject: new x509.Name([{ O: ["Quorate"] }, { OU: [unit] }, ...user]),
+    issuer: issuer.subjectName,
+    notBefore: startOf(authority.certificate, nowMs),
+    notAfter: new Date(nowMs + ttlMs),
+    publicKey: new x509.PublicKey(spkiOf(publicKey)),
+    signingKey: await signingKeyOf(authority.key),
+    signingAlgorithm: algorithm,
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      new x509.ExtendedKeyUsageExtension(names.length === 0 ? [clientAuth] : [serverAuth, clientAuth]),
+      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
+    ],
+  });
+  return `${certificate.toString("pem")}\n`;
+}
