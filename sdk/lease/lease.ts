@@ -2,14 +2,16 @@
 
 import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
-import { toClientError } from "../call/server-errors.ts";
+import { abortError, toClientError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import { checkCallOptions } from "../internal/options.ts";
+import { sleep } from "../internal/sleep.ts";
 import { ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
@@ -17,6 +19,8 @@ import type { Logger } from "../logger.ts";
 import type { CallOptions } from "../options.ts";
 import { KeepAlive, renewOnce } from "./keep-alive.ts";
 import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.ts";
+
+const grantBackoff = { initialMs: 10, maxMs: 1000 } as const;
 
 /** Options of {@link Leases.grant}. */
 export interface GrantOptions extends CallOptions {
@@ -146,17 +150,20 @@ export class Leases {
     const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId() };
     const endMs = monotonicMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
     const left = (): CallOptions => ({ signal: options.signal, timeout: Math.max(1, endMs - monotonicMs()) });
-    let isRetry = false;
-    for (;;) {
+    for (let attempt = 1; ; attempt++) {
       try {
         const response = await this.#invoker.unary(leaseMethods.grant, request, left());
         return { header: toHeader(response.header), id: response.ID, ttlMs: Number(response.TTL) * 1000 };
       } catch (error) {
         if (!(error instanceof ClientError)) throw error;
-        if (isRetry && error.code === "LEASE_EXISTS") return this.#granted(request.ID, left());
+        if (attempt > 1 && error.code === "LEASE_EXISTS") return this.#granted(request.ID, left());
         // After an abort or a timeout the outcome stays unknown, as the error reports.
         if (error.outcome !== "unknown" || error.code !== "INDETERMINATE") throw error;
-        isRetry = true;
+        // A failed member rejects at once, so immediate retries would flood it and use up the user's rate limit.
+        const delayMs = backoffMs(grantBackoff, attempt);
+        if (monotonicMs() + delayMs >= endMs) throw error;
+        await this.#invoker.processRef.during(sleep(delayMs, options.signal, { ref: false }));
+        if (options.signal?.aborted) throw abortError(options.signal, "unknown");
       }
     }
   }

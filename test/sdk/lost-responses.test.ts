@@ -262,6 +262,18 @@ test("the retry budget limits retries in a long outage", () =>
     assert(made > total, "short outages are ridden out");
   }));
 
+test("a grant whose outcome stays unknown is retried with backoff", () =>
+  scripted(async (server, client) => {
+    const timesMs: number[] = [];
+    server.on("/etcdserverpb.Lease/LeaseGrant", (call) => {
+      if (timesMs.push(performance.now()) < 7) call.end(14, "etcdserver: server stopped");
+      else call.end(11, "etcdserver: too large lease TTL");
+    });
+    await assert.rejects(client.lease.grant({ ttl: "60s", timeout: "60s" }), { code: "INVALID_ARGUMENT" });
+    // A lower bound, which load cannot violate. The last delay is between 160 and 320 ms.
+    assert(timesMs[6]! - timesMs[5]! >= 150, `attempts at ${timesMs}`);
+  }));
+
 test("a grant whose response is lost is confirmed by retrying with the same ID", () =>
   scripted(async (server, client) => {
     const ids: bigint[] = [];
