@@ -29,8 +29,8 @@ export function createPassedServices(
   own: ReadonlyMap<string, OwnCall>,
   rewrites: ReadonlyMap<string, Rewrites>,
 ): readonly PassedService[] {
-  // The Quota service takes and returns prefixes, and would reveal keys outside a namespace.
-  const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || fullName !== "quoratepb.Quota");
+  // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
+  const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."));
   return passed.map(({ fullName, methods }) => {
     const definition: { [method: string]: MethodDefinition<unknown, unknown, Uint8Array, Uint8Array> } = {};
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};

@@ -1,6 +1,8 @@
 // Prefix quotas and `top` in a cluster of real members, at feature version 2, and against etcd.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
+import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { connect, QuotaExceededError } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -14,6 +16,7 @@ import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { startProxy } from "../proxy/support.ts";
 
 const run = (url: string, args: string) => runInProcess([`--endpoints=${url}`, ...args.split(" ")]);
 
@@ -124,6 +127,21 @@ test("a cluster at feature version 2 rejects quotas and rate limits, and top wor
     assert.match((await run(url, args)).stderr, /requires a higher cluster feature version/);
   await run(url, "put a/b c");
   assert.deepEqual((await json(url, "top")).prefixes, [{ prefix: "a/", keys: 1, bytes: 4 }]);
+});
+
+test("a proxy with a namespace does not reveal the keys outside it", async (t) => {
+  await using member = await startLocalMember(tempDir(t));
+  const url = member.clientUrls[0]!;
+  for (const key of ["inside/a/1", "outside/1"]) await run(url, `put ${key} v`);
+  const proxy = await startProxy(t, url, { namespace: Buffer.from("inside/") });
+  assert.deepEqual((await json(proxy.url, "top")).prefixes, [{ prefix: "a/", keys: 1, bytes: 4 }]);
+  await using client = await connect({ endpoints: proxy.url });
+  for (const { fullName, methods } of [QuotaDefinition, HistoryDefinition]) {
+    for (const { name } of Object.values(methods)) {
+      const call = client.raw.forward(`/${fullName}/${name}`, new Uint8Array(), { metadata: {}, timeoutMs: 30_000 });
+      await assert.rejects(call, { status: 12 }, name);
+    }
+  }
 });
 
 for (const target of targets().filter(({ name }) => name === "etcd")) {
