@@ -1,0 +1,61 @@
+// Stores backups in a directory. A file is written as `<name>.part` and renamed once it has been verified.
+import { createReadStream } from "node:fs";
+import { mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { systemDisk } from "../lib/system-disk.ts";
+import type { Chunks, ObjectStore, Verify } from "./object-store.ts";
+
+const partSuffix = ".part";
+
+export class DirectoryStore implements ObjectStore {
+  readonly #dir: string;
+
+  constructor(dir: string) {
+    this.#dir = resolve(dir);
+  }
+
+  urlOf(name: string): string {
+    return join(this.#dir, name);
+  }
+
+  async *list(prefix: string): ReturnType<ObjectStore["list"]> {
+    for (const name of await readdir(this.#dir)) {
+      if (!name.startsWith(prefix)) continue;
+      const stats = await stat(this.urlOf(name)).catch((error: NodeJS.ErrnoException) => {
+        // The file was pruned after the directory was read.
+        if (error.code !== "ENOENT") throw error;
+      });
+      if (stats?.isFile()) yield { name, sizeBytes: stats.size };
+    }
+  }
+
+  async *read(name: string, signal: AbortSignal): Chunks {
+    yield* createReadStream(this.urlOf(name), { signal });
+  }
+
+  async write(name: string, chunks: Chunks, verify: Verify, signal: AbortSignal): Promise<void> {
+    const created = await mkdir(this.#dir, { recursive: true, mode: 0o700 });
+    for (let dir = this.#dir; created !== undefined && dir.length >= created.length; dir = dirname(dir))
+      await systemDisk.syncDir(dirname(dir));
+    const partPath = this.urlOf(name + partSuffix);
+    try {
+      await writeFile(partPath, chunks, { mode: 0o600, flush: true, signal });
+      await verify(this.read(name + partSuffix, signal));
+      await rename(partPath, this.urlOf(name));
+    } finally {
+      await rm(partPath, { force: true });
+    }
+    await systemDisk.syncDir(this.#dir);
+  }
+
+  async remove(name: string): Promise<void> {
+    await rm(this.urlOf(name), { force: true });
+  }
+
+  async removeIncomplete(isStale: (name: string) => boolean): Promise<void> {
+    for (const name of await readdir(this.#dir))
+      if (name.endsWith(partSuffix) && isStale(name.slice(0, -partSuffix.length))) await this.remove(name);
+  }
+
+  close(): void {}
+}

@@ -1,0 +1,163 @@
+// A backup location: a directory or an S3 prefix that holds snapshot files. The name of a backup carries its cluster ID,
+// time and revision, so a listing needs no index that could disagree with the files.
+import { createWriteStream } from "node:fs";
+import { basename, dirname } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { DirectoryStore } from "./directory-store.ts";
+import type { Chunks, ObjectStore, S3Address, Verify } from "./object-store.ts";
+
+export interface BackupInfo {
+  readonly clusterId: bigint;
+  /** Unix time of the snapshot, in milliseconds, rounded down to a second. */
+  readonly createdAtMs: number;
+  readonly revision: number;
+}
+
+export interface StoredBackup extends BackupInfo {
+  readonly name: string;
+  /** The path or `s3://` URL of the file. */
+  readonly url: string;
+  readonly sizeBytes: number;
+}
+
+/** An operation on a backup location failed. The message names the location and the cause. */
+export class BackupLocationError extends Error {
+  override readonly name = "BackupLocationError";
+}
+
+/** Returns `quorate-<cluster ID>-<UTC time>-r<revision>.db`. */
+export function backupNameOf({ clusterId, createdAtMs, revision }: BackupInfo): string {
+  const time = new Date(createdAtMs).toISOString().replace(/[-:]|\.\d+/g, "");
+  return `quorate-${clusterId.toString(16)}-${time}-r${revision}.db`;
+}
+
+/** Returns undefined unless `name` is exactly what {@link backupNameOf} produces. */
+export function parseBackupName(name: string): BackupInfo | undefined {
+  const match = /^quorate-([0-9a-f]{1,16})-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
+  if (match === null) return undefined;
+  const [, clusterId = "", time = "", revision] = match;
+  const createdAtMs = Date.parse(time.replace(/^(....)(..)(.....)(..)/, "$1-$2-$3:$4:"));
+  if (Number.isNaN(createdAtMs)) return undefined;
+  const info = { clusterId: BigInt(`0x${clusterId}`), createdAtMs, revision: Number(revision) };
+  return backupNameOf(info) === name ? info : undefined;
+}
+
+export const isS3Url = (url: string): boolean => url.startsWith("s3://");
+
+/**
+ * Parses `s3://bucket/prefix?endpoint=URL&region=NAME`. As in the AWS CLI, the prefix is not percent-decoded. Returns
+ * undefined for a directory.
+ *
+ * @throws BackupLocationError The message does not repeat the URL, which may contain credentials.
+ */
+export function parseLocation(url: string): S3Address | undefined {
+  if (!/^[a-z][a-z0-9+.-]+:\/\//i.test(url)) return undefined;
+  const invalid = (cause: string): Error => new BackupLocationError(`invalid backup location: ${cause}`);
+  const match = /^s3:\/\/([\w.-]+)(?:\/([^?@]*))?(?:\?(.*))?$/.exec(url);
+  if (match === null) throw invalid("expected a directory or s3://bucket/prefix, without credentials");
+  const [, bucket = "", path = "", query] = match;
+  const parameters = new URLSearchParams(query);
+  if ([...parameters.keys()].some((name) => name !== "endpoint" && name !== "region"))
+    throw invalid("only the parameters endpoint and region are supported; set credentials in AWS_* variables");
+  const endpoint = parameters.get("endpoint") ?? undefined;
+  if (endpoint !== undefined && !(/^https?:\/\/[^@]+$/.test(endpoint) && URL.canParse(endpoint)))
+    throw invalid("the endpoint must be an http or https URL without credentials");
+  const prefix = path === "" || path.endsWith("/") ? path : `${path}/`;
+  return { bucket, prefix, endpoint, region: parameters.get("region") ?? undefined };
+}
+
+/** Splits the path or `s3://` URL of a file into its location and its name. */
+export function splitBackupUrl(url: string): { readonly location: string; readonly name: string } {
+  if (!isS3Url(url)) return { location: dirname(url), name: basename(url) };
+  const [, location = url, name = "", query = ""] = /^(s3:\/\/[^?]+)\/([^/?]*)(\?.*)?$/.exec(url) ?? [];
+  return { location: location + query, name };
+}
+
+/**
+ * Opens a directory or an `s3://` URL without accessing it.
+ *
+ * @throws BackupLocationError if the URL is invalid.
+ */
+export async function openBackupLocation(url: string): Promise<BackupLocation> {
+  const address = parseLocation(url);
+  if (address === undefined) return new BackupLocation(url, new DirectoryStore(url));
+  // Imported lazily, because the AWS SDK is large.
+  const { S3Store } = await import("./s3-store.ts");
+  return new BackupLocation(url, new S3Store(address));
+}
+
+/** Every method throws {@link BackupLocationError}, or the abort reason of its signal. */
+export class BackupLocation {
+  readonly url: string;
+  readonly #store: ObjectStore;
+
+  constructor(url: string, store: ObjectStore) {
+    this.url = url;
+    this.#store = store;
+  }
+
+  /** Returns the backups of all clusters, oldest first. Other files are ignored. */
+  list(signal: AbortSignal): Promise<StoredBackup[]> {
+    return this.#attempt(`list the backups in ${this.url}`, signal, async () => {
+      const backups: StoredBackup[] = [];
+      for await (const { name, sizeBytes } of this.#store.list("quorate-", signal)) {
+        const info = parseBackupName(name);
+        if (info !== undefined) backups.push({ ...info, name, url: this.#store.urlOf(name), sizeBytes });
+      }
+      return backups.sort((a, b) => a.createdAtMs - b.createdAtMs || a.revision - b.revision);
+    });
+  }
+
+  /** Copies any file of the location to `path`, with mode 0600. The caller removes `path` after a failure. */
+  download(name: string, path: string, signal: AbortSignal, onProgress?: (bytes: number) => void): Promise<void> {
+    async function* count(chunks: Chunks): Chunks {
+      let bytes = 0;
+      for await (const chunk of chunks) {
+        bytes += chunk.length;
+        onProgress?.(bytes);
+        yield chunk;
+      }
+    }
+    return this.#attempt(`download ${this.#store.urlOf(name)}`, signal, () =>
+      pipeline(count(this.#store.read(name, signal)), createWriteStream(path, { mode: 0o600 }), { signal }),
+    );
+  }
+
+  /** Stores a backup and returns its URL. See {@link ObjectStore.write}. */
+  async upload(info: BackupInfo, chunks: Chunks, verify: Verify, signal: AbortSignal): Promise<string> {
+    const name = backupNameOf(info);
+    const url = this.#store.urlOf(name);
+    await this.#attempt(`write ${url}`, signal, () => this.#store.write(name, chunks, verify, signal));
+    return url;
+  }
+
+  remove({ name, url }: StoredBackup, signal: AbortSignal): Promise<void> {
+    return this.#attempt(`delete ${url}`, signal, () => this.#store.remove(name, signal));
+  }
+
+  /** Deletes what interrupted uploads of a cluster have left behind, if they began before `beforeMs`. */
+  removeIncomplete(clusterId: bigint, beforeMs: number, signal: AbortSignal): Promise<void> {
+    const isStale = (name: string): boolean => {
+      const info = parseBackupName(name);
+      return info?.clusterId === clusterId && info.createdAtMs < beforeMs;
+    };
+    return this.#attempt(`delete incomplete uploads in ${this.url}`, signal, () =>
+      this.#store.removeIncomplete(isStale, signal),
+    );
+  }
+
+  async #attempt<T>(action: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (cause) {
+      signal.throwIfAborted();
+      // The error of a failed connection to several addresses has only a code.
+      const { message, code, name } = cause as NodeJS.ErrnoException;
+      throw new BackupLocationError(`failed to ${action}: ${message || code || name}`, { cause });
+    }
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+}
