@@ -82,8 +82,12 @@ export interface MemberConfig {
   readonly memoryBudgetBytes: number;
   /** Interval of watch progress notifications, in milliseconds. Default: 10 minutes. */
   readonly watchProgressIntervalMs: number;
-  /** History retention of auto-compaction. Default undefined: disabled. */
+  /** History retention of auto-compaction. Undefined disables it. Default: `adaptive`, 24 hours. */
   readonly autoCompaction: AutoCompaction | undefined;
+  /** Defragments the store when at least half of its file stays unused. Default true. */
+  readonly autoDefrag: boolean;
+  /** Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it. Default true. */
+  readonly autoDisarm: boolean;
   /** Serves the JSON gateway on the client URLs. Default true. */
   readonly enableGrpcGateway: boolean;
   /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */

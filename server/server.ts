@@ -24,6 +24,7 @@ import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { openAudit } from "./member/audit.ts";
+import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
 import { createClientHttpHandler } from "./member/client-http-handler.ts";
 import { connectionLimits } from "./member/connection-limits.ts";
@@ -49,7 +50,6 @@ import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
 import type { RoleState } from "./raft/types.ts";
 import { ReplicaError } from "./replica/errors.ts";
-import { AutoCompactor } from "./replica/maintenance/auto-compactor.ts";
 import type { Replica } from "./replica/replica.ts";
 import { type AuthComponents, createAuthComponents } from "./services/auth/auth-components.ts";
 import { WaiterCleanup, WaitingCalls } from "./services/concurrency/waiting-calls.ts";
@@ -61,7 +61,6 @@ import { createServices, grpcOverheadBytes } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
 import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
-import { systemUser } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
@@ -444,18 +443,7 @@ async function buildMember(
   isStarting = false;
   clientDoor.onStarted();
 
-  if (config.autoCompaction !== undefined) {
-    const compactor = new AutoCompactor({
-      settings: config.autoCompaction,
-      clock,
-      logger: logger.child("replica/auto-compactor"),
-      isLeader: () => replica.roleState.role === "leader",
-      currentRevision: () => replica.machine.mvcc.currentRevision,
-      compactRevision: () => replica.machine.mvcc.compactRevision,
-      compact: (command, request) => replica.propose(command, request, systemUser),
-    });
-    parts.add(() => compactor.close());
-  }
+  parts.add(startAutoMaintenance({ config, core, memory, disk, dir, clock, random, logger, metrics }));
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;

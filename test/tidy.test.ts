@@ -22,6 +22,10 @@ const rules: readonly Rule[] = [
   { prefix: "server/storage/lmdb-", may: ["server/storage/", "server/lib/", "node:", "package:lmdb"] },
   { prefix: "server/storage/", may: ["server/lib/", "node:"] },
   { prefix: "server/bbolt/", may: ["server/lib/"] },
+  {
+    prefix: "server/backup/s3-store.ts",
+    may: ["server/backup/", "node:", "package:@aws-sdk/client-s3", "package:@aws-sdk/lib-storage"],
+  },
   { prefix: "server/wal/", may: ["server/raft/", "server/lib/", "node:"] },
   { prefix: "server/state/command-codec.ts", may: ["server/storage/", "server/lib/", "proto/gen/"] },
   { prefix: "server/state/cluster/member-codec.ts", may: ["proto/gen/"] },

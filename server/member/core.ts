@@ -44,6 +44,8 @@ type ReplicaSettings = Pick<
   | "leaseSlack"
   | "maxRequestBytes"
   | "quotaBytes"
+  | "autoCompaction"
+  | "autoDisarm"
   | "catchUpEntries"
   | "slowApplyMs"
   | "strictReconfigCheck"

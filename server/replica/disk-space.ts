@@ -35,6 +35,7 @@ export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #reserve: ReserveFile;
   #isFull = false;
+  #totalBytes = Number.POSITIVE_INFINITY;
   /** Whether a defragmentation is using the reserve's space. */
   #isLent = false;
   #nextGrowMs = 0;
@@ -51,6 +52,11 @@ export class DiskSpace {
     return this.#isFull || this.#options.isWriteFailing();
   }
 
+  /** The size of the data volume; infinite if it is unknown. */
+  get totalBytes(): number {
+    return this.#totalBytes;
+  }
+
   /** Call several times per second. */
   check(): void {
     const { disk, dir } = this.#options;
@@ -63,6 +69,7 @@ export class DiskSpace {
       return;
     }
     // Some FUSE file systems report no size at all.
+    this.#totalBytes = volume.totalBytes || Number.POSITIVE_INFINITY;
     const freeBytes = volume.totalBytes === 0 ? Number.POSITIVE_INFINITY : volume.freeBytes;
     this.#update(freeBytes, Math.min(maxReserveBytes, Math.floor(volume.totalBytes / 4)));
   }

@@ -62,6 +62,7 @@ export class MemberHealth {
   readonly #stalledGauge: Gauge;
   #stall: Stall | undefined;
   #isLeader = false;
+  #isUnavailable = false;
   #canOthersWrite = false;
   #quarantineEndMs = Number.NEGATIVE_INFINITY;
   /** When each task may run next; infinite while it runs. */
@@ -110,9 +111,25 @@ export class MemberHealth {
   /** The response to another member's health probe. */
   handleProbe(): PeerResponse {
     const { clock, isApplyPaused } = this.#options;
-    const isStalled = isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
+    const isStalled = this.#isUnavailable || isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
     const problems = [...(this.diskSpace.isFull ? ["no-space"] : []), ...(isStalled ? ["stalled"] : [])];
     return problems.length === 0 ? { kind: "done" } : { kind: "failed", code: problems.join() };
+  }
+
+  /** Reports a stall to probes while `work` runs, so that the others neither rely on this member nor make it leader. */
+  async whileUnavailable(work: () => Promise<void>): Promise<void> {
+    this.#isUnavailable = true;
+    try {
+      await work();
+    } finally {
+      this.#isUnavailable = false;
+    }
+  }
+
+  /** Whether all of these members respond to a probe and report no problem. */
+  async areHealthy(ids: readonly bigint[]): Promise<boolean> {
+    const peers = await this.#probe(ids);
+    return peers.length === ids.length && peers.every((peer) => severityOf(peer) === 0);
   }
 
   start(): void {
@@ -201,8 +218,12 @@ export class MemberHealth {
     else await this.#spaceAlarm.clear();
   }
 
-  /** Returns the health of the other voters that respond within an election timeout. */
-  async #probeVoters({ id: ownId, confState }: Status): Promise<readonly Peer[]> {
+  #probeVoters({ id: ownId, confState }: Status): Promise<readonly Peer[]> {
+    return this.#probe(confState.voters.filter((id) => id !== ownId));
+  }
+
+  /** Returns the health of the members that respond within an election timeout. */
+  async #probe(ids: readonly bigint[]): Promise<readonly Peer[]> {
     const { clock, transport, electionTimeoutMs } = this.#options;
     const peers: Peer[] = [];
     const probe = async (id: bigint): Promise<void> => {
@@ -218,7 +239,7 @@ export class MemberHealth {
     const timeout = new Promise<void>((resolve) => {
       timer = clock.setTimer(electionTimeoutMs, resolve);
     });
-    await Promise.race([Promise.all(confState.voters.filter((id) => id !== ownId).map(probe)), timeout]);
+    await Promise.race([Promise.all(ids.map(probe)), timeout]);
     timer?.cancel();
     return [...peers];
   }

@@ -12,6 +12,7 @@ import type { StateMachine } from "../state/state-machine.ts";
 import type { Backend } from "../storage/backend.ts";
 import type { SnapshotStore } from "../wal/snapshot-store.ts";
 import type { Wal } from "../wal/wal.ts";
+import type { AutoCompaction } from "./maintenance/auto-compactor.ts";
 import type { MaintenanceIntervals } from "./maintenance/maintenance-intervals.ts";
 import type { ReceivedSnapshot } from "./snapshot/snapshotter.ts";
 import type { PeerAddress, Transport } from "./transport.ts";
@@ -55,6 +56,10 @@ export interface ReplicaOptions {
   readonly maxRequestBytes: number;
   /** Maximum size of the store, in bytes; 0 or less for no limit. */
   readonly quotaBytes: number;
+  /** In `adaptive` mode, history is compacted early near the quota. Default: it is not. */
+  readonly autoCompaction?: AutoCompaction | undefined;
+  /** Disarms the NOSPACE alarm for an exceeded quota once the store is smaller. Default: false. */
+  readonly autoDisarm?: boolean;
   /** Number of entries before the last flush that the WAL retains for lagging followers. */
   readonly catchUpEntries: number;
   /** A warning is logged if a command takes this long to apply. Default: 100. */

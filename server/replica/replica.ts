@@ -9,6 +9,7 @@ import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
 import { canCreateRevision, encodeInternalCommand, encodeWireCommand, stampBytesOf } from "../state/command-codec.ts";
 import { stampFeatureVersion } from "../state/feature-version.ts";
+import { addsToStore } from "../state/guards.ts";
 import type { ProposalStamp } from "../state/mvcc/revision-log.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -133,6 +134,8 @@ export class Replica {
       schedule: () => this.#readyLoop.schedule(),
       waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       raiseAlarm: (alarm: Alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
+      proposeAlarm: (alarm: Alarm, isRaised: boolean) =>
+        this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
       onFailed: (error: unknown) => this.fail(error),
     };
     const reads = { ...shared, leadsAlone: () => this.#leadsAlone };
@@ -153,7 +156,6 @@ export class Replica {
       isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
       onFull: () => this.#flusher.flushSoon(),
       transferLeadership: (to) => this.leaderTransfer.moveTo(to),
-      proposeAlarm: (alarm, isRaised) => this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
     });
     const { diskSpace } = this.health;
     this.#walRetention = new WalRetention({
@@ -173,6 +175,8 @@ export class Replica {
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
       onWrites: () => this.#flusher.noteWrites(),
       flush: () => this.#flusher.flush(),
+      propose: (command, request) => this.propose(command, request, systemUser),
+      onDefragmented: () => this.#measureStore(),
     });
     this.snapshotter = new Snapshotter({
       ...shared,
@@ -205,6 +209,8 @@ export class Replica {
       backlog: () => this.#applyLoop.backlog,
       isDiskFull: () => diskSpace.isFull,
       health: this.health,
+      reclaim: () => this.maintenance.quotaCompactor?.reclaim() ?? false,
+      raiseAlarm: () => this.maintenance.quotaAlarm.raise(),
     });
     this.#applyLoop = new ApplyLoop({
       ...shared,
@@ -394,6 +400,13 @@ export class Replica {
 
   /** Callback variant of {@link Replica.propose}. Avoids allocating promises on the write path. */
   submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, principal?: Principal, address = ""): void {
+    const { quotaCompactor } = this.maintenance;
+    if (quotaCompactor?.isDelaying && addsToStore(command)) {
+      quotaCompactor.delay((error) =>
+        error ? waiter.onFailure(error) : this.submit(command, request, waiter, principal, address),
+      );
+      return;
+    }
     const id = this.#proposals.nextId();
     const stamp = this.#stamp(command, address);
     const data = encodeWireCommand(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
@@ -476,6 +489,7 @@ export class Replica {
     this.#operationCounts.note(outcome.result);
     this.lessor.onResult(outcome.result);
     if (outcome.result.kind === "compact") this.maintenance.onCompacted();
+    else if (outcome.result.kind === "alarm") this.maintenance.onAlarms();
     this.simpleTokens.onResult(outcome.result);
   }
 
@@ -497,6 +511,7 @@ export class Replica {
     this.#node.onApplied(snapshot.index);
     this.#readyLoop.schedule();
     this.#linearizable.onApplied(snapshot.index);
+    this.#measureStore();
     this.maintenance.onStateReplaced();
   }
 
@@ -507,8 +522,13 @@ export class Replica {
     return this.#snapshotMeta();
   }
 
-  #onFlushed(index: number): void {
+  #measureStore(): void {
     this.#storeInUseBytes = this.#options.backend.sizeBytes().inUse;
+  }
+
+  #onFlushed(index: number): void {
+    this.#measureStore();
+    this.maintenance.quotaCompactor?.check();
     this.#applyLoop.resume();
     // After the final flush, leave deleting WAL segments to the next start, to keep shutdown fast.
     if (!this.#isClosed) this.#walRetention.onFlushed(index);

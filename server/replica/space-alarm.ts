@@ -1,7 +1,7 @@
-// The replicated NOSPACE alarm that a member raises for its full disk and clears automatically.
+// The replicated NOSPACE alarm that a member raises for its full disk or its exceeded quota, and clears automatically.
 //
-// The alarm for an exceeded quota is identical, but stays until an operator disarms it. An empty marker file, which
-// needs no free block, distinguishes the two across restarts.
+// The alarm does not record its cause, and an operator can activate it too. An empty marker file for each cause, which
+// needs no free block, tells them apart across restarts.
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { AlarmTable } from "../state/cluster/alarm-table.ts";
@@ -16,17 +16,25 @@ export interface SpaceAlarmOptions {
   readonly proposeAlarm: (alarm: Alarm, isRaised: boolean) => Promise<unknown>;
 }
 
-const markerName = "nospace-alarm";
+const causes = {
+  disk: { markerName: "nospace-alarm", text: "no quorum of members has free disk space" },
+  quota: {
+    markerName: "quota-alarm",
+    text: "the store exceeds --quota-backend-bytes; delete keys and compact, or raise the quota",
+  },
+} as const;
 
 export class SpaceAlarm {
   readonly alarm: Alarm;
   readonly #options: SpaceAlarmOptions;
+  readonly #cause: (typeof causes)[keyof typeof causes];
   #mayBeRaised: boolean;
 
-  constructor(options: SpaceAlarmOptions) {
+  constructor(options: SpaceAlarmOptions, cause: keyof typeof causes = "disk") {
+    this.#cause = causes[cause];
     this.#options = options;
     this.alarm = { memberId: options.memberId, type: "no-space" };
-    this.#mayBeRaised = options.disk.list(options.dir).includes(markerName);
+    this.#mayBeRaised = options.disk.list(options.dir).includes(this.#cause.markerName);
   }
 
   /**
@@ -38,14 +46,18 @@ export class SpaceAlarm {
 
   /** @throws ReplicaError */
   async raise(): Promise<void> {
-    const { alarms, disk, dir, logger, proposeAlarm } = this.#options;
+    const { alarms, logger, proposeAlarm } = this.#options;
     if (alarms.has(this.alarm)) return;
-    if (!this.#mayBeRaised) {
-      this.#mayBeRaised = true;
-      logger.log("error", "raising the NOSPACE alarm for the whole cluster: no quorum of members has free disk space");
-      await this.#updateMarker(() => disk.open(`${dir}/${markerName}`, "create").close());
-    }
-    await proposeAlarm(this.alarm, true);
+    if (!this.#mayBeRaised) logger.log("error", `raising the NOSPACE alarm for the whole cluster: ${this.#cause.text}`);
+    await Promise.all([this.mark(), proposeAlarm(this.alarm, true)]);
+  }
+
+  /** Records that the alarm has this cause, so that {@link SpaceAlarm.clear} clears it. Never rejects. */
+  async mark(): Promise<void> {
+    const { disk, dir } = this.#options;
+    if (this.#mayBeRaised) return;
+    this.#mayBeRaised = true;
+    await this.#updateMarker(() => disk.open(`${dir}/${this.#cause.markerName}`, "create").close());
   }
 
   /** @throws ReplicaError */
@@ -55,7 +67,7 @@ export class SpaceAlarm {
     await proposeAlarm(this.alarm, false);
     this.#mayBeRaised = false;
     logger.log("info", "cleared this member's NOSPACE alarm for the whole cluster");
-    await this.#updateMarker(() => disk.remove(`${dir}/${markerName}`));
+    await this.#updateMarker(() => disk.remove(`${dir}/${this.#cause.markerName}`));
   }
 
   /** Logs errors instead of throwing, so that a failure to write the marker does not block the alarm. */

@@ -290,6 +290,14 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "counter",
     help: "Failed attempts to renew managed certificates.",
   },
+  quorate_early_compactions_total: {
+    kind: "counter",
+    help: "Compactions that discarded history before its retention had passed, to stay within the storage quota.",
+  },
+  quorate_external_compactor_active: {
+    kind: "gauge",
+    help: "Whether a client compacts regularly, so that history retention is suspended (1) or not (0).",
+  },
   quorate_storage_stalled: {
     kind: "gauge",
     help: "Whether this member's WAL or apply loop is stalled (1) or not (0).",

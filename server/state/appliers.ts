@@ -10,6 +10,7 @@ import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
 import type { SettingsTable } from "./cluster/settings-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
+import type { CompactionTracker } from "./compaction-tracker.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
 import { maxLeaseTtlSeconds } from "./lease/lease-store.ts";
@@ -23,6 +24,7 @@ import type { Steps, WorkBudget } from "./work-budget.ts";
 interface ApplyState extends TxnState {
   readonly auth: AuthStore;
   readonly alarms: AlarmTable;
+  readonly compactions: CompactionTracker;
   readonly members: MemberTable;
   readonly settings: SettingsTable;
   readonly options: { readonly incrementalDeleteThreshold: number };
@@ -67,7 +69,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return applyTxn(machine, command, machine.budget);
   },
   compact(machine, command) {
-    machine.mvcc.compact(command.revision);
+    machine.compactions.track(command, () => machine.mvcc.compact(command.revision));
     return done({ kind: "compact", revision: machine.mvcc.currentRevision });
   },
   "lease-grant"(machine, { id, ttlSeconds }) {

@@ -148,7 +148,7 @@ export type Command =
   | PutOperation
   | DeleteRangeOperation
   | TxnOperation
-  | { readonly kind: "compact"; readonly revision: number; readonly isPhysical: boolean }
+  | CompactCommand
   | { readonly kind: "lease-grant"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "lease-revoke"; readonly id: bigint; readonly expiry: LeaseExpiry | undefined }
   | { readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] }
@@ -169,4 +169,12 @@ export type Command =
 /** Marks a revoke as caused by lease expiry. `term` is the term of the leader that observed the expiry. */
 export interface LeaseExpiry {
   readonly term: number;
+}
+
+export interface CompactCommand {
+  readonly kind: "compact";
+  readonly revision: number;
+  readonly isPhysical: boolean;
+  /** Why a member proposed the compaction; absent for a client's. It has no effect on the replicated state. */
+  readonly reason?: "retention" | "quota";
 }

@@ -1,10 +1,12 @@
 // Hand-written decoders for KV requests, which are on the hot path. Field numbers are those of
 // proto/etcd/etcdserverpb/rpc.proto. As protobuf specifies, unknown fields are skipped and the last occurrence of a
 // singular field wins.
+
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { WireError, type WireReader } from "../lib/wire-reader.ts";
+import { WireWriter } from "../lib/wire-writer.ts";
 import {
-  type Command,
+  type CompactCommand,
   type Compare,
   type CompareOperand,
   compareResults,
@@ -189,16 +191,33 @@ function decodeCompare(reader: WireReader): Compare {
   return { range: keyRangeOf(key, rangeEnd), result: compareResults[result] ?? "unknown", operand };
 }
 
-export function decodeCompaction(reader: WireReader): Extract<Command, { kind: "compact" }> {
+export function decodeCompaction(reader: WireReader): CompactCommand {
+  let reason: CompactCommand["reason"];
   let revision = 0;
   let isPhysical = false;
   while (reader.hasMore) {
     const tag = reader.readTag();
     if (tag === 8) revision = reader.readInt64();
     else if (tag === 16) isPhysical = reader.readBool();
+    else if (tag === reasonField * 8) reason = compactionReasons[reader.readInt64()];
     else reader.skip(tag);
   }
-  return { kind: "compact", revision, isPhysical };
+  return { kind: "compact", revision, isPhysical, ...(reason && { reason }) };
+}
+
+/**
+ * The reason is a field that `etcdserverpb.CompactionRequest` does not define. The log has always stored requests with
+ * their unknown fields, and every build skips them, so it needs no feature version.
+ */
+const reasonField = 1000;
+const compactionReasons = [undefined, "retention", "quota"] as const;
+
+/** Encodes a compaction that a member proposes. KV commands are stored in the log in their wire format. */
+export function encodeCompaction({ revision, reason }: CompactCommand): Uint8Array {
+  const writer = new WireWriter(16);
+  writer.uintField(1, revision);
+  if (reason !== undefined) writer.uintField(reasonField, compactionReasons.indexOf(reason));
+  return writer.finish();
 }
 
 function readByteString(reader: WireReader): ByteString {

@@ -13,6 +13,7 @@ import type { Member } from "./cluster/member-codec.ts";
 import { MemberTable } from "./cluster/member-table.ts";
 import { SettingsTable } from "./cluster/settings-table.ts";
 import type { Command, RangeOperation, TxnOperation } from "./command.ts";
+import { CompactionTracker } from "./compaction-tracker.ts";
 import { StateError } from "./errors.ts";
 import { checkApplicable } from "./feature-version.ts";
 import { checkAlarms } from "./guards.ts";
@@ -110,6 +111,7 @@ export class StateMachine {
   readonly leases: LeaseStore;
   readonly members: MemberTable;
   readonly alarms: AlarmTable;
+  readonly compactions: CompactionTracker;
   readonly settings: SettingsTable;
   readonly quotas: QuotaTable;
   readonly auth: AuthStore;
@@ -143,6 +145,7 @@ export class StateMachine {
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);
+    this.compactions = new CompactionTracker(this.mvcc.compactRevision);
     this.settings = new SettingsTable(backend);
     this.quotas = new QuotaTable(backend, this.mvcc);
     this.auth = new AuthStore(backend);

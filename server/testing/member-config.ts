@@ -10,7 +10,8 @@ import { defaultLimits } from "../transport/limits.ts";
  *
  * - `apiVersion`: the etcd version that the server reports. Default: `"3.6.0"`.
  * - `authTokenTtlMs`: how long an auth token stays valid after its last use. Default: 300,000 (5 minutes).
- * - `autoCompaction`: `{ mode: "periodic", retentionMs }` or `{ mode: "revision", retentionRevisions }`. Default: off.
+ * - `autoCompaction`: `{ mode: "periodic", retentionMs }` or `{ mode: "revision", retentionRevisions }`; undefined
+ *   disables it. Default: `{ mode: "adaptive", retentionMs }` with 24 hours, which compacts earlier near the quota.
  * - `quotaBytes`: the storage quota, above which the NOSPACE alarm is raised; 0 for none. Default: 2 GiB.
  * - `maxRequestBytes`: the maximum size of a request. Default: 1.5 MiB.
  * - `maxTxnOps`: the maximum number of comparisons, or of operations in one branch, of a txn. Default: 128.
@@ -68,7 +69,10 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     quotaBytes: defaultQuotaBytes,
     memoryBudgetBytes: 4 * 1024 ** 3,
     watchProgressIntervalMs: 600_000,
-    autoCompaction: undefined,
+    autoCompaction: { mode: "adaptive", retentionMs: 24 * 60 * 60 * 1000 },
+    // The in-memory store has no unused pages.
+    autoDefrag: false,
+    autoDisarm: true,
     enableGrpcGateway: true,
     enableV2: true,
     httpAccess: { corsOrigins: ["*"], hostWhitelist: ["*"] },

@@ -1,10 +1,10 @@
 // An in-process server for tests, with control over time and injected faults.
 import { type Duration, toMs } from "../../sdk/index.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
-import { encodeCompactionRequest } from "../replica/maintenance/auto-compactor.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { encodeCompaction } from "../state/request-codec.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 import { MemberClock } from "./member-clock.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
@@ -162,8 +162,8 @@ export class TestServer implements AsyncDisposable {
     const { mvcc } = replica.machine;
     const revision = mvcc.currentRevision;
     if (revision > mvcc.compactRevision) {
-      const request = encodeCompactionRequest(revision);
-      const { result } = await replica.propose({ kind: "compact", revision, isPhysical: false }, request, systemUser);
+      const command = { kind: "compact", revision, isPhysical: false } as const;
+      const { result } = await replica.propose(command, encodeCompaction(command), systemUser);
       if (result.kind === "rejected") throw result.error;
     }
     return BigInt(revision);

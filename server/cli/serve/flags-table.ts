@@ -256,9 +256,18 @@ export const flagGroups: readonly FlagGroup[] = [
       used(
         "auto-compaction-retention",
         "string",
-        "0",
-        "History retained by auto-compaction: hours (8) or a duration (90m), or revisions in revision mode. 0 disables it.",
+        "",
+        "History retained by auto-compaction: hours (8) or a duration (90m), or revisions in revision mode. 0 disables it. " +
+          "If set, it replaces --history-retention, and history is never compacted early.",
       ),
+      used(
+        "history-retention",
+        "duration",
+        "24h",
+        "How long history is retained. It is compacted earlier if the store approaches its quota.",
+      ),
+      used("auto-defrag", "boolean", "true", "Defragment, one member at a time, when half of the store stays unused."),
+      used("auto-disarm", "boolean", "true", "Disarm the NOSPACE alarm once the store is below 90% of its quota."),
       noEffect(
         "compaction-batch-limit",
         "integer",

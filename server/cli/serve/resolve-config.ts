@@ -146,6 +146,8 @@ function resolveMember(
     `0 or at least ${minFeatureVersion}`,
     "0",
   );
+  const retentionHint = "a positive duration; --auto-compaction-retention=0 disables compaction";
+  expect(table.durationMs("history-retention") > 0, "history-retention", retentionHint, "24h");
   expect(table.integer("max-txn-ops") > 0, "max-txn-ops", "at least 1", "128");
   expect(table.integer("max-request-bytes") > 0, "max-request-bytes", "at least 1", "1572864");
   expect(
@@ -219,7 +221,9 @@ function resolveMember(
       compactHashCheckIntervalMs: Math.max(0, table.durationMs("compact-hash-check-time")),
     },
     initialCorruptCheck: table.gate("InitialCorruptCheck"),
-    autoCompaction: resolveAutoCompaction(table, problems),
+    autoCompaction: resolveAutoCompaction(table, problems, warnings),
+    autoDefrag: table.boolean("auto-defrag"),
+    autoDisarm: table.boolean("auto-disarm"),
     watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(watchProgressMsMin, progressMs),
     enablePprof: table.boolean("enable-pprof"),
     apiVersion: apiVersionOf(environment, problems),
@@ -349,7 +353,7 @@ function resolveAuthToken(table: SettingsTable, problems: Problem[]): TokenSetti
   return { kind: "jwt", signMethod: method, publicKeyFile, privateKeyFile, ttlMs: ttlMs ?? jwtTtlMsDefault };
 }
 
-// Resolves --auto-compaction-mode and --auto-compaction-retention.
+// Resolves --history-retention, --auto-compaction-mode and --auto-compaction-retention.
 
 const hourMs = 60 * 60 * 1000;
 const retentionName = "auto-compaction-retention";
@@ -358,10 +362,18 @@ const retentionName = "auto-compaction-retention";
  * As in etcd, a plain number means hours, or revisions in revision mode. In revision mode etcd also accepts a duration
  * and uses its nanoseconds as the revision count; Quorate rejects that.
  */
-function resolveAutoCompaction(table: SettingsTable, problems: Problem[]): AutoCompaction | undefined {
+function resolveAutoCompaction(
+  table: SettingsTable,
+  problems: Problem[],
+  warnings: string[],
+): AutoCompaction | undefined {
   const text = table.string(retentionName);
   const isRevisions = table.string("auto-compaction-mode") === "revision";
-  const count = parseInteger(text);
+  const isExplicit = text !== "" || isRevisions;
+  if (isExplicit && table.setting("history-retention") !== undefined)
+    warnings.push(`${table.label("history-retention")} is ignored, because etcd's auto-compaction flags are set`);
+  if (!isExplicit) return { mode: "adaptive", retentionMs: table.durationMs("history-retention") };
+  const count = parseInteger(text || "0");
   const amount = isRevisions || count !== undefined ? count : parseDurationMs(text);
   if (amount === undefined || amount < 0) {
     const label = table.label(retentionName);

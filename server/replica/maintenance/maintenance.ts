@@ -1,26 +1,38 @@
-// Background maintenance of the store: physical compaction, hashing, corruption checks, scrubbing and defragmentation.
-import type { Clock, Timer } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
+// Background maintenance of the store: compaction, alarms, hashing, corruption checks, scrubbing and defragmentation.
+import type { Clock } from "../../lib/clock.ts";
+import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { RoleState } from "../../raft/types.ts";
-import type { Alarm } from "../../state/command.ts";
+import type { Alarm, CompactCommand } from "../../state/command.ts";
 import type { CorruptRecordError } from "../../state/errors.ts";
-import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
+import type { ApplyOutcome } from "../../state/outcome.ts";
+import { encodeCompaction } from "../../state/request-codec.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { type Backend, StorageError } from "../../storage/backend.ts";
 import type { DiskSpace } from "../disk-space.ts";
 import { fromLateFlush, ReplicaError } from "../errors.ts";
 import type { Transport } from "../transport.ts";
+import type { AutoCompaction } from "./auto-compactor.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
 import { KeyHashes } from "./key-hashes.ts";
 import type { MaintenanceIntervals } from "./maintenance-intervals.ts";
+import { PhysicalCompactor } from "./physical-compactor.ts";
+import { clearRatio, QuotaAlarm } from "./quota-alarm.ts";
+import { QuotaCompactor } from "./quota-compactor.ts";
 import { Scrubber } from "./scrubber.ts";
 
 export interface MaintenanceOptions {
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly backend: Backend;
+  readonly disk: Disk;
+  /** The member's directory on the data volume. */
+  readonly dir: string;
+  /** Maximum size of the store, in bytes; 0 or less for no limit. */
+  readonly quotaBytes: number;
+  readonly autoCompaction?: AutoCompaction | undefined;
+  readonly autoDisarm?: boolean;
   readonly transport: Transport;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -37,8 +49,12 @@ export interface MaintenanceOptions {
   readonly onWrites: () => void;
   /** Flushes the store. */
   readonly flush: () => Promise<void>;
-  readonly diskSpace: Pick<DiskSpace, "isFull" | "withReserve">;
+  readonly diskSpace: Pick<DiskSpace, "isFull" | "totalBytes" | "withReserve">;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
+  readonly proposeAlarm: (alarm: Alarm, isRaised: boolean) => Promise<unknown>;
+  readonly propose: (command: CompactCommand, request: Uint8Array) => Promise<ApplyOutcome>;
+  /** Called when defragmentation has changed the store's size. */
+  readonly onDefragmented: () => void;
   /** Transfers leadership away if this member is the leader. */
   readonly handOver: () => Promise<void>;
   /** Called on corruption or a storage failure. The process must exit. */
@@ -53,13 +69,20 @@ export class CorruptStoreError extends Error {
 export class Maintenance {
   readonly keyHashes: KeyHashes;
   readonly checks: CorruptionChecks;
+  readonly quotaAlarm: QuotaAlarm;
+  /** Undefined unless history is compacted early. */
+  readonly quotaCompactor: QuotaCompactor | undefined;
   readonly #options: MaintenanceOptions;
+  readonly #quotaBytes: number;
   readonly #physicalCompactor: PhysicalCompactor;
   readonly #scrubber: Scrubber;
   /** Whether a corruption report is being handled. */
   #isReporting = false;
   readonly #closing = new AbortController();
   #defragmenting: Promise<void> | undefined;
+  /** Whether a client or the startup waits for the running defragmentation, which must then not be aborted. */
+  #isDefragmentationRequired = false;
+  #loggedAlarms: readonly Alarm[] = [];
 
   constructor(options: MaintenanceOptions) {
     const { memberId, machine, logger, times, roleState } = options;
@@ -87,6 +110,66 @@ export class Maintenance {
       onDamaged,
       onDone: () => logger.log("debug", "finished scrubbing the store", { "local-member-id": hex(memberId) }),
     });
+    this.#quotaBytes = options.quotaBytes > 0 ? options.quotaBytes : Number.POSITIVE_INFINITY;
+    const quota = {
+      ...options,
+      logger: logger.child("replica/quota"),
+      quotaBytes: this.#quotaBytes,
+      storeBytes: () => this.#storeBytes,
+    };
+    this.quotaAlarm = new QuotaAlarm({
+      ...quota,
+      autoDisarm: options.autoDisarm ?? false,
+      isDiskFull: () => options.diskSpace.isFull,
+      isLeader: () => roleState().role === "leader",
+    });
+    if (options.autoCompaction?.mode !== "adaptive") return;
+    this.quotaCompactor = new QuotaCompactor({
+      ...quota,
+      mvcc,
+      // On a small volume, the WAL and the copy that defragmentation writes need the other half.
+      capacityBytes: () => Math.min(this.#quotaBytes, options.diskSpace.totalBytes / 2),
+      hasAlarm: () => alarms.has({ memberId, type: "no-space" }),
+      compact: (revision) => this.compact(revision, "quota"),
+      waitForFreedSpace: () => this.#waitForFreedSpace(),
+      raiseAlarm: () => this.quotaAlarm.raise(),
+    });
+  }
+
+  /** The size that counts toward the quota, which includes unflushed writes. */
+  get #storeBytes(): number {
+    return this.#options.storeBytes() + this.#options.backend.memoryBytes;
+  }
+
+  get isNearQuota(): boolean {
+    return this.#storeBytes >= this.#quotaBytes * clearRatio;
+  }
+
+  /**
+   * Proposes a compaction. Also resolves if it is rejected, for example because another one came first.
+   *
+   * @throws ReplicaError
+   */
+  async compact(revision: number, reason: CompactCommand["reason"]): Promise<void> {
+    const command: CompactCommand = { kind: "compact", revision, isPhysical: false, ...(reason && { reason }) };
+    await this.#options.propose(command, encodeCompaction(command));
+  }
+
+  /** Call when the alarms may have changed. Logs the changes, so that every member's log shows why writes fail. */
+  onAlarms(): void {
+    const { machine, logger } = this.#options;
+    const [before, after] = [this.#loggedAlarms, machine.alarms.list()];
+    const missingIn = (list: readonly Alarm[]) => (alarm: Alarm) =>
+      !list.some(({ memberId, type }) => memberId === alarm.memberId && type === alarm.type);
+    const fieldsOf = ({ memberId, type }: Alarm) => ({
+      alarm: type === "no-space" ? "NOSPACE" : "CORRUPT",
+      from: hex(memberId),
+    });
+    // The messages and fields are etcd's.
+    for (const alarm of after.filter(missingIn(before))) logger.log("warn", "alarm raised", fieldsOf(alarm));
+    for (const alarm of before.filter(missingIn(after))) logger.log("info", "alarm disarmed", fieldsOf(alarm));
+    this.#loggedAlarms = after;
+    this.quotaAlarm.watch();
   }
 
   get #others(): readonly bigint[] {
@@ -98,6 +181,7 @@ export class Maintenance {
     this.#physicalCompactor.start();
     this.checks.start();
     this.#scrubber.start();
+    this.onAlarms();
   }
 
   /**
@@ -155,24 +239,29 @@ export class Maintenance {
   /**
    * Returns the store's unused space to the file system. Requests are served meanwhile.
    *
+   * @param signal Rolls the defragmentation back, unless a call without a signal also waits for it.
    * @throws ReplicaError `no-room` or `defragment-failed` if the store is unchanged; `stopped-waiting` if the member is
    *   stopping, which includes any failure after the commit point.
    */
-  async defragment(): Promise<void> {
-    const { diskSpace, machine } = this.#options;
+  async defragment(signal?: AbortSignal): Promise<void> {
+    const { diskSpace } = this.#options;
+    if (signal === undefined) this.#isDefragmentationRequired = true;
+    const abort = new AbortController();
+    signal?.addEventListener("abort", () => this.#isDefragmentationRequired || abort.abort(), { once: true });
     this.#defragmenting ??= diskSpace
       .withReserve(async () => {
-        // Finish the physical compaction first, or the copy may not fit on the disk.
-        if (diskSpace.isFull) await this.waitForSweep(machine.mvcc.compactRevision).catch(ignoreFullDisk);
-        await this.#defragment();
+        // Otherwise the copy would contain the compacted rows, and the store would still exceed its quota afterwards.
+        await this.#waitForFreedSpace().catch(ignoreFullDisk);
+        await this.#defragment(AbortSignal.any([this.#closing.signal, abort.signal]));
       })
       .finally(() => {
         this.#defragmenting = undefined;
+        this.#isDefragmentationRequired = false;
       });
     await this.#defragmenting;
   }
 
-  async #defragment(): Promise<void> {
+  async #defragment(signal: AbortSignal): Promise<void> {
     const { backend, clock, logger, metrics } = this.#options;
     const inFlight = metrics.gauge("etcd_disk_defrag_inflight");
     const before = backend.sizeBytes().total;
@@ -180,7 +269,7 @@ export class Maintenance {
     logger.log("info", "defragmenting", { "current-db-size-bytes": before });
     inFlight.set(1);
     try {
-      await backend.defragment(this.#closing.signal);
+      await backend.defragment(signal);
     } catch (cause) {
       const { message } = cause as Error;
       const code = cause instanceof StorageError ? cause.code : undefined;
@@ -191,6 +280,7 @@ export class Maintenance {
     } finally {
       inFlight.set(0);
     }
+    this.#options.onDefragmented();
     const tookMs = clock.nowMs() - startedMs;
     metrics.histogram("etcd_disk_backend_defrag_duration_seconds").observe(tookMs / 1000);
     const after = backend.sizeBytes().total;
@@ -203,13 +293,23 @@ export class Maintenance {
 
   /** Call when a compaction has been applied. */
   onCompacted(): void {
+    const { machine, logger, metrics, quotaBytes } = this.#options;
     this.keyHashes.onCompacted();
     this.#physicalCompactor.start();
+    if (machine.compactions.lastReason !== "quota") return;
+    metrics.counter("quorate_early_compactions_total").add(1);
+    logger.log("warn", "compacted history early to stay within the storage quota", {
+      "compact-revision": machine.mvcc.compactRevision,
+      "current-revision": machine.mvcc.currentRevision,
+      "db-size-in-use-bytes": this.#storeBytes,
+      "quota-backend-bytes": quotaBytes,
+    });
   }
 
   /** Call when a snapshot has replaced the state. */
   onStateReplaced(): void {
     this.keyHashes.onStateReplaced();
+    this.onAlarms();
     // The snapshot may contain rows that its sender had compacted but not yet removed.
     this.#physicalCompactor.start();
   }
@@ -222,6 +322,19 @@ export class Maintenance {
   async waitForSweep(revision: number): Promise<void> {
     await this.keyHashes.waitForCompaction(revision);
     await this.#physicalCompactor.waitFor(revision);
+    await this.#flush();
+  }
+
+  /** Like {@link waitForSweep} for the compact revision, but does not wait for rows that reads have pinned. */
+  async #waitForFreedSpace(): Promise<void> {
+    const { machine, backend } = this.#options;
+    const { compactRevision } = machine.mvcc;
+    await this.keyHashes.waitForCompaction(compactRevision);
+    await this.#physicalCompactor.waitWhileProgressing(compactRevision);
+    if (backend.memoryBytes > 0) await this.#flush();
+  }
+
+  async #flush(): Promise<void> {
     await this.#options.flush().catch((error: unknown) => {
       throw fromLateFlush(error);
     });
@@ -229,6 +342,8 @@ export class Maintenance {
 
   close(): void {
     this.#closing.abort();
+    this.quotaAlarm.close();
+    this.quotaCompactor?.close();
     this.checks.close();
     this.keyHashes.close();
     this.#scrubber.close();
@@ -242,100 +357,3 @@ function ignoreFullDisk(error: unknown): void {
 }
 
 const hex = (id: bigint): string => id.toString(16);
-
-// Removes compacted rows from the store in small batches, to keep request latency low.
-
-/** Rows scanned per step. */
-const stepRows = 250;
-/** Time and step limits of one batch, and the delay between batches, which is shorter while a client is waiting. */
-const workMs = 3;
-const maxSteps = 8;
-const pauseMs = 10;
-const waitedPauseMs = 1;
-/** Delay while all remaining rows are pinned by reads. */
-const heldPauseMs = 100;
-
-interface PhysicalCompactorOptions {
-  readonly mvcc: MvccStore;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Called after rows were removed. */
-  readonly onWrites: () => void;
-  /** Called on a storage failure. The process must exit. */
-  readonly onFailed: (error: unknown) => void;
-  /** Whether the store must not be accessed now. Polled. */
-  readonly isPaused: () => boolean;
-}
-
-class PhysicalCompactor {
-  readonly #options: PhysicalCompactorOptions;
-  #waiting: { readonly revision: number; resolve(): void; reject(error: unknown): void }[] = [];
-  #reportedRevision: number;
-  #beganMs: number | undefined;
-  #timer: Timer | undefined;
-  #isClosed = false;
-
-  constructor(options: PhysicalCompactorOptions) {
-    this.#options = options;
-    this.#reportedRevision = options.mvcc.position.sweptRevision;
-  }
-
-  /** Schedules a batch, unless one is already scheduled. */
-  start(): void {
-    this.#startIn(this.#waiting.length > 0 ? waitedPauseMs : pauseMs);
-  }
-
-  #startIn(delayMs: number): void {
-    if (this.#timer !== undefined || this.#isClosed) return;
-    this.#timer = this.#options.clock.setTimer(delayMs, () => this.#step());
-  }
-
-  #step(): void {
-    const { mvcc, clock, logger, isPaused, onWrites, onFailed } = this.#options;
-    this.#timer = undefined;
-    if (this.#isClosed) return;
-    if (isPaused()) {
-      this.start();
-      return;
-    }
-    let isDone = false;
-    this.#beganMs ??= clock.nowMs();
-    const endMs = clock.nowMs() + workMs;
-    try {
-      for (let steps = 0; !isDone && steps < maxSteps && clock.nowMs() < endMs; steps++) isDone = mvcc.sweep(stepRows);
-    } catch (error) {
-      onFailed(error);
-      return;
-    }
-    onWrites();
-    const swept = mvcc.position.sweptRevision;
-    const ready = this.#waiting.filter(({ revision }) => revision <= swept);
-    this.#waiting = this.#waiting.filter(({ revision }) => revision > swept);
-    for (const waiter of ready) waiter.resolve();
-    if (isDone && swept > this.#reportedRevision && swept >= mvcc.compactRevision) {
-      const took = `${Math.round(clock.nowMs() - this.#beganMs)}ms`;
-      logger.log("info", "finished scheduled compaction", { "compact-revision": swept, took });
-      this.#reportedRevision = swept;
-    }
-    if (isDone) this.#beganMs = undefined;
-    if (!isDone) this.start();
-    else if (swept < mvcc.compactRevision) this.#startIn(heldPauseMs);
-  }
-
-  /** Resolves once all rows compacted up to `revision` have been removed. */
-  async waitFor(revision: number): Promise<void> {
-    if (this.#isClosed) throw new ReplicaError("stopped");
-    if (this.#options.mvcc.position.sweptRevision >= revision) return;
-    const deferred = createDeferred<void>();
-    this.#waiting.push({ revision, resolve: () => deferred.resolve(), reject: deferred.reject });
-    this.start();
-    await deferred.promise;
-  }
-
-  close(): void {
-    this.#isClosed = true;
-    this.#timer?.cancel();
-    for (const waiter of this.#waiting) waiter.reject(new ReplicaError("stopped"));
-    this.#waiting = [];
-  }
-}

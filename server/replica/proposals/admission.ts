@@ -24,6 +24,8 @@ export interface AdmissionOptions {
   readonly backlog: () => number;
   readonly isDiskFull: () => boolean;
   readonly health: Pick<MemberHealth, "isStalledFollower" | "canOthersWrite">;
+  /** Starts discarding history to get below the quota. Returns false if there is none, or if that is disabled. */
+  readonly reclaim?: () => boolean;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
 }
 
@@ -71,6 +73,8 @@ export class Admission {
     const { alarms, quotaBytes, storeBytes } = this.#options;
     if (alarms.isRaised("no-space")) throw new ReplicaError("no-space");
     if (quotaBytes <= 0 || storeBytes() < quotaBytes) return;
+    // The write is delayed until there is space; see Replica.submit.
+    if (this.#options.reclaim?.()) return;
     this.#raiseAlarm();
     throw new ReplicaError("no-space");
   }

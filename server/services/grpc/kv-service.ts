@@ -260,8 +260,11 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     compact: interceptor.unary(
       kvWireDefinition.compact.path,
       async ({ operation, bytes }, _context, { principal: author }) => {
-        const outcome = await replica.propose(operation, bytes, author);
-        const { revision } = expectResult(outcome.result, "compact");
+        const { result } = await replica.propose(operation, bytes, author);
+        const { compactions, mvcc } = replica.machine;
+        const isCompacted = result.kind === "rejected" && result.error.code === "compacted";
+        const wasPreempted = isCompacted && compactions.acceptPreempted(operation.revision);
+        const revision = wasPreempted ? mvcc.currentRevision : expectResult(result, "compact").revision;
         if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
         return new PutWireResponse(header, { kind: "put", revision, previous: undefined });
       },

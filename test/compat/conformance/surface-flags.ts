@@ -108,6 +108,12 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     notShown("discovery with TLS or auth: the flags map to client options, which are tested separately"),
   ],
   [
+    "history-retention auto-defrag auto-disarm",
+    flags("--history-retention applies unless"),
+    inFile("server/replica/storage-maintenance")("members defragment one at a time"),
+    inFile("server/replica/storage-maintenance")("etcd's manual sequence"),
+  ],
+  [
     "auto-compaction-mode auto-compaction-retention",
     flags("auto-compaction retention accepts hours, a duration or revisions"),
     inFile("server/replica/auto-compactor")("periodic: first compacts"),

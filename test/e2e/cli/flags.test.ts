@@ -56,6 +56,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   own.push("pki-dir", "advertise-host");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after");
   own.push("audit-log", "audit-log-writes");
+  own.push("history-retention", "auto-defrag", "auto-disarm");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
 });
@@ -117,7 +118,9 @@ test("defaults match etcd's, except for the data directory", async () => {
     defragmentThresholdMegabytes: 0,
     quotaBytes: 2 * 1024 ** 3,
     memoryBudgetBytes: defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
-    autoCompaction: undefined,
+    autoCompaction: { mode: "adaptive", retentionMs: 86_400_000 },
+    autoDefrag: true,
+    autoDisarm: true,
     maintenanceIntervals: {
       corruptCheckIntervalMs: 3_600_000,
       corruptCheckDelayMs: 30_000,
@@ -164,6 +167,15 @@ test("auto-compaction retention accepts hours, a duration or revisions", async (
       ["--auto-compaction-retention"],
     );
   }
+});
+
+test("--history-retention applies unless etcd's auto-compaction flags are set", async () => {
+  const own = await configOf(["--history-retention=72h", "--auto-compaction-mode=periodic"]);
+  assert.deepEqual(own.member.autoCompaction, { mode: "adaptive", retentionMs: 72 * 3_600_000 });
+  const both = await configOf(["--history-retention=72h", "--auto-compaction-retention=0"]);
+  assert.equal(both.member.autoCompaction, undefined);
+  assert.match(both.warnings.join(), /--history-retention is ignored/);
+  assert.equal((await problemsOf(["--history-retention=0s"]))[0]?.label, "--history-retention");
 });
 
 test("flag values are parsed as in Go", () => {

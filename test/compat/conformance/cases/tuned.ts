@@ -34,8 +34,19 @@ const impatient = {
 } as const;
 /** A low bcrypt cost and a 2 MB quota, which is enough for the auth cases. */
 export const confined = {
-  flags: ["--bcrypt-cost=4", "--quota-backend-bytes=2000000", "--host-whitelist=127.0.0.1"],
-  flagsOn35: ["--bcrypt-cost=4", "--quota-backend-bytes=2000000", "--host-whitelist=127.0.0.1", "--enable-v2=true"],
+  flags: [
+    "--bcrypt-cost=4",
+    "--quota-backend-bytes=2000000",
+    "--auto-compaction-retention=0",
+    "--host-whitelist=127.0.0.1",
+  ],
+  flagsOn35: [
+    "--bcrypt-cost=4",
+    "--quota-backend-bytes=2000000",
+    "--auto-compaction-retention=0",
+    "--host-whitelist=127.0.0.1",
+    "--enable-v2=true",
+  ],
 } as const;
 
 export const smallLimits: Group = {

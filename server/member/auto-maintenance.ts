@@ -1,0 +1,101 @@
+// Wires up the maintenance that runs on a schedule: history retention and automatic defragmentation.
+import { join } from "node:path";
+import type { MemberConfig } from "../config.ts";
+import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Disk } from "../lib/disk.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { Metrics } from "../lib/metrics.ts";
+import type { Random } from "../lib/random.ts";
+import { type AutoCompaction, AutoCompactor, type CompactorState } from "../replica/maintenance/auto-compactor.ts";
+import { AutoDefragmenter } from "../replica/maintenance/auto-defragmenter.ts";
+import type { MemberCore } from "./core.ts";
+import type { MemberMemory } from "./memory.ts";
+
+export interface AutoMaintenanceOptions {
+  readonly config: Pick<MemberConfig, "autoCompaction" | "autoDefrag">;
+  readonly core: Pick<MemberCore, "replica" | "backend">;
+  readonly memory: MemberMemory;
+  readonly disk: Disk;
+  /** The member directory. */
+  readonly dir: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+}
+
+const stateFileName = "compactor.json";
+
+/** Call once the member has caught up with the cluster. Returns a function that stops the maintenance. */
+export function startAutoMaintenance(options: AutoMaintenanceOptions): () => Promise<void> {
+  const { autoCompaction, autoDefrag } = options.config;
+  const compactor = autoCompaction && startCompactor(autoCompaction, options);
+  const defragmenter = autoDefrag ? startDefragmenter(options) : undefined;
+  return async () => {
+    defragmenter?.close();
+    await compactor?.close();
+  };
+}
+
+function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOptions): AutoCompactor {
+  const { disk, dir, clock, metrics } = options;
+  const { replica } = options.core;
+  const logger = options.logger.child("replica/auto-compactor");
+  const path = join(dir, stateFileName);
+  // Without the file, history is only retained for longer.
+  const warn = (verb: string, error: unknown): void =>
+    logger.log("warn", `failed to ${verb} the revision samples; auto-compaction may be late`, {
+      path,
+      error: String(error),
+    });
+  let saved: CompactorState | undefined;
+  try {
+    if (disk.list(dir).includes(stateFileName)) saved = readCheckedJson(disk, path) as CompactorState;
+  } catch (error) {
+    warn("read", error);
+  }
+  return new AutoCompactor({
+    settings,
+    clock,
+    logger,
+    metrics,
+    isLeader: () => replica.roleState.role === "leader",
+    currentRevision: () => replica.machine.mvcc.currentRevision,
+    compactRevision: () => replica.machine.mvcc.compactRevision,
+    clientCompactions: () => replica.machine.compactions.clientRequests,
+    // To a member with the default setting, one with an explicit setting is an external compactor.
+    compact: (revision) =>
+      replica.maintenance.compact(revision, settings.mode === "adaptive" ? "retention" : undefined),
+    saved,
+    save: (state) => writeCheckedJson(disk, dir, path, state).catch((error: unknown) => warn("save", error)),
+  });
+}
+
+function startDefragmenter(options: AutoMaintenanceOptions): AutoDefragmenter {
+  const { core, memory, disk, dir, clock, random, logger } = options;
+  const { replica, backend } = core;
+  const { health, maintenance } = replica;
+  const others = () => replica.machine.members.list().filter(({ id, name }) => id !== replica.memberId && name !== "");
+  return new AutoDefragmenter({
+    backend,
+    clock,
+    random: random.fork("defragmentation"),
+    logger: logger.child("replica/auto-defragmenter"),
+    freeBytes: () => {
+      try {
+        return disk.freeBytes(dir);
+      } catch {
+        // DiskSpace logs the error.
+        return 0;
+      }
+    },
+    hasFollowers: () => replica.roleState.role === "leader" && others().some(({ isLearner }) => !isLearner),
+    whileUnavailable: (work) => health.whileUnavailable(work),
+    areOthersHealthy: () => health.areHealthy(others().map(({ id }) => id)),
+    transferLeadership: () => replica.leaderTransfer.transferToBest(),
+    needsFlush: () => maintenance.isNearQuota || backend.memoryBytes > memory.replica.maxWriteBufferBytes / 2,
+    defragment: (signal) => maintenance.defragment(signal),
+    onFailed: (error) => replica.fail(error),
+  });
+}
