@@ -215,6 +215,8 @@ export class Endpoint {
     const waitMs = error instanceof StoreMismatchError ? mismatchBackoffMs : backoffMs(backoff, this.#failures);
     this.#retryAtMs = monotonicMs() + waitMs;
     if (!(error instanceof StoreMismatchError)) return;
+    // A proxy can keep a connection open across a restore. Only a new handshake shows whether it is one.
+    if (error.code === "CLUSTER_MISMATCH" && this.#connection !== undefined) this.#retryAtMs = 0;
     this.#mismatch = error;
     this.drop(error);
   }

@@ -138,7 +138,7 @@ async function printNextSteps(
       );
     }
     if (record.lineageId === 0)
-      context.warn("The snapshot does not identify its cluster; restart running SDK clients.");
+      context.warn("The snapshot does not identify its cluster. Make sure that it has stopped, and restart its SDK clients.");
     const { findListening, stillRunning } = await import("../../bootstrap/restore-fence.ts");
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);

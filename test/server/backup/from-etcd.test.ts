@@ -93,7 +93,7 @@ for (const dir of dirs) {
       const identity = `--initial-advertise-peer-urls=${peerUrl}`;
       await restore("default", identity, "--max-session-ttl=0s");
       const followed = once(client, "storeReplaced");
-      const urls = [`--listen-client-urls=${endpoint}`, `--listen-peer-urls=${peerUrl}`];
+      const urls = [`--listen-client-urls=${endpoint}`, `--listen-peer-urls=${peerUrl}`, "--rejoin-file=none"];
       await using _member = await startLocalMember(join(work, "default"), undefined, [identity, ...urls]);
       await followed;
       const before = acknowledged.length;
@@ -110,6 +110,16 @@ for (const dir of dirs) {
       assert.equal((await client.kv.get("app/cache"))?.leaseId, leaseId);
       await waitFor("the registration is back", async () => (await client.kv.get("app/web/a")) !== undefined);
       await assert.rejects(client.kv.get("other"), { code: "PERMISSION_DENIED" });
+
+      const created = await runInProcess(["token", "create", `--endpoints=${endpoint}`, "--user=root:secret"]);
+      const token = /qrt1\.[\w.-]+/.exec(created.stdout.toString())![0];
+      const second = members[1]!.peerUrl;
+      await using joined = await startLocalMember(join(work, "joined"), undefined, [
+        ...[`--listen-peer-urls=${second}`, `--initial-advertise-peer-urls=${second}`, "--name=m2"],
+        ...[`--join=${peerUrl}`, `--token=${token}`, "--rejoin-file=none"],
+      ]);
+      await using viaJoined = await connect({ endpoints: joined.clientUrls, credentials: app });
+      assert.equal((await viaJoined.kv.get("app/cache", { serializable: true }))?.leaseId, leaseId);
     });
   });
 }

@@ -18,6 +18,7 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
+import { startProxy } from "../proxy/support.ts";
 import { openState } from "./restored.ts";
 
 const noWait = "--max-session-ttl=0s";
@@ -146,6 +147,20 @@ describe("snapshot restore", { concurrency: true }, () => {
     await site.restore([noWait]);
     await followed;
     assert.equal(await client.kv.get("k"), undefined);
+  });
+
+  test("a client follows a restore behind a proxy that keeps its connection open", async (t) => {
+    await using site = await startLocalSite(tempDir(t));
+    const proxy = await startProxy(t, site.endpoint);
+    await using client = await connect({ ...site.clientOptions, endpoints: proxy.url });
+    const statuses: string[] = [];
+    client.on("status", (status) => statuses.push(status));
+    await site.backUp(0n);
+    await client.kv.put("k", "undone");
+    await site.destroy();
+    await site.restore([noWait]);
+    await waitFor("a read succeeds", () => client.kv.get("k").then((kv) => kv === undefined, () => false));
+    assert(!statuses.includes("lost"), statuses.join());
   });
 });
 
