@@ -69,14 +69,20 @@ const restore: Command = {
     flag.integer("initial-memory-map-size", "Ignored (etcdutl compatibility)"),
   ],
   async run(context) {
-    const path = context.onlyArgument("snapshot restore requires exactly one argument");
+    const url = context.onlyArgument("snapshot restore requires exactly one argument");
     const mode = modeOf(context);
     const member = await memberOf(context);
     const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
+    const { openRestoreSource } = await import("../../backup/restore-source.ts");
+    const { BackupLocationError } = await import("../../backup/location.ts");
     using stop = onStop();
-    const megabytes = sizeOf(path) / 1_000_000;
     const progress = context.progressBar("restoring");
     try {
+      using source = await openRestoreSource(url, stop.signal, (bytes, totalBytes) =>
+        progress.update(totalBytes ? bytes / totalBytes : 0, `${Math.floor(bytes / 1_000_000)} MB downloaded`),
+      );
+      const { path } = source;
+      const megabytes = sizeOf(path) / 1_000_000;
       const result = await restoreMember({
         path,
         member,
@@ -87,11 +93,12 @@ const restore: Command = {
         onProgress: (part) => progress.update(part, `${Math.floor(part * megabytes)} of ${Math.ceil(megabytes)} MB`),
       });
       progress.clear();
-      context.warn(`Restored ${path} at revision ${result.revision} into ${member.dataDir}.`);
+      context.warn(`Restored ${source.url} at revision ${result.revision} into ${member.dataDir}.`);
       await printNextSteps(context, member, result);
     } catch (cause) {
       progress.clear();
-      if (cause instanceof RestoreError) throw new CommandError(cause.message, undefined, { cause });
+      if (cause instanceof RestoreError || cause instanceof BackupLocationError)
+        throw new CommandError(cause.message, undefined, { cause });
       if (stop.signal.aborted) throw new CommandError("interrupted; nothing was restored", undefined, { cause });
       throw cause;
     }
@@ -138,7 +145,9 @@ async function printNextSteps(
       );
     }
     if (record.lineageId === 0)
-      context.warn("The snapshot does not identify its cluster. Make sure that it has stopped, and restart its SDK clients.");
+      context.warn(
+        "The snapshot does not identify its cluster. Make sure that it has stopped, and restart its SDK clients.",
+      );
     const { findListening, stillRunning } = await import("../../bootstrap/restore-fence.ts");
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);

@@ -1,12 +1,13 @@
 // What a default restore enforces: one bump, revoked sessions, a stopped old cluster, and clients that follow only restores.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readdirSync } from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { Mutex } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
+import { backupNameOf } from "../../../server/backup/location.ts";
 import { findListening, openRestoreFence, writeRestoreRecord } from "../../../server/bootstrap/restore-fence.ts";
 import { readCheckedJson } from "../../../server/lib/checked-json.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -97,6 +98,28 @@ describe("snapshot restore", { concurrency: true }, () => {
     }
   });
 
+  test("takes the latest backup of a directory, unless an older one is ahead of it", async (t) => {
+    const dir = tempDir(t);
+    await using site = await startLocalSite(dir);
+    await site.backUp(0n);
+    const backups = join(dir, "backups");
+    mkdirSync(backups);
+    const add = (createdAtMs: number, revision: number): string => {
+      const path = join(backups, backupNameOf({ clusterId: 1n, createdAtMs, revision }));
+      copyFileSync(site.snapshot, path);
+      return path;
+    };
+    let count = 0;
+    const restore = async (): Promise<string> =>
+      (await runInProcess(["snapshot", "restore", backups, "--exact", `--data-dir=${join(dir, `${count++}`)}`])).stderr;
+    assert.match(await restore(), /failed to choose a backup: there is none in/);
+    add(1000, 9);
+    const latest = add(2000, 10);
+    assert((await restore()).startsWith(`Restored ${latest} `));
+    add(3000, 1);
+    assert.match(await restore(), /-r1\.db, has a lower revision than .*-r10\.db/);
+  });
+
   test("the member does not start while the old cluster runs, and checks only until it has served", async (t) => {
     const dir = tempDir(t);
     await using site = await startLocalSite(dir);
@@ -159,7 +182,12 @@ describe("snapshot restore", { concurrency: true }, () => {
     await client.kv.put("k", "undone");
     await site.destroy();
     await site.restore([noWait]);
-    await waitFor("a read succeeds", () => client.kv.get("k").then((kv) => kv === undefined, () => false));
+    await waitFor("a read succeeds", () =>
+      client.kv.get("k").then(
+        (kv) => kv === undefined,
+        () => false,
+      ),
+    );
     assert(!statuses.includes("lost"), statuses.join());
   });
 });

@@ -1,0 +1,93 @@
+// Resolves the argument of `snapshot restore` to a local file: a file, a backup directory, or an S3 object or prefix.
+import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import {
+  type BackupLocation,
+  BackupLocationError,
+  openBackupLocation,
+  parseLocation,
+  type StoredBackup,
+  splitBackupUrl,
+} from "./location.ts";
+
+export interface RestoreSource extends Disposable {
+  /** The path or URL of the chosen snapshot. */
+  readonly url: string;
+  /** A local file with its content. A download is deleted on disposal. */
+  readonly path: string;
+}
+
+/**
+ * A directory or an S3 prefix stands for its latest backup. An S3 URL is an object if its name has an extension, unless
+ * there are backups under it.
+ *
+ * @param onProgress Receives the bytes downloaded, and the total if it is known.
+ * @throws BackupLocationError, or the signal's abort reason.
+ */
+export async function openRestoreSource(
+  url: string,
+  signal: AbortSignal,
+  onProgress: (bytes: number, totalBytes: number | undefined) => void,
+): Promise<RestoreSource> {
+  const local = (path: string): RestoreSource => ({ url: path, path, [Symbol.dispose]: () => undefined });
+  if (parseLocation(url) === undefined) {
+    if (!isDirectory(url)) return local(url);
+    return local(latestOf(url, await withLocation(url, (location) => location.list(signal))).url);
+  }
+  const name = /^s3:\/\/[^/?]+\//.test(url) ? splitBackupUrl(url).name : "";
+  // Reading a named snapshot must not require permission to list the bucket.
+  const backups = name.endsWith(".db") ? [] : await withLocation(url, (location) => location.list(signal));
+  const latest = backups.length === 0 && name.includes(".") ? undefined : latestOf(url, backups);
+  const object = splitBackupUrl(latest?.url ?? url);
+  return withLocation(latest === undefined ? object.location : url, async (location) => {
+    const dir = createDownloadDir();
+    const [path, remove] = [join(dir, "snapshot.db"), () => rmSync(dir, { recursive: true, force: true })];
+    try {
+      await location.download(object.name, path, signal, (bytes) => onProgress(bytes, latest?.sizeBytes));
+      return { url: latest?.url ?? url, path, [Symbol.dispose]: remove };
+    } catch (error) {
+      remove();
+      throw error;
+    }
+  });
+}
+
+function latestOf(url: string, backups: readonly StoredBackup[]): StoredBackup {
+  const latest = backups.at(-1);
+  if (latest === undefined) throw new BackupLocationError(`failed to choose a backup: there is none in ${url}`);
+  // After a disaster, members that were restarted without their data may have backed up an empty cluster.
+  const ahead = backups.findLast(({ revision }) => revision > latest.revision);
+  if (ahead === undefined) return latest;
+  throw new BackupLocationError(
+    `failed to choose a backup: the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
+      "so it is from another cluster or an exact restore. Name the file to restore",
+  );
+}
+
+async function withLocation<T>(url: string, work: (location: BackupLocation) => Promise<T>): Promise<T> {
+  const location = await openBackupLocation(url);
+  try {
+    return await work(location);
+  } finally {
+    location.close();
+  }
+}
+
+function createDownloadDir(): string {
+  try {
+    return mkdtempSync(join(tmpdir(), "quorate-restore-"));
+  } catch (cause) {
+    const text = `failed to download the snapshot: ${(cause as Error).message}. Set TMPDIR to a writable directory`;
+    throw new BackupLocationError(text, { cause });
+  }
+}
+
+/** A path that cannot be read counts as a file, so that opening it reports the cause. */
+function isDirectory(path: string): boolean {
+  try {
+    return statSync(path).isDirectory();
+  } catch {
+    return false;
+  }
+}
