@@ -9,7 +9,7 @@ import { CommandContext } from "./context.ts";
 import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
-import { localCredentials } from "./local-credentials.ts";
+import { localCredentials, pkiDirOf } from "./local-credentials.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { withTlsFlags } from "./tls-advice.ts";
@@ -44,7 +44,13 @@ async function runCommand(
     ? await createPrinter("simple", false)
     : await createPrinter(flags.string("write-out"), flags.boolean("hex"));
   await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, printer });
-  await command.run(context);
+  try {
+    await command.run(context);
+  } catch (error) {
+    if (local?.["QUORATECTL_ENDPOINTS"] === undefined || !isUnreached(error)) throw error;
+    const advice = `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
+    throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
+  }
 }
 
 function report(thrown: unknown, { errors, environment }: Io): number {

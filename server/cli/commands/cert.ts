@@ -119,7 +119,7 @@ const rotateCa: Command = {
   summary: "Replaces this member's CAs with those from create-ca, one step at a time",
   details:
     "Complete each step on every member before the next. `trust` adds the new CAs, `sign` makes the member use them, " +
-    "and `finish` removes the old ones. Needed only if the CA keys have leaked; the CAs do not expire.",
+    "and `finish` removes the old ones. Needed only if the CA keys have leaked; the CAs renew themselves.",
   run: explained("rotate the CAs", async (context) => {
     const step = rotationSteps.find((name) => name === context.args[0]);
     if (step === undefined || context.args.length !== 2) {

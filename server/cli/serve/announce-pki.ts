@@ -3,16 +3,24 @@ import { resolve } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { caDirOf } from "../../pki/pki-paths.ts";
-import type { Environment } from "../client/flag-values.ts";
 import { linkPkiDir } from "../client/local-credentials.ts";
+import { programName } from "../program-name.ts";
 
-/** Makes the member's credentials the default of client commands, and returns how to invoke them. */
-export function clientCommandOf({ dir }: NonNullable<MemberConfig["pki"]>, program: string, env: Environment): string {
-  return linkPkiDir(dir, env) ? program : `${program} --pki-dir=${shellQuote(resolve(dir))}`;
+/**
+ * Makes the member's credentials the default of client commands. Returns how to invoke them and, after an
+ * initialization, the text to print.
+ */
+export function announcePki(
+  config: MemberConfig,
+  joinToken: string | undefined,
+): { readonly clientCommand: string; readonly banner: string | undefined } {
+  const [dir, program] = [resolve(config.pki?.dir ?? ""), programName()];
+  const clientCommand = linkPkiDir(dir, process.env) ? program : `${program} --pki-dir=${shellQuote(dir)}`;
+  return { clientCommand, banner: joinToken && initializedText(config, joinToken, program, clientCommand) };
 }
 
 /** The output of `quorate init`. It contains the token, so it goes to stdout and never to the log. */
-export function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
+function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
   return `
 Created a cluster with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
 

@@ -14,7 +14,6 @@ import type { Member } from "../../server.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { gitSha, productVersion } from "../../version.ts";
 import { programName } from "../program-name.ts";
-import { clientCommandOf, initializedText } from "./announce-pki.ts";
 import type { LogSettings, WriteLine } from "./log-output.ts";
 import { openLogOutputs } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
@@ -137,7 +136,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   try {
     const found = await withCluster(config, own);
     member = await startMember(found, { logger, logLevel, onFailed: crash, onRemoved });
-    announce(member, found, { logger: own, format, write });
+    await announce(member, found, { logger: own, format, write });
     sidecars = startSidecars(config.sidecars, member.clientUrls, found, systemClock, logger);
     notifyReady(own);
   } catch (error) {
@@ -220,9 +219,10 @@ interface LogTarget {
 }
 
 /** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
-function announce(member: Member, config: MemberConfig, { logger, format, write }: LogTarget): void {
+async function announce(member: Member, config: MemberConfig, { logger, format, write }: LogTarget): Promise<void> {
   const { name, dataDir, pki } = config;
-  const client = pki && clientCommandOf(pki, programName(), process.env);
+  const managed = pki && (await import("./announce-pki.ts")).announcePki(config, member.joinToken);
+  const client = managed?.clientCommand;
   logger.log("info", "ready to serve client requests", {
     name,
     "data-dir": dataDir,
@@ -233,9 +233,8 @@ function announce(member: Member, config: MemberConfig, { logger, format, write 
     "metrics-urls": member.metricsUrls,
     pid: process.pid,
   });
-  if (member.joinToken !== undefined) {
-    process.stdout.write(initializedText(config, member.joinToken, programName(), client ?? programName()));
-  } else if (format === "friendly") write(welcome({ name, dataDir, ...member }, programName(), client));
+  if (managed?.banner !== undefined) process.stdout.write(managed.banner);
+  else if (format === "friendly") write(welcome({ name, dataDir, ...member }, programName(), client));
   // `npm start` is interactive even if its output is piped. The banner goes to stdout, apart from the log.
   else if (process.env["npm_lifecycle_event"] === "start") {
     process.stdout.write(welcome({ name, dataDir, ...member }, programName(), client));

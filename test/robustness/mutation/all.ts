@@ -1,5 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 import { peersMutants } from "./peers.ts";
+import { pkiMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { replicaMutants } from "./replica.ts";
@@ -13,6 +14,7 @@ import { watchMutants } from "./watch.ts";
 export const allMutants: readonly Mutant[] = [
   ...walMutants,
   ...peersMutants,
+  ...pkiMutants,
   ...raftMutants,
   ...recipeMutants,
   ...replicaMutants,

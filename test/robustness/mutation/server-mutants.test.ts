@@ -1,9 +1,11 @@
-// Checks that the regular tests kill the mutants of storage and corruption detection.
+// Checks that the regular tests kill the mutants of storage, corruption detection and enrollment.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync } from "node:fs";
 import { test } from "node:test";
+import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
+import { pkiMutants } from "./pki.ts";
 
 const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
   ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
@@ -18,6 +20,10 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ],
   ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
+  // Each of these runs a cluster.
+  ...(isLongRun ? pkiMutants : []).map(
+    ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,
+  ),
 ];
 
 const builds = mutateEach(killers.map(([mutant]) => mutant));

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { type ConnectionOptions, connect, createServer } from "node:tls";
+import { linkPkiDir } from "../../../server/cli/client/local-credentials.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
@@ -84,6 +85,21 @@ test("a cluster created with init", async (t) => {
     );
     await untilCertificateError(...trusting, ...withLeaf("peer"));
     await untilCertificateError(...trusting);
+  });
+
+  await t.test("client commands use the linked PKI directory only for its own cluster", async () => {
+    const env = { XDG_CONFIG_HOME: join(cluster.dir, "config") };
+    assert.deepEqual([linkPkiDir(third.pki.path, env), linkPkiDir(second.pki.path, env)], [true, false]);
+    const run = (...args: string[]) => runInProcess(args, { env });
+    assert.equal((await run("get", "app/a")).stdout.toString(), "app/a\n1\n");
+    assert.equal((await run(`--endpoints=${founder.clientUrl}`, "user", "list")).status, 0);
+    const other = await run(
+      `--endpoints=${founder.clientUrl.replace("127.0.0.1", "localhost")}`,
+      "--dial-timeout=200ms",
+      "user",
+      "list",
+    );
+    assert.equal(other.status, 2);
   });
 
   await t.test("wrong, revoked and expired tokens are rejected before anything is stored", async () => {
@@ -191,10 +207,20 @@ test("a cluster created with init", async (t) => {
   });
 
   const snapshot = join(cluster.dir, "snapshot.db");
+  await asRoot(second, "snapshot", "save", snapshot);
+
+  await t.test("a member without a quorum accepts no token, because it may have been revoked", async () => {
+    const valid = JSON.parse(await asRoot(second, "token", "create")).token;
+    const publicKey = spkiOf(generateKeys().publicKey).toString("base64");
+    const message = { kind: "certificate", token: valid, publicKey, hosts: ["127.0.0.1"] };
+    assert((await request(second, message)).certificate !== undefined);
+    for (const node of [founder, third]) await cluster.stop(node);
+    assert.equal((await request(second, message)).certificate, undefined);
+  });
+
   await t.test(
     "no snapshot, data directory or log contains a CA key or a token, and key files are private",
     async () => {
-      await asRoot(second, "snapshot", "save", snapshot);
       await Promise.all(nodes.map((node) => cluster.stop(node)));
       const secrets = caNames.flatMap((ca) => {
         const pem = readFileSync(caKeyFileOf(second.pki.path, ca), "utf8");
@@ -210,10 +236,15 @@ test("a cluster created with init", async (t) => {
     },
   );
 
+  await t.test("a command that reaches no member says where its endpoints came from", async () => {
+    const { status, stderr } = await runInProcess([`--pki-dir=${second.pki.path}`, "--dial-timeout=200ms", "get", "a"]);
+    assert.deepEqual([status, stderr.includes(`The endpoints are those in ${second.pki.path}`)], [2, true]);
+  });
+
   await t.test("existing clients trust a cluster that is restored with a copy of the CA directory", async () => {
     const restored = await cluster.define("init", "--name=restored");
     await mustRunCli(
-      ...["snapshot", "restore", snapshot, `--data-dir=${restored.dataDir}`, "--name=restored"],
+      ...["snapshot", "restore", snapshot, `--data-dir=${restored.dataDir}`, "--name=restored", "--max-session-ttl=0s"],
       ...[`--initial-cluster=restored=${restored.peerUrl}`, `--initial-advertise-peer-urls=${restored.peerUrl}`],
     );
     cpSync(caDirOf(second.pki.path), caDirOf(restored.pki.path), { recursive: true });

@@ -8,7 +8,7 @@ import { expiryMsOf } from "../../../server/pki/pki-dir.ts";
 import { caFileOf, caKeyFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { dayMs } from "../../../server/pki/x509.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { iterations } from "../../support/iterations.ts";
+import { isLongRun, iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { waitFor } from "../../support/wait.ts";
 import {
@@ -57,7 +57,7 @@ test("managed certificates", async (t) => {
     for (let step = 1; step <= steps; step++) {
       cluster.advance(Math.ceil(365 / steps) * dayMs);
       await Promise.all([untilRenewed(), client.kv.put(`step/${step}`, "written during the renewal")]);
-      await writeEverywhere(appFlags);
+      if (isLongRun || step === steps) await writeEverywhere(appFlags);
       keys.add(String((await presented(second, "peer")).publicKey.export({ format: "jwk" }).x));
       if (step !== 3) continue;
       const { memberId } = founder.member!;

@@ -1,0 +1,33 @@
+// Mutants of enrollment.
+import type { Mutant } from "./mutant.ts";
+
+export const pkiMutants: readonly Mutant[] = [
+  {
+    name: "pki/offered-cas-trusted",
+    description: "A joining member trusts every CA that the listener offers, if the pinned one is among them.",
+    file: "server/pki/enrollment-client.ts",
+    line: "{ ca: pinned.toString() }",
+    broken: "{ ca: offered.ca }",
+  },
+  {
+    name: "pki/stale-token-accepted",
+    description: "A member verifies a token without a linearizable read.",
+    file: "server/pki/enrollment-server.ts",
+    line: 'has no token");\n    await replica.readBarrier();',
+    broken: 'has no token");',
+  },
+  {
+    name: "pki/any-host-certified",
+    description: "A certificate names hosts other than the caller's.",
+    file: "server/pki/enrollment-server.ts",
+    line: "hosts: withLoopbackSources(own)",
+    broken: "hosts: withLoopbackSources(requested)",
+  },
+  {
+    name: "pki/keys-sent-to-outsider",
+    description: "The CA keys are sent to a caller that shares only some hosts with a member.",
+    file: "server/pki/enrollment-server.ts",
+    line: "hosts.every((host) => memberHosts.includes(host))",
+    broken: "hosts.some((host) => memberHosts.includes(host))",
+  },
+];
