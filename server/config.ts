@@ -88,6 +88,8 @@ export interface MemberConfig {
   readonly autoDefrag: boolean;
   /** Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it. Default true. */
   readonly autoDisarm: boolean;
+  /** Scheduled backups. Default undefined: disabled. */
+  readonly backup?: BackupConfig | undefined;
   /** Serves the JSON gateway on the client URLs. Default true. */
   readonly enableGrpcGateway: boolean;
   /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
@@ -119,6 +121,16 @@ export interface MemberConfig {
   readonly enablePprof: boolean;
   /** The etcd version reported to clients. Default {@link defaultApiVersion}. */
   readonly apiVersion: string;
+}
+
+/** Settings of scheduled backups. */
+export interface BackupConfig {
+  /** A directory or `s3://bucket/prefix?endpoint=URL&region=NAME`. `--backup-location`. */
+  readonly location: string;
+  /** Time between backups, in milliseconds; a whole number of seconds. `--backup-interval`, default 1 hour. */
+  readonly intervalMs: number;
+  /** Number of backups that are retained; at least 1. `--max-backups`, default 72. */
+  readonly maxBackups: number;
 }
 
 /** Generates a self-signed certificate at the first start. The `TlsRules` apply only to client URLs. */

@@ -1,5 +1,5 @@
 // Entry point for embedding a member in another program.
-export type { MemberConfig } from "./config.ts";
+export type { BackupConfig, MemberConfig } from "./config.ts";
 export { defaultApiVersion, defaultQuotaBytes } from "./config.ts";
 export { DataDirLockedError } from "./datadir/dir-lock.ts";
 export { StartError } from "./datadir/identity.ts";

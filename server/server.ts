@@ -443,7 +443,7 @@ async function buildMember(
   isStarting = false;
   clientDoor.onStarted();
 
-  parts.add(startAutoMaintenance({ config, core, memory, disk, dir, clock, random, logger, metrics }));
+  parts.add(await startAutoMaintenance({ ...env, ...identity, config, core, memory, dirs, random, logger, metrics }));
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;

@@ -131,6 +131,11 @@ export class BackupLocation {
     return url;
   }
 
+  /** Reads a stored backup and passes it to `verify`, whose error becomes the `cause`. */
+  verify({ name, url }: StoredBackup, verify: Verify, signal: AbortSignal): Promise<void> {
+    return this.#attempt(`verify ${url}`, signal, () => verify(this.#store.read(name, signal)));
+  }
+
   remove({ name, url }: StoredBackup, signal: AbortSignal): Promise<void> {
     return this.#attempt(`delete ${url}`, signal, () => this.#store.remove(name, signal));
   }

@@ -14,8 +14,6 @@ import type { Chunks, ObjectStore, S3Address, Verify } from "./object-store.ts";
 
 const connectionTimeoutMs = 10_000;
 const idleTimeoutMs = 60_000;
-/** Time limit for deleting an object that failed verification, which also runs after an abort. */
-const cleanupTimeoutMs = 5000;
 /** An upload buffers about three parts. S3 allows 10,000 parts, which limits a backup to 78 GiB. */
 const partBytes = 8 * 2 ** 20;
 
@@ -72,7 +70,9 @@ export class S3Store implements ObjectStore {
     try {
       await verify(this.read(name, signal));
     } catch (error) {
-      await this.remove(name, AbortSignal.timeout(cleanupTimeoutMs)).catch((cause: unknown) => {
+      // The object is complete, and the next leader may already have verified it.
+      if (signal.aborted) throw error;
+      await this.remove(name, signal).catch((cause: unknown) => {
         throw new Error(`${(error as Error).message}; failed to delete the unverified object: ${cause}`, { cause });
       });
       throw error;

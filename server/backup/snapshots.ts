@@ -70,7 +70,7 @@ export class Snapshots {
       await addRows(thread, dump);
       const { sizeBytes, isSpooled } = await thread.finish();
       if (isSpooled) await closeDump();
-      logger.log("info", "created snapshot for client", {
+      logger.log("info", "exported snapshot", {
         sizeBytes,
         isSpooled,
         tookMs: Math.round(clock.nowMs() - startedMs),

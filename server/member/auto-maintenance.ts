@@ -1,45 +1,49 @@
-// Wires up the maintenance that runs on a schedule: history retention and automatic defragmentation.
+// Wires up the maintenance that runs on a schedule: history retention, automatic defragmentation and backups.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import { type AutoCompaction, AutoCompactor, type CompactorState } from "../replica/maintenance/auto-compactor.ts";
 import { AutoDefragmenter } from "../replica/maintenance/auto-defragmenter.ts";
+import type { PrometheusMetrics } from "../services/metrics.ts";
 import type { MemberCore } from "./core.ts";
+import type { MemberDirs } from "./env.ts";
 import type { MemberMemory } from "./memory.ts";
+import { startScheduledBackups } from "./scheduled-backups.ts";
 
 export interface AutoMaintenanceOptions {
-  readonly config: Pick<MemberConfig, "autoCompaction" | "autoDefrag">;
+  readonly config: Pick<MemberConfig, "autoCompaction" | "autoDefrag" | "backup">;
   readonly core: Pick<MemberCore, "replica" | "backend">;
   readonly memory: MemberMemory;
   readonly disk: Disk;
-  /** The member directory. */
-  readonly dir: string;
+  readonly dirs: MemberDirs;
+  readonly clusterId: bigint;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly metrics: Metrics;
+  readonly metrics: PrometheusMetrics;
 }
 
 const stateFileName = "compactor.json";
 
-/** Call once the member has caught up with the cluster. Returns a function that stops the maintenance. */
-export function startAutoMaintenance(options: AutoMaintenanceOptions): () => Promise<void> {
-  const { autoCompaction, autoDefrag } = options.config;
+/** Call once the member has caught up with the cluster. Resolves with a function that stops the maintenance. */
+export async function startAutoMaintenance(options: AutoMaintenanceOptions): Promise<() => Promise<void>> {
+  const { autoCompaction, autoDefrag, backup } = options.config;
+  const stopBackups = backup && (await startScheduledBackups(backup, { ...options, ...options.core, ...options.dirs }));
   const compactor = autoCompaction && startCompactor(autoCompaction, options);
   const defragmenter = autoDefrag ? startDefragmenter(options) : undefined;
   return async () => {
     defragmenter?.close();
-    await compactor?.close();
+    await Promise.all([compactor?.close(), stopBackups?.()]);
   };
 }
 
 function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOptions): AutoCompactor {
-  const { disk, dir, clock, metrics } = options;
+  const { disk, clock, metrics } = options;
+  const { dir } = options.dirs;
   const { replica } = options.core;
   const logger = options.logger.child("replica/auto-compactor");
   const path = join(dir, stateFileName);
@@ -73,7 +77,7 @@ function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOption
 }
 
 function startDefragmenter(options: AutoMaintenanceOptions): AutoDefragmenter {
-  const { core, memory, disk, dir, clock, random, logger } = options;
+  const { core, memory, disk, dirs, clock, random, logger } = options;
   const { replica, backend } = core;
   const { health, maintenance } = replica;
   const others = () => replica.machine.members.list().filter(({ id, name }) => id !== replica.memberId && name !== "");
@@ -84,7 +88,7 @@ function startDefragmenter(options: AutoMaintenanceOptions): AutoDefragmenter {
     logger: logger.child("replica/auto-defragmenter"),
     freeBytes: () => {
       try {
-        return disk.freeBytes(dir);
+        return disk.freeBytes(dirs.dir);
       } catch {
         // DiskSpace logs the error.
         return 0;

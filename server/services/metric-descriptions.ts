@@ -290,6 +290,12 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "counter",
     help: "Failed attempts to renew managed certificates.",
   },
+  quorate_backup_age_seconds: {
+    kind: "gauge",
+    help: "Age of the cluster's last verified backup, or the member's uptime if it knows of none; 0 without backups.",
+  },
+  quorate_backup_interval_seconds: { kind: "gauge", help: "Time between scheduled backups; 0 if they are disabled." },
+  quorate_backup_failures_total: { kind: "counter", help: "Failed attempts of this member to save or prune backups." },
   quorate_early_compactions_total: {
     kind: "counter",
     help: "Compactions that discarded history before its retention had passed, to stay within the storage quota.",

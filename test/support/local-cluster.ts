@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { type Client, connect } from "../../sdk/index.ts";
 import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import type { Clock, Timer } from "../../server/lib/clock.ts";
 import type { LogFields, Logger } from "../../server/lib/logger.ts";
@@ -10,6 +11,7 @@ import { systemClock } from "../../server/lib/system-clock.ts";
 import type { Env } from "../../server/member/env.ts";
 import { systemEnv } from "../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../server/server.ts";
+import { runInProcess } from "../e2e/cli/run-program.ts";
 import { type MemberSpec, planMembers } from "./members.ts";
 import { waitFor } from "./wait.ts";
 
@@ -17,7 +19,7 @@ import { waitFor } from "./wait.ts";
 export class SkippingClock implements Clock {
   #monotonicOffsetMs = 0;
   #wallOffsetMs = 0;
-  readonly #longTimers = new Set<{ readonly dueMs: number; fire(): void }>();
+  readonly #longTimers = new Set<{ readonly delayMs: number; readonly dueMs: number; fire(): void }>();
   readonly nextTurn = (callback: () => void): void => systemClock.nextTurn(callback);
   readonly nowMs = (): number => systemClock.nowMs() + this.#monotonicOffsetMs;
   readonly wallMs = (): number => systemClock.wallMs() + this.#wallOffsetMs;
@@ -32,7 +34,7 @@ export class SkippingClock implements Clock {
       cancel();
       callback();
     };
-    const entry = { dueMs: this.nowMs() + delayMs, fire };
+    const entry = { delayMs, dueMs: this.nowMs() + delayMs, fire };
     const timer = systemClock.setTimer(delayMs, fire);
     this.#longTimers.add(entry);
     return { cancel };
@@ -43,6 +45,16 @@ export class SkippingClock implements Clock {
     this.#monotonicOffsetMs += ms;
     this.skipWall(ms);
     for (const timer of [...this.#longTimers]) if (timer.dueMs <= this.nowMs()) timer.fire();
+  }
+
+  /** Returns the number of pending timers that were set with this delay. */
+  timersOf(delayMs: number): number {
+    return [...this.#longTimers].filter((timer) => timer.delayMs === delayMs).length;
+  }
+
+  /** Fires the timers that were set with this delay, without advancing the time. */
+  fireEarly(delayMs: number): void {
+    for (const timer of [...this.#longTimers]) if (timer.delayMs === delayMs) timer.fire();
   }
 
   skipWall(ms: number): void {
@@ -124,6 +136,16 @@ export class LocalCluster implements AsyncDisposable {
     const find = (): number => this.members.findIndex((member) => member?.replica.roleState.role === "leader");
     await waitFor("there is a leader", () => find() !== -1);
     return find();
+  }
+
+  /** Enables auth and returns a client for root. */
+  async connectAsRoot(): Promise<Client> {
+    const options = { endpoints: this.endpoints, requestTimeout: "60s" } as const;
+    for (const command of ["user add root:secret", "role add root", "user grant-role root root", "auth enable"]) {
+      const { status, stderr } = await runInProcess([...command.split(" "), `--endpoints=${this.endpoints[0]}`]);
+      assert.equal(status, 0, stderr);
+    }
+    return connect({ ...options, credentials: { username: "root", password: "secret" } });
   }
 
   logged(message: string): ClusterLogLine[] {

@@ -10,6 +10,7 @@ import { badArguments, CommandError, exitStatus } from "../client/command-error.
 import type { CommandContext } from "../client/context.ts";
 import type { ProgressBar } from "../client/progress-bar.ts";
 import { commands as fileCommands } from "./snapshot-file.ts";
+import { listCommand } from "./snapshot-list.ts";
 
 const digestBytes = 32;
 const megabyte = 1_000_000;
@@ -21,6 +22,7 @@ export const commands: readonly Command[] = [
     summary: "Saves a snapshot of one member to a file",
     run,
   },
+  listCommand,
   ...fileCommands,
 ];
 

@@ -315,6 +315,19 @@ export const flagGroups: readonly FlagGroup[] = [
     ],
   },
   {
+    title: "Backups",
+    flags: [
+      used(
+        "backup-location",
+        "string",
+        "",
+        "Directory or s3://bucket/prefix for scheduled backups; add ?endpoint=URL for other S3 servers. Empty disables them.",
+      ),
+      used("backup-interval", "duration", "1h", "Time between scheduled backups."),
+      used("max-backups", "integer", "72", "Number of scheduled backups that are retained."),
+    ],
+  },
+  {
     title: "TLS and authentication",
     flags: [
       used("cert-file", "string", "", "Server certificate file for client connections."),

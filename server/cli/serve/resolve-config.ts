@@ -21,6 +21,7 @@ import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { LogSettings } from "./log-output.ts";
 import { parseFlags } from "./parse-flags.ts";
+import { resolveBackup } from "./resolve-backup.ts";
 import { resolveJoin } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { resolvePki } from "./resolve-pki.ts";
@@ -172,6 +173,7 @@ function resolveMember(
       type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
     });
   }
+  const backup = resolveBackup(table, problems, warnings);
   const progressMs = table.durationMs("watch-progress-notify-interval");
   const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
   return {
@@ -222,6 +224,7 @@ function resolveMember(
     },
     initialCorruptCheck: table.gate("InitialCorruptCheck"),
     autoCompaction: resolveAutoCompaction(table, problems, warnings),
+    ...(backup && { backup }),
     autoDefrag: table.boolean("auto-defrag"),
     autoDisarm: table.boolean("auto-disarm"),
     watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(watchProgressMsMin, progressMs),

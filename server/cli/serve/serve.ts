@@ -205,6 +205,8 @@ function settingsOf(member: MemberConfig): { readonly [flag: string]: unknown } 
     "election-timeout": `${member.electionTimeoutMs}ms`,
     "snapshot-catchup-entries": member.snapshotCatchUpEntries,
     "quota-backend-bytes": member.quotaBytes,
+    "auto-compaction-mode": member.autoCompaction?.mode ?? "disabled",
+    "backup-location": member.backup?.location ?? "",
     "memory-budget-bytes": member.memoryBudgetBytes,
     "max-request-bytes": member.maxRequestBytes,
     "max-learners": member.maxLearners,

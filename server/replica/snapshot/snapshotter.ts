@@ -70,10 +70,14 @@ export class Snapshotter {
   /**
    * Opens a consistent view of the given tables at the current state, for exporting.
    *
+   * @param onSeal Called while the state machine is at the state of the view.
    * @throws StorageError, or ReplicaError `stopped`
    */
-  openDump(tables: readonly TableName[]): Promise<TableDump> {
-    return this.#dump(this.#options.onSeal, tables);
+  openDump(tables: readonly TableName[], onSeal?: () => void): Promise<TableDump> {
+    return this.#dump(() => {
+      this.#options.onSeal();
+      onSeal?.();
+    }, tables);
   }
 
   /** A dump starts with a flush, whose failure is as fatal as that of any other flush. */

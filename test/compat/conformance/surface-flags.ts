@@ -114,6 +114,11 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     inFile("server/replica/storage-maintenance")("etcd's manual sequence"),
   ],
   [
+    "backup-location backup-interval max-backups",
+    flags("backup flags are validated"),
+    inFile("server/backup/scheduled")("a simulated year saves one backup per period"),
+  ],
+  [
     "auto-compaction-mode auto-compaction-retention",
     flags("auto-compaction retention accepts hours, a duration or revisions"),
     inFile("server/replica/auto-compactor")("periodic: first compacts"),

@@ -56,7 +56,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   own.push("pki-dir", "advertise-host");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after");
   own.push("audit-log", "audit-log-writes");
-  own.push("history-retention", "auto-defrag", "auto-disarm");
+  own.push("history-retention", "auto-defrag", "auto-disarm", "backup-location", "backup-interval", "max-backups");
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
 });
@@ -176,6 +176,18 @@ test("--history-retention applies unless etcd's auto-compaction flags are set", 
   assert.equal(both.member.autoCompaction, undefined);
   assert.match(both.warnings.join(), /--history-retention is ignored/);
   assert.equal((await problemsOf(["--history-retention=0s"]))[0]?.label, "--history-retention");
+});
+
+test("backup flags are validated, and credentials in the location are not repeated", async () => {
+  const { member } = await configOf(["--backup-location=s3://b/p"]);
+  assert.deepEqual(member.backup, { location: "s3://b/p", intervalMs: 3_600_000, maxBackups: 72 });
+  assert.match((await configOf(["--max-backups=5"])).warnings.join(), /no effect without --backup-location/);
+  const problems = await problemsOf(["--backup-location=s3://k:hunter2@b", "--backup-interval=0s", "--max-backups=0"]);
+  assert.deepEqual(
+    problems.map(({ label }) => label),
+    ["--backup-interval", "--max-backups", "--backup-location"],
+  );
+  assert.doesNotMatch(JSON.stringify(problems), /hunter2/);
 });
 
 test("flag values are parsed as in Go", () => {

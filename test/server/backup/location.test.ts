@@ -14,8 +14,11 @@ import {
   parseLocation,
   splitBackupUrl,
 } from "../../../server/backup/location.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { LocalCluster } from "../../support/local-cluster.ts";
 import { startSeaweedFs } from "../../support/seaweedfs.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const { signal } = new AbortController();
 const infoAt = (hour: number, clusterId = 0xabn) => ({
@@ -127,6 +130,22 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
       return Uploads.map(({ Key }) => Key!.slice("prod/".length));
     },
   });
+
+  await using cluster = await LocalCluster.start(1, [
+    `--backup-location=${s3.url("scheduled")}`,
+    "--backup-interval=1s",
+    "--max-backups=1",
+  ]);
+  await waitFor("a scheduled backup is pruned", () => cluster.logged("pruned backup").length > 0, 120_000);
+  await cluster.stop(0);
+  assert.deepEqual(
+    cluster.lines.filter(({ message }) => /^failed to \w+ backup/.test(message)),
+    [],
+  );
+  const { stdout } = await runInProcess(["snapshot", "list", s3.url("scheduled")]);
+  const urls = (JSON.parse(stdout.toString()) as { url: string }[]).map(({ url }) => url);
+  assert(urls.includes(String(cluster.logged("saved backup").at(-1)?.fields["url"])));
+  assert(!urls.includes(String(cluster.logged("pruned backup")[0]?.fields["url"])));
 
   process.env["AWS_SECRET_ACCESS_KEY"] = "wrong";
   const denied = await openBackupLocation(s3.url("prod"));

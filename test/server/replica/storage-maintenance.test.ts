@@ -93,9 +93,9 @@ test("with defaults, overwrites and queue traffic of many times the quota see no
   await (await nextLeadership).resign();
 });
 
-test("early compaction keeps recent history, and works at feature version 2", async () => {
+test("early compaction keeps recent history, and works with auth at feature version 2", async () => {
   await using cluster = await LocalCluster.start(1, [smallQuota, "--max-feature-version=2"]);
-  await using client = await open(cluster);
+  await using client = await cluster.connectAsRoot();
   const { mvcc } = cluster.members[0]!.replica.machine;
   for (let i = 0; i < 150; i++) {
     await client.kv.put("k", value);

@@ -1,0 +1,214 @@
+// Saves one verified backup per period and prunes old ones. Every member runs a scheduler, and the leader's is active.
+// See "Scheduled backups" in DESIGN.md.
+import { createHash } from "node:crypto";
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { Metrics } from "../lib/metrics.ts";
+import { sleep } from "../lib/sleep.ts";
+import { type BackupInfo, type BackupLocation, BackupLocationError, type StoredBackup } from "./location.ts";
+import type { Chunks } from "./object-store.ts";
+import type { Snapshot } from "./snapshots.ts";
+
+export interface BackupSchedulerOptions {
+  readonly location: BackupLocation;
+  /** Periods are multiples of this since the Unix epoch, so all members agree on them. */
+  readonly intervalMs: number;
+  readonly maxBackups: number;
+  readonly clusterId: bigint;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly isLeader: () => boolean;
+  /** Resolves with the current revision once the local state includes all committed writes. */
+  readonly catchUp: () => Promise<number>;
+  readonly takeSnapshot: (signal: AbortSignal) => Promise<Snapshot & { readonly revision: number }>;
+  /** Returns the time of the last backup that a leader recorded in the cluster. */
+  readonly recordedMs: () => number | undefined;
+  readonly record: (backup: BackupInfo) => Promise<void>;
+}
+
+export const maxCheckIntervalMs = 12_000;
+const leaderCheckIntervalMs = 100;
+const minRetryMs = 10_000;
+const maxRetryMs = 10 * 60_000;
+/** An attempt may take one interval, but at least this long. */
+const minTimeoutMs = 60 * 60_000;
+const digestBytes = 32;
+
+class VerificationError extends Error {
+  override readonly name = "VerificationError";
+}
+
+export class BackupScheduler {
+  readonly #options: BackupSchedulerOptions;
+  readonly #closed = new AbortController();
+  readonly #startedMs: number;
+  /** The time of the last backup that this member has verified. */
+  #verifiedMs: number | undefined;
+  #failures = 0;
+  #retryAtMs = Number.NEGATIVE_INFINITY;
+
+  /** Starts the schedule. */
+  constructor(options: BackupSchedulerOptions) {
+    this.#options = options;
+    this.#startedMs = options.clock.wallMs();
+    void this.#run();
+  }
+
+  /** The age of the last known backup, or the time since this member started. */
+  get ageMs(): number {
+    const { clock, recordedMs } = this.#options;
+    const lastMs = Math.max(recordedMs() ?? 0, this.#verifiedMs ?? 0) || this.#startedMs;
+    return Math.max(0, clock.wallMs() - lastMs);
+  }
+
+  /** Never rejects. */
+  async #run(): Promise<void> {
+    const { clock, intervalMs, isLeader } = this.#options;
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      if (isLeader() && clock.nowMs() >= this.#retryAtMs && this.#isDue()) await this.#attempt();
+      await sleep(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
+    }
+  }
+
+  #isDue(): boolean {
+    return !this.#isCurrent(this.#verifiedMs) && !this.#isCurrent(this.#options.recordedMs());
+  }
+
+  /**
+   * Whether a backup from this time covers the current period. The next period counts too, because the previous leader's
+   * clock may be slightly ahead. A later time comes from a wrong clock, and must not suspend backups.
+   */
+  #isCurrent(timeMs: number | undefined): boolean {
+    const { clock, intervalMs } = this.#options;
+    if (timeMs === undefined) return false;
+    const periodsAhead = Math.floor(timeMs / intervalMs) - Math.floor(clock.wallMs() / intervalMs);
+    return periodsAhead === 0 || periodsAhead === 1;
+  }
+
+  async #attempt(): Promise<void> {
+    const { clock, logger, metrics, intervalMs, isLeader } = this.#options;
+    const abort = new AbortController();
+    const signal = AbortSignal.any([abort.signal, this.#closed.signal]);
+    const deadlineMs = clock.nowMs() + Math.max(intervalMs, minTimeoutMs);
+    const watch = async (): Promise<void> => {
+      while (!signal.aborted && isLeader() && clock.nowMs() < deadlineMs)
+        await sleep(clock, leaderCheckIntervalMs, signal);
+      abort.abort(new Error(isLeader() ? "timed out" : "this member is no longer the leader"));
+    };
+    void watch();
+    try {
+      await this.#backUp(signal);
+      this.#failures = 0;
+    } catch (cause) {
+      if (this.#closed.signal.aborted) return;
+      const error = ((signal.aborted ? signal.reason : cause) as Error).message;
+      if (!isLeader()) return logger.log("info", "left the backup to the next leader", { error });
+      const retryMs = Math.min(minRetryMs * 2 ** this.#failures++, maxRetryMs, intervalMs);
+      this.#retryAtMs = clock.nowMs() + retryMs;
+      metrics.counter("quorate_backup_failures_total").add(1);
+      logger.log("error", "failed to save backup", { error, "retry-in": `${retryMs / 1000}s` });
+    } finally {
+      abort.abort();
+    }
+  }
+
+  async #backUp(signal: AbortSignal): Promise<void> {
+    const { location, clusterId, logger, metrics, catchUp, record } = this.#options;
+    const revision = await catchUp();
+    if (!this.#isDue()) return;
+    // A backup of a later revision belongs to an earlier cluster with the same ID, and may be all that is left of it.
+    const earlier = (await location.list(signal).catch(ignoreMissingDir)).filter(
+      (backup) => backup.clusterId === clusterId && backup.revision <= revision,
+    );
+    const existing = earlier.findLast(({ createdAtMs }) => this.#isCurrent(createdAtMs));
+    const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
+    const backup = isAdopted ? existing : await this.#save(signal);
+    this.#verifiedMs = backup.createdAtMs;
+    await record(backup).catch((error: unknown) => {
+      if (!signal.aborted) logger.log("warn", "failed to record the backup in the cluster", { error: String(error) });
+    });
+    const others = earlier.filter((other) => other !== existing);
+    await this.#prune(others, backup, signal).catch((error: Error) => {
+      if (signal.aborted) return;
+      metrics.counter("quorate_backup_failures_total").add(1);
+      logger.log("error", "failed to prune backups; the next backup will retry", { error: error.message });
+    });
+  }
+
+  /** The member that wrote the backup may have stopped before verifying it. Deletes it if it is corrupt. */
+  async #verifyExisting(backup: StoredBackup, signal: AbortSignal): Promise<boolean> {
+    const { location, logger } = this.#options;
+    try {
+      await location.verify(backup, async (stored) => void (await verifyDigest(stored)), signal);
+      return true;
+    } catch (error) {
+      if (!(error instanceof BackupLocationError && error.cause instanceof VerificationError)) throw error;
+      logger.log("warn", "replacing a corrupt backup", { error: error.message });
+      await location.remove(backup, signal);
+      return false;
+    }
+  }
+
+  async #save(signal: AbortSignal): Promise<BackupInfo> {
+    const { location, clusterId, clock, logger, takeSnapshot } = this.#options;
+    const startedMs = clock.nowMs();
+    const createdAtMs = Math.floor(clock.wallMs() / 1000) * 1000;
+    const snapshot = await takeSnapshot(signal);
+    const backup = { clusterId, createdAtMs, revision: snapshot.revision };
+    let lastChunk: Uint8Array = new Uint8Array();
+    async function* copies(): Chunks {
+      for await (const chunk of snapshot.chunks()) {
+        lastChunk = Buffer.from(chunk);
+        yield lastChunk;
+      }
+    }
+    const verify = async (stored: Chunks): Promise<void> => {
+      if (!(await verifyDigest(stored)).equals(lastChunk)) throw new VerificationError("another file was read back");
+    };
+    const url = await location.upload(backup, copies(), verify, signal).finally(() => snapshot.close());
+    logger.log("info", "saved backup", {
+      url,
+      revision: backup.revision,
+      "size-bytes": snapshot.sizeBytes + digestBytes,
+      took: `${Math.round(clock.nowMs() - startedMs)}ms`,
+    });
+    return backup;
+  }
+
+  /** Runs only after `latest` has been verified. `others` never includes it, whatever the clocks say. */
+  async #prune(others: readonly StoredBackup[], latest: BackupInfo, signal: AbortSignal): Promise<void> {
+    const { location, maxBackups, logger } = this.#options;
+    for (const backup of others.slice(0, Math.max(0, others.length + 1 - maxBackups))) {
+      await location.remove(backup, signal);
+      logger.log("info", "pruned backup", { url: backup.url });
+    }
+    await location.removeIncomplete(latest.clusterId, latest.createdAtMs, signal);
+  }
+
+  /** Aborts a running backup, but does not wait for it: a hung file system must not block shutdown. Idempotent. */
+  close(): void {
+    this.#closed.abort();
+  }
+}
+
+/** The first backup creates the directory. */
+function ignoreMissingDir(error: Error): StoredBackup[] {
+  if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== "ENOENT") throw error;
+  return [];
+}
+
+/** Checks that a snapshot file ends with the SHA-256 of its contents, and returns that. */
+async function verifyDigest(chunks: Chunks): Promise<Buffer> {
+  const hash = createHash("sha256");
+  let tail = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    const held = Buffer.concat([tail, chunk]);
+    const split = Math.max(0, held.length - digestBytes);
+    hash.update(held.subarray(0, split));
+    tail = held.subarray(split);
+  }
+  if (!hash.digest().equals(tail)) throw new VerificationError("the stored file does not match its SHA-256 checksum");
+  return tail;
+}

@@ -1,0 +1,76 @@
+// Wires up scheduled backups.
+import { Snapshots } from "../backup/snapshots.ts";
+import type { BackupConfig } from "../config.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { Replica } from "../replica/replica.ts";
+import type { PrometheusMetrics } from "../services/metrics.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
+import { requiredFeatureVersions } from "../state/feature-version.ts";
+
+export interface ScheduledBackupsOptions {
+  readonly replica: Replica;
+  readonly clusterId: bigint;
+  readonly spoolDir: string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: PrometheusMetrics;
+}
+
+/** Holds `{ createdAtMs, revision }` of the last backup, as JSON. */
+const settingName = "backup/last";
+
+/** Call once the member has caught up with the cluster. Resolves with a function that stops the backups. */
+export async function startScheduledBackups(
+  config: BackupConfig,
+  options: ScheduledBackupsOptions,
+): Promise<() => Promise<void>> {
+  const { replica, clock, metrics } = options;
+  const { machine } = replica;
+  const logger = options.logger.child("backup/scheduler");
+  const { openBackupLocation } = await import("../backup/location.ts");
+  const { BackupScheduler } = await import("../backup/scheduler.ts");
+  const location = await openBackupLocation(config.location);
+  let sealedRevision = 0;
+  const onSeal = (): void => {
+    sealedRevision = machine.mvcc.currentRevision;
+  };
+  // Separate from the snapshots of clients, whose concurrency limit must not block a backup.
+  const snapshots = new Snapshots({
+    openDump: (tables) => replica.snapshotter.openDump(tables, onSeal),
+    dir: options.spoolDir,
+    clock,
+    logger,
+  });
+  const scheduler = new BackupScheduler({
+    ...config,
+    ...options,
+    location,
+    logger,
+    isLeader: () => replica.roleState.role === "leader",
+    catchUp: async () => {
+      await replica.readBarrier();
+      // Backups of a corrupt store would replace the good ones.
+      if (machine.alarms.isRaised("corrupt")) throw new Error("the CORRUPT alarm is raised");
+      return machine.mvcc.currentRevision;
+    },
+    takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
+    recordedMs: () => {
+      const value = machine.settings.get(settingName);
+      return value === undefined ? undefined : (JSON.parse(value) as { createdAtMs: number }).createdAtMs;
+    },
+    record: async ({ createdAtMs, revision }) => {
+      if (machine.featureVersion < requiredFeatureVersions.setting) return;
+      const value = JSON.stringify({ createdAtMs, revision });
+      const { result } = await replica.proposeInternal({ kind: "setting", name: settingName, value }, systemUser);
+      if (result.kind === "rejected") throw result.error;
+    },
+  });
+  metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);
+  metrics.beforeScrape(() => metrics.gauge("quorate_backup_age_seconds").set(scheduler.ageMs / 1000));
+  return async () => {
+    scheduler.close();
+    await snapshots.close();
+    location.close();
+  };
+}

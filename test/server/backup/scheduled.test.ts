@@ -1,0 +1,188 @@
+// Scheduled backups of real clusters, to a directory.
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { DirectoryStore } from "../../../server/backup/directory-store.ts";
+import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
+import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { iterations } from "../../support/iterations.ts";
+import { LocalCluster } from "../../support/local-cluster.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+
+const dayMs = 24 * 3_600_000;
+/** Periods of this length do not end during a test. */
+const centuryFlag = `--backup-interval=${100 * 365 * 24}h`;
+const saved = (cluster: LocalCluster) => cluster.logged("saved backup");
+
+/** Lets the schedulers check, without waiting for their timers. */
+async function checkUntil(
+  cluster: LocalCluster,
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+): Promise<void> {
+  await waitFor(
+    what,
+    () => {
+      cluster.clock.fireEarly(maxCheckIntervalMs);
+      return condition();
+    },
+    60_000,
+    20,
+  );
+}
+
+/** Resolves once every scheduler has checked again and is idle. */
+async function settle(cluster: LocalCluster): Promise<void> {
+  const running = cluster.members.filter((member) => member !== undefined).length;
+  const isIdle = () => cluster.clock.timersOf(maxCheckIntervalMs) >= running;
+  await waitFor("the schedulers are idle", isIdle);
+  cluster.clock.fireEarly(maxCheckIntervalMs);
+  await waitFor("the schedulers have checked", isIdle);
+}
+
+async function moveLeader(cluster: LocalCluster): Promise<void> {
+  const leader = await cluster.leader();
+  await waitFor("another member leads", async () => {
+    await cluster.members[leader]?.replica.leaderTransfer.transferToBest();
+    return (await cluster.leader()) !== leader;
+  });
+}
+
+test("a simulated year saves one backup per period and prunes only the cluster's own", async (t) => {
+  const periods = iterations(5, 365);
+  const intervalMs = (365 * dayMs) / periods;
+  const dir = tempDir(t);
+  const flags = [`--backup-location=${dir}`, `--backup-interval=${intervalMs}ms`, "--max-backups=3"];
+  await using cluster = await LocalCluster.start(3, flags);
+  await using client = await cluster.connectAsRoot();
+  await checkUntil(cluster, "the first backup is saved", () => saved(cluster).length > 0);
+  await settle(cluster);
+  const { clusterId } = cluster.members[0]!;
+  const foreign = [
+    "notes.txt",
+    backupNameOf({ clusterId: clusterId ^ 1n, createdAtMs: 0, revision: 1 }),
+    // From a destroyed cluster that had the same flags.
+    backupNameOf({ clusterId, createdAtMs: 0, revision: 1_000_000 }),
+  ];
+  for (const name of [...foreign, `${backupNameOf({ clusterId, createdAtMs: 0, revision: 1 })}.part`])
+    writeFileSync(join(dir, name), "x");
+
+  const before = saved(cluster).length;
+  let revision = 0n;
+  for (let period = 1; period <= periods; period++) {
+    ({ revision } = await client.kv.put("period", String(period)));
+    cluster.clock.skipWall(intervalMs - (cluster.clock.wallMs() % intervalMs) + 1000);
+    await checkUntil(cluster, "the next backup is saved", () => saved(cluster).length >= before + period);
+    await settle(cluster);
+    if (period % 2 === 0) await moveLeader(cluster);
+    await settle(cluster);
+    assert.equal(saved(cluster).length, before + period);
+  }
+  assert(new Set(saved(cluster).map(({ member }) => member)).size > 1);
+  assert.deepEqual(cluster.logged("failed to save backup"), []);
+  const newest = saved(cluster)
+    .slice(-3)
+    .map(({ fields }) => String(fields["url"]));
+  const expected = [...foreign.map((name) => join(dir, name)), ...newest];
+  assert.deepEqual(
+    readdirSync(dir)
+      .map((name) => join(dir, name))
+      .sort(),
+    expected.sort(),
+  );
+
+  const listed = JSON.parse((await runInProcess(["snapshot", "list", dir])).stdout.toString()).at(-1);
+  assert.deepEqual(
+    [listed.url, listed.revision, listed.clusterId],
+    [newest[2], Number(revision), clusterId.toString(16)],
+  );
+  const status = await runInProcess(["snapshot", "status", listed.url, "-w", "json"]);
+  assert.equal(JSON.parse(status.stdout.toString()).revision, Number(revision));
+  const restored = await runInProcess([
+    "snapshot",
+    "restore",
+    listed.url,
+    "--data-dir",
+    join(tempDir(t), "d"),
+    "--exact",
+  ]);
+  assert.equal(restored.status, 0, restored.stderr);
+
+  // The next leader may not see the previous leader's directory.
+  rmSync(listed.url);
+  await moveLeader(cluster);
+  await settle(cluster);
+  assert.equal(saved(cluster).length, before + periods);
+  cluster.clock.skipWall(intervalMs / 2);
+  for (const index of [0, 1, 2]) {
+    await cluster.members[index]?.replica.readBarrier();
+    const ageMs = 1000 * (await cluster.metric(index, "quorate_backup_age_seconds"));
+    assert(ageMs >= intervalMs / 2 && ageMs < intervalMs, `age ${ageMs}`);
+    assert.equal(await cluster.metric(index, "quorate_backup_interval_seconds"), intervalMs / 1000);
+  }
+});
+
+test("at feature version 2, a restart keeps the period's backup, and replaces a corrupt one", async (t) => {
+  const dir = join(tempDir(t), "backups");
+  await using cluster = await LocalCluster.start(1, [
+    `--backup-location=${dir}`,
+    centuryFlag,
+    "--max-feature-version=2",
+  ]);
+  const restart = async (): Promise<void> => {
+    await cluster.stop(0);
+    await cluster.start(0);
+    await settle(cluster);
+  };
+  await settle(cluster);
+  await restart();
+  assert.equal(saved(cluster).length, 1);
+  const path = join(dir, readdirSync(dir)[0]!);
+  writeFileSync(path, readFileSync(path).fill(1, 5000, 5010));
+  await restart();
+  assert.deepEqual([saved(cluster).length, readdirSync(dir).length], [2, 1]);
+});
+
+test("a failed backup is counted and retried, and never costs the last good one", async (t) => {
+  const dir = join(tempDir(t), "backups");
+  writeFileSync(dir, "not a directory");
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag, "--max-backups=1"]);
+  const lastError = () => String(cluster.logged("failed to save backup").at(-1)?.fields["error"]);
+  const retry = async (): Promise<void> => {
+    cluster.clock.skip(10 * 60_000);
+    await settle(cluster);
+  };
+  await settle(cluster);
+  assert.match(lastError(), /ENOTDIR/);
+  assert((await cluster.metric(0, "quorate_backup_failures_total")) >= 1);
+
+  rmSync(dir);
+  mkdirSync(dir);
+  const good = backupNameOf({ clusterId: cluster.members[0]!.clusterId, createdAtMs: 0, revision: 1 });
+  writeFileSync(join(dir, good), "x");
+  cluster.clock.skipWall(100 * 365 * dayMs);
+  const read = t.mock.method(DirectoryStore.prototype, "read", async function* () {
+    yield Buffer.alloc(4096);
+  });
+  await retry();
+  assert.match(lastError(), /does not match its SHA-256 checksum/);
+  assert.deepEqual(readdirSync(dir), [good]);
+  read.mock.restore();
+
+  await using client = await connect({ endpoints: cluster.endpoints, requestTimeout: "60s" });
+  const alarm = { memberId: 42n, alarm: "CORRUPT" } as const;
+  await client.maintenance.raiseAlarm(alarm);
+  await retry();
+  assert.match(lastError(), /CORRUPT/);
+  await client.maintenance.disarm(alarm);
+  await retry();
+  assert(!existsSync(join(dir, good)));
+  assert.deepEqual(
+    readdirSync(dir).map((name) => parseBackupName(name)?.revision),
+    [1],
+  );
+});
