@@ -17,6 +17,8 @@ import type { Steps, WorkBudget } from "./work-budget.ts";
 const chunkKeys = 128;
 
 export class IncrementalDelete {
+  /** The range being deleted; undefined for the keys of a lease. */
+  readonly range: KeyRange | undefined;
   readonly #state: KeyValueState;
   readonly #touches: (key: ByteString) => boolean;
   readonly #run: (budget: WorkBudget) => Steps<CommandResult>;
@@ -25,14 +27,15 @@ export class IncrementalDelete {
 
   private constructor(
     state: KeyValueState,
-    lease: bigint | undefined,
+    target: KeyRange | bigint,
     txn: WriteTxn,
     touches: (key: ByteString) => boolean,
     run: (budget: WorkBudget) => Steps<CommandResult>,
   ) {
     this.#state = state;
     this.#txn = txn;
-    this.#lease = lease;
+    this.#lease = typeof target === "bigint" ? target : undefined;
+    this.range = typeof target === "bigint" ? undefined : target;
     this.#touches = touches;
     this.#run = run;
   }
@@ -42,7 +45,7 @@ export class IncrementalDelete {
     const { mvcc } = state;
     const includes = (key: ByteString): boolean => rangeIncludes(range, key);
     const txn = mvcc.beginDeletion(({ key }) => includes(key), range);
-    return new IncrementalDelete(state, undefined, txn, includes, function* (budget) {
+    return new IncrementalDelete(state, range, txn, includes, function* (budget) {
       let deleted = 0;
       const previous = new KeyValueBlocks(previousField, budget);
       for (let rest: KeyRange | undefined = range; rest !== undefined; ) {

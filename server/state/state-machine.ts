@@ -280,7 +280,7 @@ export class StateMachine {
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-        dependsOnUsage(this.quotas, command) ||
+        dependsOnUsage(this.quotas, command, this.#deletion.deletion.range) ||
         this.#deletion.deletion.blocks(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
     }

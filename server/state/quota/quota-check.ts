@@ -54,9 +54,12 @@ function addMaxGrowth(quotas: QuotaTable, { key, value }: PutOperation, growths:
 /**
  * Whether a command must wait for an incremental delete, which lowers the usage at a different speed on each member. It
  * need not if it fits even the present usage: it then also fits the final one, so all members decide alike.
+ * @param deleted The range being deleted, or undefined if it could be any key.
  */
-export function dependsOnUsage(quotas: QuotaTable, command: Command): boolean {
-  if (command.kind === "quota-set" || command.kind === "quota-count") return true;
+export function dependsOnUsage(quotas: QuotaTable, command: Command, deleted: KeyRange | undefined): boolean {
+  const isAffected = (prefix: ByteString): boolean =>
+    deleted === undefined || [...disjointWithin(prefix, [deleted])].length > 0;
+  if (command.kind === "quota-set" || command.kind === "quota-count") return isAffected(command.prefix);
   if (quotas.isEmpty || (command.kind !== "put" && command.kind !== "txn")) return false;
   const growths = new Map<Quota, Usage>();
   const add = (operation: Operation): void => {
@@ -64,7 +67,7 @@ export function dependsOnUsage(quotas: QuotaTable, command: Command): boolean {
     else if (operation.kind === "txn") for (const inner of [...operation.success, ...operation.failure]) add(inner);
   };
   add(command);
-  return [...growths].some(([quota, growth]) => exceededBy(quota, growth) !== undefined);
+  return [...growths].some(([quota, growth]) => exceededBy(quota, growth) !== undefined && isAffected(quota.prefix));
 }
 
 /** @throws QuotaExceededError for the innermost quota that the put exceeds. */

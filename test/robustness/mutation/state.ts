@@ -27,7 +27,7 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/quota-races-deletion",
     description: "A quota is checked during an incremental delete, so the decision depends on the member's progress.",
     file: "server/state/quota/quota-check.ts",
-    line: "return [...growths].some(([quota, growth]) => exceededBy(quota, growth) !== undefined);",
+    line: "return [...growths].some(([quota, growth]) => exceededBy(quota, growth) !== undefined && isAffected(quota.prefix));",
     broken: "return false;",
   },
   {

@@ -92,10 +92,8 @@ test("all members enforce a quota on a large prefix, also after a restart and a 
       await assert.rejects(direct.kv.put("big/more", ""), QuotaExceededError);
       assert.deepEqual((await json(clientUrl, "quota list")).quotas, quotas);
     }
-    await Promise.all([
-      client.kv.delete({ prefix: "big/0/" }, { timeout: "600s" }),
-      client.kv.put("big/more", "", { timeout: "600s" }),
-    ]);
+    await client.kv.delete({ prefix: "big/0/" }, { timeout: "600s" });
+    await client.kv.put("big/more", "");
     const left = await client.kv.count({ prefix: "big/" });
     for (const { clientUrl } of specs) assert.equal((await json(clientUrl, "quota list")).quotas[0].keys, left);
 

@@ -41,12 +41,13 @@ for (const [name, build] of mutateEach(names)) {
   });
 }
 
+const plain = { lease: 0n, wantsPrevious: false, ignoresValue: false, ignoresLease: false };
+const put = (key: string, value = "item") => ({ kind: "put", key, value: Buffer.from(value), ...plain }) as const;
+
 test("moves use a bounded reserve, which starts at the usage if the quota was set below it", () => {
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({})));
   const passes = (command: Command): boolean =>
     machine.apply(machine.appliedIndex + 1, 1, command).result.kind !== "rejected";
-  const plain = { lease: 0n, wantsPrevious: false, ignoresValue: false, ignoresLease: false };
-  const put = (key: string, value = "item") => ({ kind: "put", key, value: Buffer.from(value), ...plain }) as const;
   const remove = (key: string) =>
     ({ kind: "delete-range", range: { kind: "key", key }, wantsPrevious: false }) as const;
   const txn = (...success: Operation[]): Command => ({ kind: "txn", compares: [], success, failure: [] });
@@ -63,4 +64,22 @@ test("moves use a bounded reserve, which starts at the usage if the quota was se
   assert(passes({ kind: "delete-range", range: { kind: "interval", from: "q/", to: "q0" }, wantsPrevious: false }));
   assert(passes(put("q/0")));
   assert.equal(fillReserve(), 10 + 16);
+});
+
+test("a write to a full prefix waits only for an incremental delete that may affect the prefix", () => {
+  const options = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, maxEventsKept: 3 };
+  const machine = new StateMachine(new BufferedBackend(new MemoryStore({})), options);
+  const apply = (command: Command) => machine.apply(machine.appliedIndex + 1, 1, command);
+  const begin = (command: Command) => machine.begin(machine.appliedIndex + 1, 1, command);
+  for (const prefix of ["a/", "b/"]) {
+    for (let n = 0; n < 5; n++) apply(put(`${prefix}${n}`));
+    apply({ kind: "quota-set", prefix, maxKeys: 5, maxBytes: 0 });
+    apply({ kind: "quota-count", prefix, maxKeys: 100 });
+  }
+  const range = { kind: "interval", from: "a/", to: "a/4" } as const;
+  assert.equal(begin({ kind: "delete-range", range, wantsPrevious: false }), "deleting");
+  const outcome = begin(put("b/new"));
+  assert.equal(typeof outcome === "string" ? outcome : outcome.result.kind, "rejected");
+  assert.equal(begin(put("a/new")), "blocked");
+  assert.equal(apply(put("a/new")).result.kind, "put");
 });
