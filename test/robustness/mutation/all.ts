@@ -1,3 +1,4 @@
+import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { peersMutants } from "./peers.ts";
 import { pkiMutants } from "./pki.ts";
@@ -13,6 +14,7 @@ import { watchMutants } from "./watch.ts";
 
 export const allMutants: readonly Mutant[] = [
   ...walMutants,
+  ...membershipMutants,
   ...peersMutants,
   ...pkiMutants,
   ...raftMutants,

@@ -1,7 +1,7 @@
 // Command-line flags of the simulator.
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
-import { type FaultKind, faultKinds } from "./fault-profile.ts";
+import { type Favourite, favourites } from "./fault-profile.ts";
 
 export interface SimArguments {
   /** The number of seeds, and the first seed. */
@@ -11,7 +11,7 @@ export interface SimArguments {
   readonly isVerbose: boolean;
   readonly mutation: string | undefined;
   /** The kind of fault to make frequent. */
-  readonly favourite: FaultKind | undefined;
+  readonly favourite: Favourite | undefined;
   /** Selects the mutants whose name contains this string. */
   readonly only: string;
 }
@@ -31,9 +31,9 @@ export function parseSimArguments(args: readonly string[], seedsDefault: number)
     },
   });
   const { mutation, only, verbose: isVerbose } = values;
-  const favourite = faultKinds.find((kind) => kind === values.favourite);
+  const favourite = favourites.find((kind) => kind === values.favourite);
   if (values.favourite !== undefined && favourite === undefined)
-    throw new Error(`invalid --favourite: expected one of ${faultKinds.join(", ")}, got ${values.favourite}`);
+    throw new Error(`invalid --favourite: expected one of ${favourites.join(", ")}, got ${values.favourite}`);
   return {
     favourite,
     seeds: wholeNumber("--seeds", values.seeds, 1),

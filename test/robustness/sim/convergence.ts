@@ -49,9 +49,10 @@ export class Convergence {
       await scheduler.sleep(pollMs);
       this.#mend();
       this.#lookAtLeader();
-      missing = this.#missing();
+      missing = this.#world.joinScenario?.missing() ?? this.#missing();
       if (scheduler.nowMs > deadlineMs) throw new Error(`the cluster did not converge: ${missing}`);
     } while (missing !== undefined);
+    await this.#world.joinScenario?.probe();
     await runScenario(this.#world, this.#random);
     await this.#useEach();
     await scheduler.sleep(deliverMs);
@@ -62,15 +63,18 @@ export class Convergence {
 
   /** Starts stopped members, and members whose MemberAdd response was lost. */
   #mend(): void {
-    const { members } = this.#world;
+    const { members, joinScenario } = this.#world;
+    joinScenario?.supervise();
     for (const member of members.values()) if (!member.isUp && !member.isGone) member.start();
     const table = leaderOf(this.#world)?.core?.replica.machine.members;
     const known = table?.list().map(({ id }) => id) ?? [];
     // There may be no leader until the added member starts, so use any member that knows about it.
     for (const { core } of running(this.#world)) {
       const listed = core?.replica.machine.members.list() ?? [];
-      for (const { id } of listed) if (!members.has(id)) this.#addMember(id, listed);
+      for (const { id, peerUrls } of listed)
+        if (!members.has(id) && peerUrls.join().startsWith("sim:")) this.#addMember(id, listed);
     }
+    if (joinScenario !== undefined) return;
     for (const id of known) {
       if (members.get(id)?.isGone !== true) continue;
       // Replace permanently lost members, as an operator would.

@@ -40,6 +40,10 @@ export const faultKinds = [
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
+/** A kind of fault to make frequent, or `join` for the scenario in join-scenario.ts. */
+export const favourites = [...faultKinds, "join"] as const;
+export type Favourite = (typeof favourites)[number];
+
 export interface FaultProfile {
   readonly voters: number;
   readonly learners: number;
@@ -124,7 +128,8 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
 };
 
 /** @param favourite The kind of fault to make frequent. Default: random. */
-export function drawFaultProfile(random: Random, favourite?: FaultKind): FaultProfile {
+export function drawFaultProfile(random: Random, favourite?: Favourite): FaultProfile {
+  if (favourite === "join") return forJoinScenario(drawFaultProfile(random));
   const [heartbeatIntervalMs, electionTimeoutMs] = oneOf(random, [
     [100, 1000],
     [100, 1000],
@@ -179,6 +184,20 @@ export function drawFaultProfile(random: Random, favourite?: FaultKind): FaultPr
     compactWeight: oneOf(random, [0, 0.3, 1, 3]),
     storeWeight: oneOf(random, [1, 4000, 16_000, 64_000, 64_000]),
     hasAccounts: random.below(3) === 0,
+  };
+}
+
+/** The scenario destroys disks itself and allows no membership commands. A replacement takes seconds, so it runs longer. */
+function forJoinScenario(profile: FaultProfile): FaultProfile {
+  const excluded = ["add-learner", "add-voter", "promote", "remove", "damage-log", "lose-disk", "empty-disk"];
+  return {
+    ...profile,
+    faultWeights: { ...profile.faultWeights, ...Object.fromEntries(excluded.map((kind) => [kind, 0])) },
+    faultIntervalMs: profile.faultIntervalMs * 3,
+    faultPhaseMs: profile.faultPhaseMs * 2.5,
+    clients: 3,
+    thinkMs: 250,
+    watchers: 1,
   };
 }
 

@@ -1,11 +1,11 @@
 // npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and prints a summary. --verbose runs one
 // seed in this thread and prints its trace, --mutation applies a mutant, and --favourite makes one kind of fault
-// frequent.
+// frequent. `--favourite join` runs the join scenario.
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
-import { ProbeCounts, probes } from "./probes.ts";
+import { joinProbes, probes } from "./probes.ts";
 import { runSeeds, TotalCounts } from "./worker-pool.ts";
 
 /** Runs with fewer seeds are not required to hit every probe. */
@@ -51,13 +51,14 @@ async function campaign(options: SimArguments): Promise<boolean> {
     },
   });
   bar.clear();
-  print(total, (Date.now() - startedMs) / 1000, failures);
-  const missing = total.runs >= probedSeedsMin ? ProbeCounts.missing(total.probes) : [];
+  const expected = favourite === "join" ? joinProbes : Object.keys(probes);
+  print(total, expected, (Date.now() - startedMs) / 1000, failures);
+  const missing = total.runs >= probedSeedsMin ? expected.filter((probe) => !total.probes.get(probe)) : [];
   if (missing.length > 0) console.log(`\nFAILED: never hit: ${missing.join("; ")}`);
   return failures === 0 && missing.length === 0;
 }
 
-function print(total: TotalCounts, seconds: number, failures: number): void {
+function print(total: TotalCounts, expected: readonly string[], seconds: number, failures: number): void {
   const count = (number: number): string => Math.round(number).toLocaleString("en-US");
   const hours = total.simulatedMs / 3_600_000;
   console.log(`${count(total.runs)} seeds in ${seconds.toFixed(0)} s, ${failures} failures`);
@@ -69,8 +70,7 @@ function print(total: TotalCounts, seconds: number, failures: number): void {
   for (const [kind, number] of [...total.faults].sort((a, b) => b[1] - a[1]))
     console.log(`  ${kind.padEnd(46)} ${count(number).padStart(10)}`);
   console.log("probes:");
-  for (const name of Object.keys(probes))
-    console.log(`  ${name.padEnd(46)} ${count(total.probes.get(name) ?? 0).padStart(10)}`);
+  for (const name of expected) console.log(`  ${name.padEnd(46)} ${count(total.probes.get(name) ?? 0).padStart(10)}`);
 }
 
 const chosen = parseSimArguments(process.argv.slice(2), 200);

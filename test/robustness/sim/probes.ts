@@ -55,7 +55,38 @@ export const probes = {
   "serializable read of the past": "A serializable read was answered from an older state than the newest.",
 } as const;
 
-export type Probe = keyof typeof probes;
+/** The steps of joining, promotion and replacement, during each of which the acting member is crashed. */
+const joinSteps = [
+  "write the identity",
+  "send a request",
+  "receive the new ID",
+  "write the rejoin file",
+  "raise the size",
+  "record a credential",
+  "record the joiner",
+  "remove a member",
+  "add the learner",
+  "promote the learner",
+  "delete a record",
+] as const;
+export type JoinStep = (typeof joinSteps)[number];
+
+/** The probes of the join scenario. */
+export const joinProbes = [
+  ...joinSteps.map((step) => `crash at: ${step}` as const),
+  "learner promoted",
+  "founder wiped",
+  "member wiped",
+  "joining member wiped",
+  "wiped member started alone",
+  "member replaced",
+  "dead member removed",
+  "abandoned learner evicted",
+  "join waited for the learner limit",
+  "join waited for a quorum",
+] as const;
+
+export type Probe = keyof typeof probes | (typeof joinProbes)[number];
 
 /** How often each probe was hit. */
 export class ProbeCounts {
@@ -63,10 +94,5 @@ export class ProbeCounts {
 
   note(probe: Probe): void {
     this.counts.set(probe, (this.counts.get(probe) ?? 0) + 1);
-  }
-
-  /** Probes that no run has hit. */
-  static missing(counts: ReadonlyMap<string, number>): readonly string[] {
-    return Object.keys(probes).filter((probe) => (counts.get(probe) ?? 0) === 0);
   }
 }

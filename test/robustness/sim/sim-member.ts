@@ -2,7 +2,7 @@
 // `openMemberCore` with a simulated clock, disk and transport.
 
 import { publish } from "../../../server/bootstrap/publish.ts";
-import { type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
+import { type Identity, type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -40,12 +40,23 @@ export interface MemberObserver {
   onViolation(member: SimMember, what: string, cause: unknown): void;
 }
 
+/** Adds components to one incarnation of a member. `start` is called once it has caught up. */
+export type Extension = (context: {
+  readonly core: MemberCore;
+  readonly process: SimProcess;
+  readonly onFailed: (error: unknown) => void;
+}) => { start(): Promise<void>; close(): Promise<void> };
+
 export interface SimMemberOptions {
   readonly id: bigint;
   /** For a bootstrap member: the IDs of the initial cluster. */
   readonly initialIds: readonly bigint[];
   /** For a member that joins later: the existing members. */
   readonly peers: readonly InitialPeer[];
+  /** For a member of the join scenario: its identity, which replaces the two lists, and the disk that stores it. */
+  readonly installed?:
+    | { readonly identity: Identity; readonly disk: MemoryDisk; readonly extend: Extension }
+    | undefined;
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly profile: FaultProfile;
@@ -68,7 +79,7 @@ export interface Life {
   readonly ended: Promise<void>;
 }
 
-const folder = "/member";
+export const memberDir = "/member";
 const urlOf = (id: bigint): readonly string[] => [`sim://${id}`];
 const peerOf = (id: bigint): InitialPeer => ({ id, name: "", peerUrls: urlOf(id), isLearner: false });
 
@@ -107,7 +118,7 @@ export class SimMember {
     this.id = options.id;
     this.#options = options;
     this.#disks = options.random.fork("disk");
-    this.#disk = this.#newDisk();
+    this.#disk = options.installed?.disk.copy(this.#diskOptions()) ?? this.#newDisk();
     // Clock rates vary within the drift that leases tolerate.
     this.#clockRate = 0.96 + options.random.next() * 0.085;
   }
@@ -201,7 +212,7 @@ export class SimMember {
     const startedMs = scheduler.nowMs;
     this.#closers.length = 0;
     const disk = this.#disk;
-    disk.makeDir(folder);
+    disk.makeDir(memberDir);
     await disk.syncDir("/");
     const store = new SimStore({
       image: this.#image,
@@ -230,14 +241,14 @@ export class SimMember {
     const core = await openMemberCore({
       // Use tiny thresholds, so that incremental execution is exercised with few keys.
       commandSteps: { incrementalDeleteThreshold: 1, stepRows: 4, turnSteps: 1, maxEventsKept: 2 },
-      identity: {
+      identity: this.#options.installed?.identity ?? {
         memberId: id,
         clusterId: 1n,
         initialMembers: initialIds.map(peerOf).map(toInitialMember),
         initialPeers: [...initialIds.map(peerOf), ...peers],
       },
       disk,
-      dir: folder,
+      dir: memberDir,
       store,
       clock: process.clock,
       random: lifeRandom,
@@ -314,6 +325,12 @@ export class SimMember {
       members: () => replica.machine.members.list(),
     };
     observer.onOpened(this, core);
+    const extension = this.#options.installed?.extend({
+      core,
+      process,
+      onFailed: (error) => this.#onFailed(life, error),
+    });
+    if (extension !== undefined) this.#closers.push(extension.close);
     const { lastIndex } = replica.raftStatus();
     if (this.damagedAfter !== undefined && lastIndex < this.damagedAfter)
       observer.onViolation(
@@ -328,6 +345,7 @@ export class SimMember {
     await ready.promise;
     await this.#untilCurrent(core, life.process);
     life.isServing = true;
+    if (extension !== undefined) await extension.start();
     const { directoryId } = core.peerVerifier.identity;
     const attributes = { id, name: `member ${id}`, clientUrls: [], directoryId };
     await publish(replica, attributes, {
@@ -463,7 +481,7 @@ export class SimMember {
 
   /** Whether a prefix of its WAL has been released. */
   get hasReleasedLog(): boolean {
-    const first = this.#disk.list(`${folder}/log`).find((name) => name.endsWith(".log"));
+    const first = this.#disk.list(`${memberDir}/log`).find((name) => name.endsWith(".log"));
     return first !== undefined && first !== "000000000001.log";
   }
 

@@ -1,7 +1,7 @@
 // The mutants that the simulator must kill, each with its failure mode. Raft mutants that need rarer interleavings are
 // killed in test/server/raft. The few other unlisted mutants need too many seeds.
 import { allMutants } from "../mutation/all.ts";
-import type { FaultKind } from "./fault-profile.ts";
+import type { Favourite } from "./fault-profile.ts";
 
 export interface SimMutant {
   readonly name: string;
@@ -10,11 +10,21 @@ export interface SimMutant {
    */
   readonly row: string;
   /** The kind of fault to make frequent, for a mutant that needs a rare interleaving. */
-  readonly favourite: FaultKind | undefined;
+  readonly favourite: Favourite | undefined;
 }
 
 /** Failure modes by mutant name. Unlisted mutants are not run. */
-const rows: { readonly [name: string]: string | readonly [row: string, favourite: FaultKind] } = {
+const rows: { readonly [name: string]: string | readonly [row: string, favourite: Favourite] } = {
+  "join/founder-bootstraps-again": ["M", "join"],
+  "join/silence-taken-for-new-cluster": ["M", "join"],
+  "join/founder-unprotected": ["M", "join"],
+  "join/promoted-before-catch-up": ["M", "join"],
+  "join/manual-learner-promoted": ["M", "join"],
+  "join/removed-below-size": ["M", "join"],
+  "join/running-member-replaced": ["M", "join"],
+  "join/credential-not-inherited": ["M", "join"],
+  "join/no-credential-required": ["M", "join"],
+  "join/credential-unbound": ["M", "join"],
   "log/acknowledged-before-sync": "D2",
   "log/failed-sync-forgotten": ["D1", "disk-error"],
   "log/vote-not-saved": ["C1", "vote-storm"],

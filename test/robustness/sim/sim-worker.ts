@@ -1,6 +1,6 @@
 // A worker thread that runs one seed at a time.
 import { parentPort } from "node:worker_threads";
-import type { FaultKind } from "./fault-profile.ts";
+import type { Favourite } from "./fault-profile.ts";
 import type { RunResult } from "./simulation.ts";
 import { runSeed } from "./simulation.ts";
 
@@ -9,7 +9,7 @@ export interface Task {
   /** The mutant under test. The worker must be started from a build that contains it. */
   readonly mutation: string | undefined;
   /** The kind of fault to make frequent. Default: random. */
-  readonly favourite?: FaultKind | undefined;
+  readonly favourite?: Favourite | undefined;
 }
 
 export type Report = RunResult & Task;

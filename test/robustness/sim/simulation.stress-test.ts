@@ -37,6 +37,18 @@ test("the first seeds pass", async (t) => {
   for (const probe of expected) assert((total.probes.get(probe) ?? 0) > 0, `${probe} was never seen`);
 });
 
+test("members join, are promoted and are replaced despite crashes", async () => {
+  const total = new TotalCounts();
+  for (let seed = 1; seed <= iterations(3, 100); seed++) {
+    const { failure, counts } = await runSeed(seed, { favourite: "join" });
+    const command = `npm run sim -- --seeds 1 --seed ${seed} --favourite join --verbose`;
+    assert.equal(failure, undefined, `seed ${seed}: ${failure}; again: ${command}`);
+    total.add(counts);
+  }
+  for (const probe of ["learner promoted", "member replaced"])
+    assert((total.probes.get(probe) ?? 0) > 0, `${probe} was never seen`);
+});
+
 test("a run is determined by its seed", async () => {
   const [first, second, other] = [await runSeed(7), await runSeed(7), await runSeed(8)];
   assert.deepEqual(first.counts, second.counts);

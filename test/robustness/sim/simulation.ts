@@ -8,13 +8,14 @@ import { runAdministrator, userOfClient } from "./auth-workload.ts";
 import { ClientConnection } from "./client-connection.ts";
 import { createCommon, LeaseHolder, runKvClient } from "./clients.ts";
 import { Convergence } from "./convergence.ts";
-import { drawFaultProfile, type FaultKind, type FaultProfile } from "./fault-profile.ts";
+import { drawFaultProfile, type FaultProfile, type Favourite } from "./fault-profile.ts";
+import { JoinScenario } from "./join-scenario.ts";
 import { Nemesis } from "./nemesis.ts";
 import { Network } from "./network.ts";
 import { Oracle } from "./oracle.ts";
 import { watchQuorums } from "./quorum-watch.ts";
 import { Scheduler } from "./scheduler.ts";
-import { SimMember } from "./sim-member.ts";
+import { SimMember, type SimMemberOptions } from "./sim-member.ts";
 import { Trace } from "./trace.ts";
 import { checkRun } from "./verdict.ts";
 import { WatchingClient } from "./watchers.ts";
@@ -45,7 +46,7 @@ export interface RunOptions {
   /** Receives the trace, line by line, for debugging a seed. */
   readonly onLine?: (line: string) => void;
   /** The kind of fault to make frequent. Default: random. */
-  readonly favourite?: FaultKind | undefined;
+  readonly favourite?: Favourite | undefined;
 }
 
 class Violation extends Error {
@@ -66,6 +67,7 @@ export class Simulation {
   readonly #history: Operation[] = [];
   readonly #holders: LeaseHolder[] = [];
   readonly #watchers: WatchingClient[] = [];
+  readonly #joinScenario: JoinScenario | undefined;
   #nemesis: Nemesis | undefined;
   #lastId = 0n;
   #phase: "begin" | "storm" | "calm" | "over" = "begin";
@@ -107,6 +109,15 @@ export class Simulation {
       note: (probe) => this.#trace.note(probe),
     };
     this.#trace = new Trace(this.#world, fail, options.onLine);
+    if (options.favourite !== "join") return;
+    this.#joinScenario = new JoinScenario({
+      world: this.#world,
+      random: this.#random.fork("join"),
+      addMember: (id, installed) => this.#addMember(id, [], [], installed),
+      log: (line) => this.#trace.line(line),
+      fail,
+    });
+    this.#world.joinScenario = this.#joinScenario;
   }
 
   async run(): Promise<RunResult> {
@@ -127,11 +138,15 @@ export class Simulation {
 
   async #runPhases(): Promise<void> {
     const { voters, learners, faultPhaseMs } = this.#profile;
-    const ids = Array.from({ length: voters }, () => ++this.#lastId);
+    const ids = Array.from({ length: this.#joinScenario === undefined ? voters : 0 }, () => ++this.#lastId);
+    this.#joinScenario?.bootstrap();
     for (const id of ids) this.#addMember(id, ids, []);
     // Bootstrap completes only after all members have registered with each other.
-    await this.#until(beginMsMax, () =>
-      [...this.#world.members.values()].every(({ life }) => life?.isServing === true),
+    await this.#until(
+      beginMsMax,
+      () =>
+        this.#joinScenario?.isServing ??
+        [...this.#world.members.values()].every(({ life }) => life?.isServing === true),
     );
     const working = this.#beginStorm(learners);
     await this.#until(faultPhaseMs, () => false);
@@ -184,17 +199,24 @@ export class Simulation {
       this.#nemesis.run(),
       watchQuorums(world, () => this.#phase === "over"),
     );
+    if (this.#joinScenario !== undefined) working.push(this.#joinScenario.run());
     for (let i = 0; i < learners; i++) this.#nemesis.addLearner();
     for (const work of working) work.catch((error: unknown) => this.#fail("a client of the simulation broke", error));
     return working;
   }
 
-  #addMember(id: bigint, initialIds: readonly bigint[], peers: readonly InitialPeer[]): SimMember {
+  #addMember(
+    id: bigint,
+    initialIds: readonly bigint[],
+    peers: readonly InitialPeer[],
+    installed?: SimMemberOptions["installed"],
+  ): SimMember {
     assert(!this.#world.members.has(id), `member ${id} was added twice: its disk would be lost`);
     const member = new SimMember({
       id,
       initialIds,
       peers,
+      installed,
       scheduler: this.#scheduler,
       network: this.#network,
       profile: this.#profile,

@@ -57,10 +57,10 @@ export class Trace implements MemberObserver {
 
   note(probe: string): void {
     this.probes.note(probe as Probe);
-    this.#line(`* ${probe}`);
+    this.line(`* ${probe}`);
   }
 
-  #line(text: string): void {
+  line(text: string): void {
     this.#onLine?.(`${(this.#world.scheduler.nowMs / 1000).toFixed(4)} ${text}`);
   }
 
@@ -72,7 +72,7 @@ export class Trace implements MemberObserver {
     const { machine } = core.replica;
     const { appliedIndex } = machine;
     this.#mix(1, Number(member.id), appliedIndex);
-    this.#line(`${member.name} starts at entry ${appliedIndex}`);
+    this.line(`${member.name} starts at entry ${appliedIndex}`);
     if (member.hasReleasedLog) this.note("log released");
     this.#world.truth.watch(machine, member.name);
     observeApplies(
@@ -94,7 +94,7 @@ export class Trace implements MemberObserver {
         )
           this.note("leader removed");
         if (this.#onLine !== undefined)
-          this.#line(`${member.name} applies ${term}/${index} ${command?.kind ?? "-"} -> ${result.kind}`);
+          this.line(`${member.name} applies ${term}/${index} ${command?.kind ?? "-"} -> ${result.kind}`);
       },
     );
     const { replica } = core;
@@ -137,7 +137,7 @@ export class Trace implements MemberObserver {
 
   onRoleState(member: SimMember, state: RoleState): void {
     this.#mix(3, Number(member.id), state.term, state.role.length);
-    this.#line(`${member.name} is ${state.role} in term ${state.term}, leader ${state.leader ?? "none"}`);
+    this.line(`${member.name} is ${state.role} in term ${state.term}, leader ${state.leader ?? "none"}`);
     if (state.role !== "leader") return;
     this.#checkElection(member, state.term);
     if (this.#lastLeader !== undefined && this.#lastLeader !== member.id) {
@@ -163,7 +163,7 @@ export class Trace implements MemberObserver {
     this.messages++;
     const index = message.type === "append" ? message.previous.index + message.entries.length : 0;
     this.#mix(4, Number(member.id), Number(message.to), message.type.length, message.term, index);
-    if (this.#onLine !== undefined) this.#line(`${member.name} sends ${drawMessage(message)}`);
+    if (this.#onLine !== undefined) this.line(`${member.name} sends ${drawMessage(message)}`);
     if (message.type === "propose") this.#lookAtProposals(message);
     if (message.type === "vote-response" && message.granted) this.#world.hooks.onVote?.(member);
     if (message.type !== "vote-request") return;
@@ -190,7 +190,7 @@ export class Trace implements MemberObserver {
       this.note("membership changed while a snapshot travelled");
     if (probe === "installed snapshot" && (member.core?.hub.counts.watchers ?? 0) > 0)
       this.note("watcher resumed over a snapshot");
-    if (this.#onLine !== undefined) this.#line(`${member.name} ${level}: ${message} ${describe(fields)}`);
+    if (this.#onLine !== undefined) this.line(`${member.name} ${level}: ${message} ${describe(fields)}`);
   }
 
   onOperation({ request, outcome, invokedAt, id }: Operation): void {

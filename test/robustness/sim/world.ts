@@ -19,6 +19,8 @@ export interface World {
   readonly isFaultPhase: () => boolean;
   /** `onVote` is called synchronously when a member sends a vote. */
   readonly hooks: { onVote: ((voter: SimMember) => void) | undefined };
+  /** Set in the join scenario, where the cluster must heal without membership commands. */
+  joinScenario?: { supervise(): void; missing(): string | undefined; probe(): Promise<void> };
   /** Records a probe hit. */
   readonly note: (probe: string) => void;
 }
