@@ -10,6 +10,7 @@ import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
+import type { Member } from "../state/cluster/member-codec.ts";
 import { memberIdOf } from "../state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../state/feature-version.ts";
 import { type RejoinFile, type RejoinRecord, readRejoinFile } from "./rejoin-file.ts";
@@ -34,6 +35,8 @@ export interface JoinOptions {
   readonly rejoinFile: RejoinFile | undefined;
   /** Sends a request to a peer URL. Rejects if there is no response within a timeout. */
   readonly send: (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
+  /** Fetches the member list. Resolves to undefined if no member responds. */
+  readonly fetchMembers: (peerUrls: readonly string[]) => Promise<readonly Member[] | undefined>;
   /** Responds to other new members on the peer URLs, until the returned function is called. */
   readonly listen: (respond: (request: NewMemberRequest) => NewMemberResponse) => Promise<() => Promise<void>>;
   readonly randomId: () => bigint;
@@ -55,9 +58,9 @@ const pendingFileName = "join.json";
  */
 export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
   const { config, rejoinFile, disk, dir } = options;
-  if (config.join === undefined && config.initialClusterState === "existing") return undefined;
   const record = rejoinFile && readRejoinFile(rejoinFile);
   if (config.join === undefined && record === undefined) return undefined;
+  if (config.initialClusterState === "existing" && (await wasAddedManually(options, record))) return undefined;
   if (hasDirectoryId(disk, dir)) {
     throw new StartError(
       `failed to join the cluster: ${config.dataDir} has data but no identity.json; restore that file, or empty the directory`,
@@ -78,6 +81,14 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
   } finally {
     await close();
   }
+}
+
+/** Whether the cluster lists a member at this one's peer URLs that has never started, as after `member add`. */
+async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: RejoinRecord): Promise<boolean> {
+  const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
+  const members = await fetchMembers(otherPeerUrls(config));
+  const own = members?.find(({ peerUrls }) => [...peerUrls].sort().join() === ownUrls);
+  return own !== undefined && own.name === "" && own.id.toString(16) !== record?.memberId;
 }
 
 class Joiner {

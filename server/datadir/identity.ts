@@ -196,6 +196,7 @@ export function dataDirMismatchError({ memberId }: Identity, config: MemberConfi
   return new StartError(
     `member ${id} has already been bootstrapped with another data directory (${cause.message}). It cannot vote ` +
       "without the entries that it acknowledged. Restore that directory, or replace the member: " +
+      `empty ${config.dataDir} and start with --join and the peer URL of a running member. To do it manually: ` +
       `\`quorate member remove ${id}\`, ` +
       `\`quorate member add ${config.name} --peer-urls=${config.initialAdvertisePeerUrls.join()}\`, empty ` +
       `${config.dataDir} and start with --initial-cluster-state existing. ` +

@@ -9,6 +9,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { isLocalHost } from "../lib/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
+import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
 import { PeerListener } from "../peers/peer-listener.ts";
 import { verifyJoinToken } from "../pki/join-token.ts";
@@ -66,6 +67,7 @@ export async function joinOverNetwork(
     dir,
     rejoinFile: rejoinFileOf(env, config),
     send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: requestTimeoutMs }),
+    fetchMembers: async (urls) => (await fetchCluster(urls, { ...dialing, clock, logger }))?.members,
     // This also finds a port that is in use before the cluster has added the member.
     listen: async (respond) => {
       const listener = new PeerListener({

@@ -1,11 +1,13 @@
 // `member list|add|remove|update|promote|resize`.
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
-import { ClientError, methods, type wire } from "../../../sdk/index.ts";
+import { method } from "../../../sdk/call/methods.ts";
+import { methods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
 import { print } from "../config/output.ts";
 
@@ -94,14 +96,12 @@ const resize: Command = {
     const [text] = context.args;
     if (text !== undefined && !/^[1-9]\d?$/.test(text))
       throw badArguments(`invalid size "${text}": expected an integer from 1 to 99`);
-    const { name, requestType: request, responseType: response } = MembershipDefinition.methods.resize;
-    const path = `/${MembershipDefinition.fullName}/${name}`;
-    const { size, voters } = await context
-      .call({ path, kind: text === undefined ? "read" : "write", request, response }, { size: Number(text ?? 0) })
-      .catch((error: unknown) => {
-        if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
-        throw new CommandError("failed to resize the cluster: this command requires Quorate 0.3 or later");
-      });
+    const rpc = method(
+      MembershipDefinition,
+      MembershipDefinition.methods.resize,
+      text === undefined ? "read" : "write",
+    );
+    const { size, voters } = await callExtension(context, "member resize", rpc, { size: Number(text ?? 0) });
     const summary = `Configured size: ${size || "none"}\nVoting members: ${voters}\n`;
     await print(context, { size: size || null, voters }, () => summary);
   },

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
-import { join, relative, resolve } from "node:path";
+import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
 import type { Environment } from "../client/flag-values.ts";
@@ -39,7 +39,7 @@ export function resolveJoin(
   }
 
   const path = table.string("rejoin-file");
-  if (path !== "" && path !== "none" && !relative(dataDir, path).startsWith(".."))
+  if (path !== "" && path !== "none" && isInside(dataDir, path))
     report("rejoin-file", path, "a path outside the data directory", "/etc/quorate/rejoin.json");
   const defaultRejoinFile = path === "" ? defaultRejoinFileOf(dataDir, environment) : undefined;
 
@@ -61,7 +61,14 @@ export function resolveJoin(
 function defaultRejoinFileOf(dataDir: string, environment: Environment): string {
   const base = environment["XDG_STATE_HOME"] || join(environment["HOME"] || accountHome(), ".local", "state");
   const hash = createHash("sha256").update(resolve(dataDir)).digest("hex").slice(0, 16);
-  return resolve(base, "quorate", `rejoin-${hash}.json`);
+  const path = resolve(base, "quorate", `rejoin-${hash}.json`);
+  // A service account's home is often its data directory.
+  return isInside(dataDir, path) ? `${resolve(dataDir)}.rejoin.json` : path;
+}
+
+function isInside(dir: string, path: string): boolean {
+  const route = relative(dir, path);
+  return route.split(sep)[0] !== ".." && !isAbsolute(route);
 }
 
 function accountHome(): string {

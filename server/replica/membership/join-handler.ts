@@ -101,7 +101,7 @@ export class JoinHandler {
     if (!hasTls && !replica.machine.auth.isEnabled) return undefined;
     const cause =
       request.credential === undefined ? "the cluster uses auth or TLS" : "the rejoin credential was revoked";
-    return `${cause}; create a join token with \`quorate token create\` and pass it as --token`;
+    return `${cause}; create a join token with \`quorate token create\` and start with --join and --token`;
   }
 
   /** Returns the digest of the request's rejoin credential if it is valid. Removing a member revokes its credential. */

@@ -7,8 +7,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { isLongRun } from "../../support/iterations.ts";
+import { VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { launch, mustRun, run, type TestProcess } from "../../support/process.ts";
+import { run, type TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "./run-program.ts";
 
@@ -20,38 +21,17 @@ const skip = !hasNamespaces && "requires iproute2 and network namespaces";
 
 test("three commands in network namespaces give three members with mutual TLS and RBAC", { skip }, async (t) => {
   const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
-  const processes: TestProcess[] = [];
+  const network = new VirtualNetwork();
   t.after(async () => {
-    await Promise.all(processes.map((child) => child.kill()));
+    await network.close();
     rmSync(dir, { recursive: true, force: true });
   });
-  // A namespace lasts as long as its process, so nothing is left behind.
-  const createNamespace = async (): Promise<number> => {
-    const holder = launch("unshare", ["--net", "sh", "-c", "ip link set lo up && echo ready && exec cat"], {
-      stdin: "pipe",
-    });
-    processes.push(holder);
-    await holder.waitForOutput("ready");
-    return holder.pid;
-  };
-  const shell = (pid: number, script: string) => mustRun("nsenter", ["-n", "-t", `${pid}`, "sh", "-ec", script]);
-  const bridge = await createNamespace();
-  await shell(bridge, "ip link add br0 type bridge; ip link set br0 up");
   const createMachine = async (number: number) => {
-    const pid = await createNamespace();
-    await shell(
-      bridge,
-      `ip link add v${number} type veth peer name eth0 netns ${pid}; ip link set v${number} master br0 up`,
-    );
-    await shell(pid, `ip address add 10.77.0.${number}/24 dev eth0; ip link set eth0 up`);
+    const machine = await network.createMachine(number);
     const cwd = join(dir, `${number}`);
     mkdirSync(cwd);
     const env = { ...cleanEnvironment(), ...longTimeouts, HOME: cwd, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };
-    const start = (...args: string[]): TestProcess => {
-      const child = launch("nsenter", ["-n", "-t", `${pid}`, process.execPath, quorateProgram, ...args], { cwd, env });
-      processes.push(child);
-      return child;
-    };
+    const start = (...args: string[]) => machine.launch(process.execPath, [quorateProgram, ...args], { cwd, env });
     const outputOf = async (status: number, ...args: string[]): Promise<string> => {
       const child = start(...args);
       assert.equal((await child.closed)[0], status, child.output);
@@ -85,7 +65,7 @@ test("three commands in network namespaces give three members with mutual TLS an
     waitFor(
       "the learners are promoted",
       () => {
-        const log = processes.map(({ stderr }) => stderr).join();
+        const log = network.processes.map(({ stderr }) => stderr).join();
         return log.split("promoted a learner that has caught up").length > count;
       },
       120_000,

@@ -124,6 +124,7 @@ export class SimHost {
       dir: memberDir,
       rejoinFile: this.#openRejoinFile(),
       send: (url, request) => this.#send(process, url, request),
+      fetchMembers: async () => undefined,
       listen: async (respond) => {
         this.#responder = { process, respond: async (request) => respond(request) };
         return async () => {

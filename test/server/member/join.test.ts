@@ -19,7 +19,6 @@ class Host {
   readonly spec: MemberSpec;
   flags: readonly string[] = [];
   log = "";
-  wasRemoved = false;
   #stopped = new AbortController();
   #starting: Promise<OpenMember> | undefined;
   #member: OpenMember | undefined;
@@ -67,9 +66,6 @@ class Host {
       logger,
       signal: this.#stopped.signal,
       onFailed: (error) => assert.fail(error as Error),
-      onRemoved: () => {
-        this.wasRemoved = true;
-      },
     })) as OpenMember;
     return this.#member;
   }
@@ -116,7 +112,10 @@ async function untilVoters(...hosts: Host[]): Promise<void> {
       voters.length === hosts.length && hosts.every(({ member }) => voters.some(({ id }) => id === member.memberId))
     );
   };
-  await waitFor("all are voters", () => hosts.every(({ isServing }) => isServing) && hosts.every(isSettled), 60_000);
+  const areVoters = (): boolean => hosts.every(({ isServing }) => isServing) && hosts.every(isSettled);
+  await waitFor("all are voters", areVoters, 60_000).catch((error: unknown) =>
+    assert.fail([error, ...hosts.map(({ spec, log }) => `${spec.name}:\n${log.slice(-1500)}`)].join("\n")),
+  );
 }
 
 const hex = ({ member }: Host): string => member.memberId.toString(16);
@@ -166,8 +165,17 @@ test("a single member grows to three and heals without commands", async (t) => {
     await c.wipe();
     await c.expectWait(/reached --max-learners=1/);
     assert(d.member.replica.isLearner);
-    await b.cli("member", "remove", hex(d));
-    await untilVoters(a, b, c);
+
+    // The wiped learner still has --initial-cluster-state=existing, and takes the place of its former self.
+    await waitFor(
+      "the learner has a credential",
+      () => !!d.member.replica.machine.settings.get(credentialSetting(d.member.memberId)),
+    );
+    await c.stop();
+    await d.wipe();
+    await d.start();
+    void c.start();
+    await untilVoters(a, b, c, d);
   });
 
   await load.progress();
@@ -223,6 +231,12 @@ test("with auth enabled, joining requires a valid credential", async (t) => {
     await untilVoters(a, b, c);
     assert.notEqual(JSON.parse(readFileSync(rejoinFile, "utf8")).credential, before);
   });
+});
+
+test("the default rejoin file is never inside the data directory", async () => {
+  const resolved = await resolveConfig(["--data-dir=/srv/quorate"], { HOME: "/srv/quorate" });
+  assert(resolved.kind === "config");
+  assert.equal(resolved.config.member.defaultRejoinFile, "/srv/quorate.rejoin.json");
 });
 
 test("changes that cannot work are rejected with the remedy", async (t) => {
