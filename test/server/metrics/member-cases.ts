@@ -1,9 +1,11 @@
 // The event that moves each metric of a member.
+import assert from "node:assert/strict";
 import { closeSync, openSync } from "node:fs";
 import { devNull } from "node:os";
 import { Metadata } from "nice-grpc-common";
 import { connect, op, type Watch } from "../../../sdk/index.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { mustRunCli } from "../pki/managed-cluster.ts";
 import { clientOptions, type Fixture, startFixture } from "./fixture.ts";
 import type { Scenario } from "./scenario.ts";
 
@@ -270,6 +272,21 @@ export const singleMember: Scenario<Context> = {
         etcd_disk_backend_defrag_duration_seconds_sum: "up",
         etcd_mvcc_db_total_size_in_bytes: "down",
         etcd_mvcc_db_total_size_in_use_in_bytes: (bytes) => bytes < 2 ** 22,
+      },
+    },
+    {
+      event: "a prefix quota is set and exceeded",
+      async cause({ m1, client }) {
+        await mustRunCli("quota", "set", "q/", "--max-bytes=100", "--max-keys=1", `--endpoints=${m1.spec.clientUrl}`);
+        await client.kv.put("q/1", "v");
+        await assert.rejects(client.kv.put("q/2", "v"), { code: "QUOTA_EXCEEDED" });
+      },
+      changes: {
+        quorate_prefix_quota_max_bytes: 100,
+        quorate_prefix_quota_max_keys: 1,
+        quorate_prefix_quota_used_bytes: 4,
+        quorate_prefix_quota_used_keys: 1,
+        quorate_prefix_quota_rejections_total: 1,
       },
     },
     {
