@@ -1,0 +1,71 @@
+// Every declared metric has a test that shows it moving, or is listed as a constant. prom-client's own `process_*` and
+// `nodejs_*` metrics are not declared, and not covered.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import {
+  descriptions,
+  discoveryDescriptions,
+  proxyDescriptions,
+} from "../../../server/services/metric-descriptions.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { cluster, singleMember } from "./member-cases.ts";
+import { metricOf } from "./samples.ts";
+import { discovery, grpcProxy } from "./sidecar-cases.ts";
+
+/** Metrics that no event changes, with the reason. */
+const constants: { readonly [metric: string]: string } = {
+  etcd_server_version: "identifies the build in a label",
+  quorate_build_info: "identifies the build in its labels",
+  etcd_server_id: "identifies the member in a label",
+  quorate_supported_feature_version: "is a property of the build",
+  quorate_storage_schema_version: "is a property of the build, which converts older data directories at startup",
+  os_fd_limit: "is fixed when the process starts",
+};
+
+/** Metrics whose event is caused by another test, with its path below test/. */
+const testedElsewhere: { readonly [metric: string]: string } = {
+  quorate_storage_stalled: "robustness/chaos/degraded-disk.test.ts",
+  quorate_certificate_expiry_timestamp_seconds: "server/pki/renewal.test.ts",
+  quorate_certificate_renewals_total: "server/pki/renewal.test.ts",
+  quorate_certificate_renewal_failures_total: "server/pki/renewal.test.ts",
+  quorate_external_compactor_active: "server/replica/auto-compactor.test.ts",
+  quorate_early_compactions_total: "server/replica/storage-maintenance.test.ts",
+  quorate_audit_events_total: "server/services/audit.test.ts",
+  quorate_audit_events_dropped_total: "server/services/audit.test.ts",
+  quorate_rate_limit_rejections_total: "server/services/quotas.test.ts",
+  quorate_backup_age_seconds: "server/backup/scheduled.test.ts",
+  quorate_backup_interval_seconds: "server/backup/scheduled.test.ts",
+  quorate_backup_failures_total: "server/backup/scheduled.test.ts",
+  etcd_grpc_proxy_events_coalescing_total: "server/proxy/grpc-proxy.test.ts",
+  etcd_grpc_proxy_watchers_coalescing_total: "server/proxy/grpc-proxy.test.ts",
+  quorate_discovery_preserved_instances: "server/discovery/http-prometheus.test.ts",
+  quorate_discovery_http_blocking_queries: "server/discovery/http.test.ts",
+};
+
+test("every metric is shown to move, or is listed as a constant", () => {
+  const moved = [singleMember, cluster, grpcProxy, discovery]
+    .flatMap(({ cases }) => cases.flatMap(({ changes }) => Object.entries(changes)))
+    .filter(([, change]) => change !== 0)
+    .map(([selector]) => metricOf(selector));
+  const covered = new Set([...moved, ...Object.keys(constants), ...Object.keys(testedElsewhere)]);
+  const declared = Object.keys({ ...descriptions, ...proxyDescriptions, ...discoveryDescriptions });
+  // If this fails, add a case to member-cases.ts or sidecar-cases.ts, or a row to one of the tables above.
+  assert.deepEqual(
+    declared.filter((metric) => !covered.has(metric)),
+    [],
+  );
+  assert.deepEqual(
+    [...covered].filter((metric) => !declared.includes(metric)),
+    [],
+  );
+});
+
+test("the tests that are listed for a metric name it", () => {
+  for (const [metric, path] of Object.entries(testedElsewhere))
+    assert(
+      readFileSync(join(repositoryRoot, "test", path), "utf8").includes(metric),
+      `${path} does not name ${metric}`,
+    );
+});
