@@ -11,6 +11,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
   ["state/scrub-stale-version-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
+  ["state/revision-log-survives-snapshot", "server/state/revision-log", "a Raft snapshot replaces the metadata"],
+  ["state/delayed-stamp-lowers-times", "server/state/revision-log", "skewed, delayed and reset clocks"],
   ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
   [

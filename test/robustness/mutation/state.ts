@@ -3,6 +3,20 @@ import type { Mutant } from "./mutant.ts";
 
 export const stateMutants: readonly Mutant[] = [
   {
+    name: "state/revision-log-survives-snapshot",
+    description: "A member keeps its own revision metadata when it installs a snapshot.",
+    file: "server/state/mvcc/mvcc-store.ts",
+    line: "this.revisionLog.reload();",
+    broken: "",
+  },
+  {
+    name: "state/delayed-stamp-lowers-times",
+    description: "A single delayed proposal is taken as proof that the recorded times are wrong.",
+    file: "server/state/mvcc/revision-log.ts",
+    line: "const minBehindMs = 10_000;",
+    broken: "const minBehindMs = 0;",
+  },
+  {
     name: "state/applied-index-ahead",
     description: "The stored applied index is one entry ahead of the stored rows.",
     file: "server/state/meta.ts",

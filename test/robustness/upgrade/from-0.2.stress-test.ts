@@ -1,17 +1,19 @@
 // A rolling upgrade from the real 0.2 release, whose members cannot decode stamped entries.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { KeyHistory } from "../../../server/diagnostics/history.ts";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { isLongRun } from "../../support/iterations.ts";
 import { createMember } from "../../support/members.ts";
-import { buildCommit, release02Commit } from "./old-build.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { buildCommit, release02Commit, transpileCommit } from "./old-build.ts";
 import { RollingCluster } from "./rolling-cluster.ts";
 
-const previous = { program: buildCommit(release02Commit) };
-
-test("rolling upgrade from 0.2, rollback within the window, and a final upgrade, under writes", (t) =>
-  RollingCluster.run(t, previous, async (cluster) => {
+test("rolling upgrade from 0.2, rollback within the window, and a final upgrade, under writes", (t) => {
+  const previous = { program: isLongRun ? buildCommit(release02Commit) : transpileCommit(release02Commit, tempDir(t)) };
+  return RollingCluster.run(t, previous, async (cluster) => {
     const run = async (index: number, ...args: string[]): Promise<string> => {
       const { status, stdout, stderr } = await runInProcess([
         ...args,
@@ -44,4 +46,5 @@ test("rolling upgrade from 0.2, rollback within the window, and a final upgrade,
     await using tooOld = createMember(cluster.specs[0]!, previous);
     await assert.rejects(tooOld.start(), /this build supports at most 2/);
     await cluster.replace(0, {});
-  }));
+  });
+});

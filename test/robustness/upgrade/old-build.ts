@@ -1,6 +1,6 @@
-// Builds an earlier commit of this repository with its own dependencies.
+// Builds an earlier commit of this repository.
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -19,8 +19,7 @@ export function buildCommit(commit: string): string {
     mkdirSync(cacheDir, { recursive: true });
     const staging = mkdtempSync(`${dir}-`);
     try {
-      const input = execFileSync("git", ["archive", commit], { cwd: repositoryRoot, maxBuffer: 2 ** 30 });
-      execFileSync("tar", ["-x", "-C", staging], { input });
+      extract(commit, staging);
       execFileSync("npm", ["run", "build"], { cwd: staging });
       // Another test file may have finished the same build meanwhile.
       if (!existsSync(dir)) renameSync(staging, dir);
@@ -29,4 +28,22 @@ export function buildCommit(commit: string): string {
     }
   }
   return join(dir, "dist", "server", "cli", "main.js");
+}
+
+/**
+ * Like {@link buildCommit}, but compiles only the program, into `dir`, without type checks and with this checkout's
+ * dependencies. That takes a tenth of the time, and is valid while the commit's dependencies are compatible with them.
+ */
+export function transpileCommit(commit: string, dir: string): string {
+  extract(commit, dir, "server", "sdk", "recipes", "proto", "package.json", "tsconfig.json");
+  const modules = join(repositoryRoot, "node_modules");
+  symlinkSync(modules, join(dir, "node_modules"), "junction");
+  const flags = ["--noCheck", "--declaration", "false", "--declarationMap", "false", "--sourceMap", "false"];
+  execFileSync(process.execPath, [join(modules, "typescript", "bin", "tsc"), ...flags], { cwd: dir });
+  return join(dir, "dist", "server", "cli", "main.js");
+}
+
+function extract(commit: string, dir: string, ...paths: string[]): void {
+  const input = execFileSync("git", ["archive", commit, ...paths], { cwd: repositoryRoot, maxBuffer: 2 ** 30 });
+  execFileSync("tar", ["-x", "-C", dir], { input });
 }

@@ -153,6 +153,9 @@ test("key history stops at the key's creation unless all generations are request
   };
   assert.deepEqual(await history(""), ["3", "unknown"]);
   assert.deepEqual(await history("&all"), ["3", "gone", "2", "1", "nothing"]);
+  await callApi(server, "/keys/delete", { body: { key: "a", revision: 5 } });
+  const [deletion] = (await callApi<KeyHistory>(server, "/keys/history?key=a&all")).body.versions;
+  assert.deepEqual([deletion?.kind, deletion?.attribution?.cause], ["delete", "request"]);
 });
 
 test("deleting a prefix keeps keys modified after the count and keys outside the prefix", async () => {

@@ -151,6 +151,19 @@ test("times from a fast clock are corrected once the clock is, and stay in order
   assert.equal(store.machine.revisionLog.revisionAt(startMs + 15_500), 6);
 });
 
+test("a Raft snapshot replaces the metadata, including the open block", async () => {
+  const [leader, follower] = [new Store(), new Store()];
+  for (let i = 0; i < 1000; i++) leader.put(at(i));
+  follower.put(at(dayMs));
+  assert.deepEqual(follower.times(), [dayMs]);
+  const dump = await leader.backend.dump(() => leader.machine.recordPosition());
+  await follower.backend.load(dump.chunks(), () => follower.machine.reload());
+  await dump.close();
+  for (const store of [leader, follower]) store.put(at(0));
+  assert.deepEqual(follower.machine.revisionLog.get(2), leader.machine.revisionLog.get(2));
+  assert.deepEqual(follower.times(), leader.times());
+});
+
 test("a corrupt block fails reads and the scrub", () => {
   const store = new Store();
   for (let i = 0; i < 1000; i++) store.put(at(i));

@@ -78,6 +78,8 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   await page.locator(".facts div", { hasText: "Version" }).getByText("3", { exact: true }).waitFor();
   await page.getByText("History").click();
   const first = page.getByRole("row").filter({ hasText: "created" });
+  await first.getByText(/^127\.0\.0\.1:\d+$/).waitFor();
+  await first.locator("time").waitFor();
   await first.getByRole("checkbox").check();
   await page.getByRole("row").filter({ hasText: "current" }).getByRole("checkbox").check();
   await page.getByText('+   "burst": 1000').waitFor();
