@@ -79,6 +79,8 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   await wal.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
   await directories.setForced(true);
   logger.log("warn", "forced a new single-member cluster; do not restart the former members with their old data", {
+    audit: "cluster.force-new",
+    outcome: "success",
     removed: others.map((id) => id.toString(16)),
     advice:
       "Remove --force-new-cluster before adding members: restarting with the flag while they are down removes them again.",

@@ -9,7 +9,7 @@ import type { Counter, Metrics } from "../lib/metrics.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/join-protocol.ts";
 import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
-import { boundUrl, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
+import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
 import { isProbe, logRejection } from "../transport/tls/handshake-errors.ts";
@@ -148,7 +148,13 @@ export class PeerListener {
     const { text, rest } = await readLine(socket, clock, maxHelloBytes, handshakeTimeoutMs);
     const request = decodeNewMemberRequest(text);
     if (request !== undefined && onNewMember !== undefined) {
-      endWith(socket, encodeNewMemberResponse(await onNewMember(request)), clock);
+      endWith(
+        socket,
+        encodeNewMemberResponse(
+          await onNewMember(request.kind === "join" ? { ...request, address: peerOf(socket) } : request),
+        ),
+        clock,
+      );
       return;
     }
     if (!("handler" in options)) {

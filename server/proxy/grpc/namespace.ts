@@ -13,7 +13,6 @@ import {
   TxnResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import { AttributeRequest } from "../../../proto/gen/quoratepb/history.ts";
 import {
   CampaignRequest,
   CampaignResponse,
@@ -166,10 +165,6 @@ export function createNamespace(prefix: Uint8Array): Namespace {
           request: rewriting(LockRequest, nameThere),
           response: rewriting(LockResponse, (response) => ({ ...response, key: keyHere(response.key) })),
         },
-      ],
-      [
-        "/quoratepb.History/Attribute",
-        { request: rewriting(AttributeRequest, ({ changes }) => ({ changes: changes.map(there) })) },
       ],
       ["/v3lockpb.Lock/Unlock", { request: rewriting(UnlockRequest, there) }],
       [

@@ -103,6 +103,7 @@ export class AutoDefragmenter {
     };
     try {
       await Promise.all([defragment(abort.signal).finally(() => abort.abort()), watch()]);
+      this.#options.logger.log("debug", "completed automatic defragmentation", { audit: "storage.defragment" });
     } catch (error) {
       if (!(error instanceof ReplicaError)) throw error;
       this.#postpone(error.message);

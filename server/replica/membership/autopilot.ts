@@ -97,7 +97,13 @@ export class Autopilot {
   /** @throws ReplicaError StateError */
   async remove({ id, name }: Member, reason: string, isStillValid: () => boolean): Promise<void> {
     await this.change({ kind: "member-remove", id }, isStillValid);
-    this.#options.logger.log("warn", "removed a member", { member: id.toString(16), name, reason });
+    this.#options.logger.log("warn", "removed a member", {
+      audit: "member.auto-remove",
+      outcome: "success",
+      member: id.toString(16),
+      name,
+      reason,
+    });
   }
 
   #tick(): void {

@@ -84,7 +84,13 @@ export class JoinHandler {
       return rejected(`the cluster is at feature version ${featureVersion}, which this member does not accept`);
     const denial = this.#authenticate(request);
     if (denial !== undefined) {
-      logger.log("warn", "rejected a join request", { "peer-urls": peerUrls, reason: denial });
+      logger.log("warn", "rejected a join request", {
+        audit: "member.join",
+        outcome: "denied",
+        address: request.address,
+        "peer-urls": peerUrls,
+        reason: denial,
+      });
       return this.#membersAt(peerUrls).length > 0 ? wait(denial) : rejected(denial);
     }
     const problem = await checkPeerUrls(peerUrls);
@@ -152,7 +158,12 @@ export class JoinHandler {
     for (const holder of digest === undefined ? [] : this.#holdersOf(digest))
       if (holder !== id) await putSetting(replica, { name: credentialSetting(holder), value: undefined });
     await autopilot.change({ kind: "member-add", member: { id, peerUrls, isLearner: true }, learnersMax: maxLearners });
-    logger.log("info", "added a joining member as a learner", { member: id.toString(16), "peer-urls": peerUrls });
+    logger.log("info", "added a joining member as a learner", {
+      audit: "member.join",
+      address: request.address,
+      member: id.toString(16),
+      "peer-urls": peerUrls,
+    });
     return this.#joined();
   }
 

@@ -3,6 +3,8 @@ import type { Member } from "../../state/cluster/member-codec.ts";
 
 /** Asks the leader to add the sender as a learner. Idempotent. */
 export interface JoinRequest {
+  /** The `host:port` that the request came from, for the audit log. Set by the receiver. */
+  readonly address?: string;
   readonly kind: "join";
   /** Chosen at random by the sender, which stores it before its first request. */
   readonly memberId: bigint;

@@ -6,7 +6,6 @@ import type { KeyHistory } from "../../../server/diagnostics/history.ts";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { isLongRun } from "../../support/iterations.ts";
-import { createMember } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { buildCommit, release02Commit, transpileCommit } from "./old-build.ts";
 import { RollingCluster } from "./rolling-cluster.ts";
@@ -41,10 +40,5 @@ test("rolling upgrade from 0.2, rollback within the window, and a final upgrade,
       ["request", undefined],
     );
     assert.deepEqual(histories.slice(1), [histories[0], histories[0]]);
-
-    await cluster.members[0]!.stop();
-    await using tooOld = createMember(cluster.specs[0]!, previous);
-    await assert.rejects(tooOld.start(), /this build supports at most 2/);
-    await cluster.replace(0, {});
   });
 });

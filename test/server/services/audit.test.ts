@@ -1,4 +1,5 @@
 // The audit log and slow-request lines of a real member.
+
 import assert from "node:assert/strict";
 import { readFileSync, statSync } from "node:fs";
 import { connect as connectHttp2, constants } from "node:http2";
@@ -8,6 +9,7 @@ import { methodShapes } from "../../../proto/gen/descriptors.ts";
 import { connect, op } from "../../../sdk/index.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
+import { formatJoinToken, generateJoinToken } from "../../../server/pki/join-token.ts";
 import { auditCalls } from "../../../server/services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-log.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
@@ -145,6 +147,22 @@ test("a change is audited with its real outcome even if the client cancels the c
   const { fields } = await logger.until((line) => line.fields["action"] === "Auth/RoleAdd");
   await using client = await connect({ endpoints: member.clientUrls });
   assert.deepEqual([fields["outcome"], (await client.auth.roles.list()).roles], ["success", ["r"]]);
+});
+
+test("a rejected join is audited with its address and without its token", async (t) => {
+  const logger = createMemoryLogger();
+  await using _member = await startLocalMember(tempDir(t), undefined, [], logger);
+  const { fields: listener } = await logger.until(({ message }) => message === "serving peer traffic");
+  const token = formatJoinToken(generateJoinToken());
+  const flags = ["--name=m2", `--join=${listener["address"]}`, `--token=${token}`, "--rejoin-file=none"];
+  await assert.rejects(
+    startLocalMember(tempDir(t), undefined, [...flags, "--initial-advertise-peer-urls=http://127.0.0.1:1"]),
+    /token/,
+  );
+  const event = logger.lines.find(({ fields }) => fields["action"] === "member.join")?.fields;
+  assert.equal(event?.["outcome"], "denied");
+  assert.match(String(event["address"]), /^127\.0\.0\.1:\d+$/);
+  assert(!JSON.stringify(event).includes(token.split(".")[2]!));
 });
 
 test("a file that cannot be opened fails the start", async (t) => {
