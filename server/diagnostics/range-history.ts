@@ -35,7 +35,6 @@ export interface RangeHistoryOptions {
 type Found = { revision: number; puts: number; deletes: number; keys: string[]; firstKey: Uint8Array };
 
 const maxKeys = 10;
-const firstWindowRevisions = 1000n;
 
 /** @throws CompactedError if `until` is compacted. */
 export async function readRangeHistory(
@@ -61,7 +60,7 @@ async function search(
 ): Promise<{ readonly found: readonly Found[]; readonly before: RangeHistory["before"] }> {
   const found: Found[] = [];
   let oldest = 1n;
-  for (let last = newest, size = firstWindowRevisions; last >= oldest && found.length <= maxChanges; ) {
+  for (let last = newest, size = BigInt(maxChanges + 1); last >= oldest && found.length <= maxChanges; ) {
     const first = last - size < oldest ? oldest : last - size + 1n;
     const window: Found[] = [];
     try {

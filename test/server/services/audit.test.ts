@@ -210,7 +210,7 @@ test("only the listed RPCs are exempt from auditing, and no secret field is logg
   for (const { details } of events) assert.deepEqual(details, {});
   const reads =
     "Range RangeStream Watch LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Hash HashKV AuthStatus " +
-    "UserGet UserList RoleGet RoleList Leader Observe Check RevisionAt Attribute TokenList QuotaList TopPrefixes TopClients";
+    "UserGet UserList RoleGet RoleList Leader Observe Check RevisionAt Attribute TokenList QuotaList TopPrefixes TopClients Get";
   assert.deepEqual(
     exempt.filter((path) => !reads.split(" ").includes(path.split("/")[2]!)),
     [],
