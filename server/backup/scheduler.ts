@@ -108,7 +108,7 @@ export class BackupScheduler {
       const retryMs = Math.min(minRetryMs * 2 ** this.#failures++, maxRetryMs, intervalMs);
       this.#retryAtMs = clock.nowMs() + retryMs;
       metrics.counter("quorate_backup_failures_total").add(1);
-      logger.log("error", "failed to save backup", { error, "retry-in": `${retryMs / 1000}s` });
+      logger.log("error", "failed to save backup", { audit: "backup.save", error, "retry-in": `${retryMs / 1000}s` });
     } finally {
       abort.abort();
     }
@@ -169,6 +169,7 @@ export class BackupScheduler {
     };
     const url = await location.upload(backup, copies(), verify, signal).finally(() => snapshot.close());
     logger.log("info", "saved backup", {
+      audit: "backup.save",
       url,
       revision: backup.revision,
       "size-bytes": snapshot.sizeBytes + digestBytes,
@@ -182,7 +183,7 @@ export class BackupScheduler {
     const { location, maxBackups, logger } = this.#options;
     for (const backup of others.slice(0, Math.max(0, others.length + 1 - maxBackups))) {
       await location.remove(backup, signal);
-      logger.log("info", "pruned backup", { url: backup.url });
+      logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
     }
     await location.removeIncomplete(latest.clusterId, latest.createdAtMs, signal);
   }
