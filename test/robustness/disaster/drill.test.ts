@@ -1,16 +1,18 @@
 // The disaster drill on one member, and the mutants that its checker must catch. s3-drill.test.ts has the full cluster.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { iterations } from "../../support/iterations.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { mutateEach } from "../mutation/mutate.ts";
 import { type DrillOptions, runDrill } from "./drill.ts";
 import { startLocalSite } from "./local-site.ts";
 
-const mutants: readonly (readonly [name: string, options: DrillOptions, violation: RegExp])[] = [
+const allMutants: readonly (readonly [name: string, options: DrillOptions, violation: RegExp])[] = [
   ["restore/fixed-bump", { backups: ["new", "same"], sessionTtlSeconds: 4 }, /fencing token of .* fell/],
   // The mutant does not wait, so a long session costs no time and is still valid however slow the machine is.
   ["restore/serves-at-once", { backups: ["new"], sessionTtlSeconds: 3600 }, /locks\/partitioned has two holders/],
 ];
+const mutants = allMutants.slice(0, iterations(1, allMutants.length));
 const builds = mutateEach(mutants.map(([name]) => name));
 
 describe("disaster drill", () => {

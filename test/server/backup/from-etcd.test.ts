@@ -8,6 +8,7 @@ import { Mutex, Registry } from "../../../recipes/index.ts";
 import { ClientError, connect } from "../../../sdk/index.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
+import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { launch, mustRun } from "../../support/process.ts";
 import { etcdTarget, findEtcd, findEtcdctl35 } from "../../support/server-under-test.ts";
@@ -24,7 +25,7 @@ async function statusOf(path: string): Promise<{ readonly revision: number; read
   return JSON.parse(stdout.toString());
 }
 
-for (const dir of dirs) {
+for (const dir of dirs.slice(0, iterations(1, 2))) {
   test(`a live cluster of ${join(dir, "etcd")} moves to Quorate without losing a write`, async (t) => {
     const work = tempDir(t);
     const members = await etcdTarget(join(dir, "etcd")).startCluster(3, { args: ["--bcrypt-cost=4"] });
@@ -118,8 +119,16 @@ for (const dir of dirs) {
         ...[`--listen-peer-urls=${second}`, `--initial-advertise-peer-urls=${second}`, "--name=m2"],
         ...[`--join=${peerUrl}`, `--token=${token}`, "--rejoin-file=none"],
       ]);
+      const isPromoted = async () => (await client.cluster.list()).members.every(({ isLearner }) => !isLearner);
+      await waitFor("the second member is promoted", isPromoted, 120_000, 100);
       await using viaJoined = await connect({ endpoints: joined.clientUrls, credentials: app });
-      assert.equal((await viaJoined.kv.get("app/cache", { serializable: true }))?.leaseId, leaseId);
+      // The promotion may not have been applied on this member yet.
+      const read = () =>
+        viaJoined.kv.get("app/cache").then(
+          (kv) => kv?.leaseId === leaseId,
+          () => false,
+        );
+      await waitFor("the second member serves the data", read, 120_000, 100);
     });
   });
 }

@@ -147,6 +147,13 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   assert(urls.includes(String(cluster.logged("saved backup").at(-1)?.fields["url"])));
   assert(!urls.includes(String(cluster.logged("pruned backup")[0]?.fields["url"])));
 
+  const restore = async (url: string): Promise<string> =>
+    (await runInProcess(["snapshot", "restore", url, "--exact", `--data-dir=${join(tempDir(t), "data")}`])).stderr;
+  for (const url of [s3.url("scheduled"), urls.at(-1)!])
+    assert((await restore(url)).startsWith(`Restored ${urls.at(-1)} `));
+  assert.match(await restore(s3.url("scheduled/missing.db")), /failed to download s3:.*missing\.db/);
+  assert.match(await restore(s3.url("empty")), /failed to choose a backup: there is none/);
+
   process.env["AWS_SECRET_ACCESS_KEY"] = "wrong";
   const denied = await openBackupLocation(s3.url("prod"));
   t.after(() => denied.close());

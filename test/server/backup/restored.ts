@@ -61,5 +61,13 @@ export async function exportState(dataDir: string): Promise<Buffer> {
   return withDigest(Buffer.concat([file.finish().head, ...pages]));
 }
 
+/** Returns the snapshot of an empty store. */
+export function emptySnapshot(): Buffer {
+  const pages: Buffer[] = [];
+  const file = new BboltWriter((written) => pages.push(Buffer.from(written)));
+  new SnapshotExporter(file).finish();
+  return withDigest(Buffer.concat([file.finish().head, ...pages]));
+}
+
 export const withDigest = (database: Buffer): Buffer =>
   Buffer.concat([database, createHash("sha256").update(database).digest()]);

@@ -1,18 +1,20 @@
 // What a default restore enforces: one bump, revoked sessions, a stopped old cluster, and clients that follow only restores.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { Mutex } from "../../../recipes/index.ts";
-import { connect } from "../../../sdk/index.ts";
+import { StoreGuard } from "../../../sdk/call/store-guard.ts";
+import { connect, StoreMismatchError } from "../../../sdk/index.ts";
 import { backupNameOf } from "../../../server/backup/location.ts";
 import { findListening, openRestoreFence, writeRestoreRecord } from "../../../server/bootstrap/restore-fence.ts";
 import { readCheckedJson } from "../../../server/lib/checked-json.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk as disk } from "../../../server/lib/system-disk.ts";
+import { scrub } from "../../../server/state/scrub.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -20,7 +22,8 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startProxy } from "../proxy/support.ts";
-import { openState } from "./restored.ts";
+import { finish } from "../state/finish.ts";
+import { emptySnapshot, openState } from "./restored.ts";
 
 const noWait = "--max-session-ttl=0s";
 
@@ -40,6 +43,7 @@ describe("snapshot restore", { concurrency: true }, () => {
       const dataDir = join(dir, `copy-${count++}`);
       const text = await quorate("snapshot", "restore", site.snapshot, `--data-dir=${dataDir}`, ...flags);
       const { leases, mvcc } = openState(t, dataDir);
+      finish((budget) => scrub(mvcc, budget));
       const keys = ["session", "cache/2"].filter((key) => mvcc.current(key) !== undefined);
       return { text, keys, leaseCount: leases.size, revisions: [mvcc.currentRevision, mvcc.compactRevision] };
     };
@@ -69,14 +73,13 @@ describe("snapshot restore", { concurrency: true }, () => {
 
   test("gives several members one bump, and different cluster IDs if they disagree", async (t) => {
     const dir = tempDir(t);
-    await using site = await startLocalSite(dir);
-    await site.backUp(0n);
-    await site.destroy();
+    const snapshot = join(dir, "snapshot.db");
+    writeFileSync(snapshot, emptySnapshot());
     let count = 0;
     const restore = async (name: "a" | "b", ...flags: readonly string[]) => {
       const dataDir = join(dir, `member-${count++}`);
       const { status, stderr } = await runInProcess([
-        ...["snapshot", "restore", site.snapshot, `--data-dir=${dataDir}`, `--name=${name}`, ...flags],
+        ...["snapshot", "restore", snapshot, `--data-dir=${dataDir}`, `--name=${name}`, ...flags],
         ...["--initial-cluster=a=http://a:2380,b=http://b:2380", `--initial-advertise-peer-urls=http://${name}:2380`],
       ]);
       const identity = status === 0 ? readCheckedJson(disk, join(dataDir, "member", "identity.json")) : {};
@@ -100,13 +103,11 @@ describe("snapshot restore", { concurrency: true }, () => {
 
   test("takes the latest backup of a directory, unless an older one is ahead of it", async (t) => {
     const dir = tempDir(t);
-    await using site = await startLocalSite(dir);
-    await site.backUp(0n);
     const backups = join(dir, "backups");
     mkdirSync(backups);
     const add = (createdAtMs: number, revision: number): string => {
       const path = join(backups, backupNameOf({ clusterId: 1n, createdAtMs, revision }));
-      copyFileSync(site.snapshot, path);
+      writeFileSync(path, emptySnapshot());
       return path;
     };
     let count = 0;
@@ -138,7 +139,6 @@ describe("snapshot restore", { concurrency: true }, () => {
   for (const [what, flags, isOwn] of [
     ["an unrelated cluster that had the same cluster ID", [noWait], false],
     ["an exact restore", ["--exact", "--bump-revision=1000", "--mark-compacted"], true],
-    ["a bump below a revision that it has seen", ["--bump-revision=1", "--mark-compacted", noWait], true],
   ] as const) {
     test(`a client rejects ${what}`, async (t) => {
       await using site = await startLocalSite(tempDir(t));
@@ -159,21 +159,11 @@ describe("snapshot restore", { concurrency: true }, () => {
     });
   }
 
-  test("a client follows the only restored member among its three endpoints", async (t) => {
+  test("clients follow one restored member of three, and one behind a proxy that stays connected", async (t) => {
     await using site = await startLocalSite(tempDir(t));
     const endpoints = [site.endpoint, "http://127.0.0.1:1", "http://127.0.0.1:2"];
-    await using client = await connect({ ...site.clientOptions, endpoints });
-    await site.backUp(0n);
-    await client.kv.put("k", "undone");
-    const followed = once(client, "storeReplaced");
-    await site.destroy();
-    await site.restore([noWait]);
-    await followed;
-    assert.equal(await client.kv.get("k"), undefined);
-  });
-
-  test("a client follows a restore behind a proxy that keeps its connection open", async (t) => {
-    await using site = await startLocalSite(tempDir(t));
+    await using direct = await connect({ ...site.clientOptions, endpoints });
+    const followed = once(direct, "storeReplaced");
     const proxy = await startProxy(t, site.endpoint);
     await using client = await connect({ ...site.clientOptions, endpoints: proxy.url });
     const statuses: string[] = [];
@@ -189,7 +179,18 @@ describe("snapshot restore", { concurrency: true }, () => {
       ),
     );
     assert(!statuses.includes("lost"), statuses.join());
+    await followed;
   });
+});
+
+test("a restore is followed only if it is ahead of every revision that the client has seen", () => {
+  const guard = new StoreGuard();
+  const header = { clusterId: 1n, memberId: 1n, revision: 100n, raftTerm: 1n };
+  guard.checkLineage({ header, lineageId: 7 }, "a");
+  guard.see(100n);
+  const isRestore = (revision: bigint) =>
+    guard.isRestore(new StoreMismatchError("CLUSTER_MISMATCH", "", { clusterId: 2n, revision, lineageId: 7 }));
+  assert.deepEqual([99n, 100n, 101n].map(isRestore), [false, false, true]);
 });
 
 test("the fence waits for the whole period, and again after an interrupted start", async (t) => {

@@ -1,0 +1,120 @@
+// The disaster drill on three member processes with mutual TLS and RBAC. They are killed, their disks are deleted, and the
+// cluster is restored from its latest scheduled backup in a real S3 server, as docs/operations/backup.md describes.
+import assert from "node:assert/strict";
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { openBackupLocation } from "../../../server/backup/location.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { isLongRun } from "../../support/iterations.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
+import { startSeaweedFs } from "../../support/seaweedfs.ts";
+import { readyText } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
+import { runDrill, type Site } from "./drill.ts";
+import { quorate } from "./local-site.ts";
+
+const timeoutMs = 180_000;
+const skip = !isLongRun && "runs in `npm run test:long`; drill.test.ts is the reduced version";
+
+test("services survive the loss of all three members and a restore from S3", { skip }, async (t) => {
+  await using s3 = await startSeaweedFs();
+  Object.assign(process.env, s3.env);
+  const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
+  const [disks, caBackup, certDir] = [join(dir, "disks"), join(dir, "ca"), join(dir, "app")];
+  const ports = await freePorts(6);
+  const machines = [0, 1, 2].map((index) => ({
+    name: `m${index + 1}`,
+    dataDir: join(disks, `m${index + 1}`),
+    clientUrl: `https://127.0.0.1:${ports[2 * index]}`,
+    peerUrl: `https://127.0.0.1:${ports[2 * index + 1]}`,
+  }));
+  const first = machines[0]!;
+  const pkiDir = `${first.dataDir}.pki`;
+  const processes: TestProcess[] = [];
+  const destroy = async (): Promise<void> => {
+    await Promise.all(processes.splice(0).map((child) => child.kill()));
+    rmSync(disks, { recursive: true, force: true });
+  };
+  t.after(async () => {
+    await destroy();
+    rmSync(dir, { recursive: true });
+  });
+
+  const start = ({ name, dataDir, clientUrl, peerUrl }: typeof first, command: readonly string[]): TestProcess => {
+    const flags = [
+      ...[
+        `--name=${name}`,
+        `--data-dir=${dataDir}`,
+        `--listen-client-urls=${clientUrl}`,
+        `--listen-peer-urls=${peerUrl}`,
+      ],
+      ...[`--backup-location=${s3.url("drill")}`, "--backup-interval=5s"],
+    ];
+    const env = { ...process.env, HOME: disks, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };
+    processes.push(launchNode([quorateProgram, ...command, ...flags], { env }));
+    return processes.at(-1)!;
+  };
+  const startCluster = async (): Promise<void> => {
+    const joinCommand = /--join \S+ --token \S+/;
+    const founder = start(first, ["init"]);
+    await founder.waitForOutput(joinCommand, timeoutMs);
+    const joiners = machines.slice(1).map((machine) => start(machine, joinCommand.exec(founder.stdout)![0].split(" ")));
+    await Promise.all(joiners.map((joiner) => joiner.waitForOutput(readyText, timeoutMs)));
+  };
+  await startCluster();
+  cpSync(join(pkiDir, "ca"), caBackup, { recursive: true });
+  await quorate("cert", "issue", "root", `--pki-dir=${pkiDir}`, `--out=${certDir}`);
+  const clientOptions = {
+    endpoints: machines.map(({ clientUrl }) => clientUrl),
+    tls: { caFile: join(certDir, "ca.pem"), certFile: join(certDir, "cert.pem"), keyFile: join(certDir, "key.pem") },
+  };
+  const untilThreeVoters = async (): Promise<void> => {
+    await using client = await connect({ ...clientOptions, endpoints: first.clientUrl, connectTimeout: "1m" });
+    const voters = async () =>
+      (await client.cluster.list({ timeout: "1m" })).members.filter(({ isLearner }) => !isLearner);
+    await waitFor("there are three voters", async () => (await voters()).length === 3, timeoutMs, 200);
+  };
+  await untilThreeVoters();
+
+  const { signal } = t;
+  const location = await openBackupLocation(s3.url("drill"));
+  t.after(() => location.close());
+  let saved = 0;
+  const site: Site = {
+    clientOptions,
+    async backUp(revision) {
+      const isSaved = async (): Promise<boolean> => {
+        saved = (await location.list(signal)).at(-1)?.revision ?? 0;
+        return saved >= revision;
+      };
+      await waitFor("the scheduled backup is saved", isSaved, timeoutMs, 200);
+    },
+    async destroy() {
+      await destroy();
+      // The schedule may have saved writes that the drill expects to lose.
+      for (const backup of await location.list(signal))
+        if (backup.revision > saved) await location.remove(backup, signal);
+    },
+    async restore(flags) {
+      const identity = [`--name=${first.name}`, `--initial-advertise-peer-urls=${first.peerUrl}`];
+      const text = await quorate(
+        "snapshot",
+        "restore",
+        s3.url("drill"),
+        `--data-dir=${first.dataDir}`,
+        ...identity,
+        ...flags,
+      );
+      assert.match(text, new RegExp(`^Restored s3://.*-r${saved}\\.db`));
+      mkdirSync(pkiDir, { mode: 0o700 });
+      cpSync(caBackup, join(pkiDir, "ca"), { recursive: true });
+      await startCluster();
+      await untilThreeVoters();
+    },
+  };
+  await runDrill(site, { backups: ["new", "same", "new"], sessionTtlSeconds: 15 });
+});
