@@ -34,7 +34,8 @@ export async function readTls(source: TlsSource | undefined): Promise<TlsOptions
   // Read sequentially, so that the error is deterministic if several files are missing.
   const ca = await readPem("caFile", caFile);
   const cert = await readPem("certFile", certFile);
-  const key = await readPem("keyFile", keyFile);
+  // A file with both is read once, because it may be replaced between two reads.
+  const key = keyFile === certFile ? cert : await readPem("keyFile", keyFile);
   const read = {
     ...options,
     ...(ca === undefined ? {} : { ca }),

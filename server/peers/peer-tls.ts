@@ -19,9 +19,12 @@ export async function peerClientTls(config: TlsConfig): Promise<PeerClientTls> {
   const { clientCertFile, clientKeyFile, certFile, keyFile, trustedCaFile, minVersion, maxVersion } = config;
   const hasOwn = clientCertFile !== undefined && clientKeyFile !== undefined;
   const version = (text: string): "TLSv1.2" | "TLSv1.3" => (text === "TLS1.3" ? "TLSv1.3" : "TLSv1.2");
+  const [certPath, keyPath] = hasOwn ? [clientCertFile, clientKeyFile] : [certFile, keyFile];
+  const cert = readFileSync(certPath);
   return {
-    cert: readFileSync(hasOwn ? clientCertFile : certFile),
-    key: readFileSync(hasOwn ? clientKeyFile : keyFile),
+    cert,
+    // A file with both is read once, because it may be replaced between two reads.
+    key: keyPath === certPath ? cert : readFileSync(keyPath),
     ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile), allowPartialTrustChain: true }),
     minVersion: version(minVersion ?? "TLS1.2"),
     ...(maxVersion === undefined ? {} : { maxVersion: version(maxVersion) }),

@@ -104,9 +104,12 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   }
   const isAnyTrusted = side === "" && flags.boolean("insecure-skip-tls-verify");
   if (ca === "" && cert === "" && !isAnyTrusted) return undefined;
+  const caPem = ca === "" ? undefined : readPem(ca);
+  const certPem = cert === "" ? undefined : readPem(cert);
   return {
-    ...(ca === "" ? {} : { ca: readPem(ca) }),
-    ...(cert === "" ? {} : { cert: readPem(cert), key: readPem(key) }),
+    ...(caPem === undefined ? {} : { ca: caPem }),
+    // A file with both is read once, because it may be replaced between two reads.
+    ...(certPem === undefined ? {} : { cert: certPem, key: key === cert ? certPem : readPem(key) }),
     ...(isAnyTrusted ? { rejectUnauthorized: false } : {}),
   };
 }

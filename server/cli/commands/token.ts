@@ -1,32 +1,19 @@
 // `token create|list|revoke|generate`.
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
-import type { MessageType } from "../../../sdk/connection/connection-options.ts";
-import { ClientError } from "../../../sdk/index.ts";
+import { method } from "../../../sdk/call/methods.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../pki/join-token.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
-import { badArguments, CommandError } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
+import { badArguments } from "../client/command-error.ts";
+import { callExtension } from "../client/extension-call.ts";
 import { lines, print, shortTime, table } from "../config/output.ts";
-import type { Done } from "../printers/printable.ts";
 import { withNpxPrefix } from "../program-name.ts";
 
-const { tokenCreate, tokenList, tokenRevoke } = JoinTokensDefinition.methods;
-
-async function call<Request, Response extends Done>(
-  context: CommandContext,
-  method: { name: string; requestType: MessageType<Request>; responseType: MessageType<Response> },
-  message: Request,
-): Promise<Response> {
-  const { name, requestType: request, responseType: response } = method;
-  const kind = name === tokenList.name ? "read" : "write";
-  try {
-    return await context.call({ path: `/${JoinTokensDefinition.fullName}/${name}`, kind, request, response }, message);
-  } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "UNIMPLEMENTED") throw error;
-    throw new CommandError("the server does not support join tokens; they require Quorate 0.3 or later");
-  }
-}
+const { methods } = JoinTokensDefinition;
+const tokenCreate = method(JoinTokensDefinition, methods.tokenCreate, "write");
+const tokenList = method(JoinTokensDefinition, methods.tokenList, "read");
+const tokenRevoke = method(JoinTokensDefinition, methods.tokenRevoke, "write");
+const feature = "join tokens";
 
 const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
 
@@ -54,7 +41,7 @@ const create: Command = {
     const ttlMs = BigInt(Math.ceil(flags.durationMs("ttl")));
     if (flags.durationMs("ttl") < 0) throw badArguments("--ttl must not be negative");
     const request = { ttlMs, description: flags.string("description"), token: flags.string("token") };
-    const { token, info, joinUrls } = await call(context, tokenCreate, request);
+    const { token, info, joinUrls } = await callExtension(context, feature, tokenCreate, request);
     const command = withNpxPrefix(`quorate --join ${joinUrls.join()} --token ${token}`, io.environment);
     await print(context, { ...(info === undefined ? {} : describe(info)), token, joinUrls, command }, () =>
       lines([command]),
@@ -67,7 +54,7 @@ const list: Command = {
   summary: "Lists the join tokens, without their secrets",
   async run(context) {
     context.expectAtMost(0, "token list takes no arguments");
-    const tokens = (await call(context, tokenList, {})).tokens.map(describe);
+    const tokens = (await callExtension(context, feature, tokenList, {})).tokens.map(describe);
     const rows = tokens.map(({ id, created, expires, isExpired, description }) => [
       id,
       created,
@@ -87,7 +74,7 @@ const revoke: Command = {
     const text = context.onlyArgument("token revoke takes one token ID");
     const id = parseJoinToken(text)?.id ?? text;
     if (!/^[0-9a-f]{12}$/.test(id)) throw badArguments("invalid token ID: expected 12 hexadecimal digits or a token");
-    await call(context, tokenRevoke, { id });
+    await callExtension(context, feature, tokenRevoke, { id });
     await print(context, { id, isRevoked: true }, () => `Token ${id} revoked\n`);
   },
 };

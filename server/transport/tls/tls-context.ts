@@ -129,9 +129,11 @@ interface Loaded {
 
 async function load(options: TlsOptions): Promise<Loaded> {
   const { certFile, keyFile, trustedCaFile, crlFile } = options;
+  const cert = await readFile(certFile);
   const files: Files = {
-    cert: await readFile(certFile),
-    key: await readFile(keyFile),
+    cert,
+    // A file with both is read once, because it may be replaced between two reads.
+    key: keyFile === certFile ? cert : await readFile(keyFile),
     ca: trustedCaFile === undefined ? undefined : await readFile(trustedCaFile),
     crl: crlFile === undefined ? undefined : await readFile(crlFile),
   };
