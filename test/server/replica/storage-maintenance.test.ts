@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { Election, Mutex, Queue } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
+import { createDeferred } from "../../../server/lib/deferred.ts";
+import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { iterations } from "../../support/iterations.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
@@ -51,6 +53,9 @@ test("with defaults, overwrites and queue traffic of many times the quota see no
   const nextLock = new Mutex(client, "lock").acquire();
   const leadership = await new Election(client, "election").campaign("a");
   const nextLeadership = new Election(client, "election").campaign("b");
+
+  // If the test fails earlier, closing the client rejects them.
+  void Promise.allSettled([nextLock, nextLeadership]);
 
   // Plain gRPC, because the SDK would hide transient errors by retrying.
   const overwrite = async (endpoint: string, writer: number): Promise<void> => {
@@ -180,7 +185,7 @@ test("history expires on a member that restarts more often than the retention pe
   assert.equal(compactRevision(), 2);
 });
 
-test("members defragment one at a time, never as leader, and not while a member is down", async () => {
+test("members defragment one at a time, never as leader, and not while a member is down", async (t) => {
   await using cluster = await LocalCluster.start(3, ["--max-feature-version=2"]);
   await using client = await open(cluster);
   const large = "x".repeat(mebibyte);
@@ -207,20 +212,40 @@ test("members defragment one at a time, never as leader, and not while a member 
   };
   // Skipping makes all members check at the same moment, so that they compete.
   const skipUntil = async (what: string, condition: () => boolean): Promise<void> => {
-    const isQuiet = () =>
-      running === 0 && cluster.members.some((member) => member?.replica.roleState.role === "leader");
     const step = (): boolean => {
-      if (isQuiet() && !condition()) cluster.clock.skip(steps++ % 4 === 0 ? 2 * 3_600_000 : 30_000);
+      if (!condition()) cluster.clock.skip(steps++ % 4 === 0 ? 2 * 3_600_000 : 30_000);
       return condition();
     };
-    await waitFor(what, step, 120_000, 150);
+    await waitFor(what, step, 120_000, 100);
   };
+  // Copies wait for the test, so that they would overlap.
+  const mayCopy = createDeferred<void>();
+  const { defragment } = LmdbStore.prototype;
+  const copy = t.mock.method(LmdbStore.prototype, "defragment", async function (this: LmdbStore, signal?: AbortSignal) {
+    await mayCopy.promise;
+    return defragment.call(this, signal);
+  });
+  using _unblock = { [Symbol.dispose]: () => mayCopy.resolve() };
 
   const down = ((await cluster.leader()) + 1) % 3;
   await cluster.stop(down);
   const postponed = () => new Set(cluster.logged("postponed automatic defragmentation").map(({ member }) => member));
   await skipUntil("both members postpone", () => postponed().size === 2);
   await cluster.start(down);
+  await skipUntil("a member starts", () => copy.mock.callCount() > 0);
+  const first = cluster.members[cluster.logged(started)[0]!.member]!;
+  const others = cluster.members.filter((member) => member !== first).map((member) => member!.replica);
+  const probes = others.map(({ health }) => t.mock.method(health, "areHealthy").mock);
+  const haveProbed = () => probes.every((probe) => probe.callCount() > 2);
+  await skipUntil("the others have tried", () => violations.length > 0 || haveProbed());
+  assert.deepEqual(violations, []);
+
+  await waitFor("becoming leader aborts the copy", async () => {
+    const leader = cluster.members[await cluster.leader()]!.replica;
+    await leader.leaderTransfer.moveTo(first.memberId).catch((error) => t.diagnostic(String(error)));
+    return copy.mock.calls[0]!.arguments[0]!.aborted;
+  });
+  mayCopy.resolve();
   await skipUntil("every member has defragmented", () => cluster.logged(finished).length === 3);
   assert.deepEqual(violations, []);
   assert((await client.maintenance.status()).dbSizeBytes < mebibyte);
