@@ -203,14 +203,18 @@ export class KeyHashes {
     }
   }
 
-  /** Call when a compaction has been applied, before any of its rows are removed. */
-  onCompacted(): void {
+  /**
+   * Call when a compaction has been applied, before any of its rows are removed.
+   *
+   * @param isUrgent Skips the hash, which reads the whole store and would delay freeing the space.
+   */
+  onCompacted(isUrgent = false): void {
     const { compactRevision } = this.#options.mvcc;
     const point = { revision: compactRevision, compactRevision: this.#compactRevision, isOfCompaction: true };
     this.#compactRevision = compactRevision;
     // Skip a compaction to revision 0, which removes nothing. (etcd keeps its hash and then returns it for every
     // request for revision 0.)
-    if (compactRevision === 0 || this.#options.clock.nowMs() < this.#suspendedUntilMs) return;
+    if (isUrgent || compactRevision === 0 || this.#options.clock.nowMs() < this.#suspendedUntilMs) return;
     const waiting = this.#jobs.filter((job) => job.point.isOfCompaction);
     // Cancel the oldest job, whose result would be evicted as soon as it finished.
     if (waiting.length >= maxRemembered) this.#fail(waiting[0] as Job, new ReplicaError("too-many-requests"));

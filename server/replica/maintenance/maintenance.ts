@@ -294,9 +294,10 @@ export class Maintenance {
   /** Call when a compaction has been applied. */
   onCompacted(): void {
     const { machine, logger, metrics, quotaBytes } = this.#options;
-    this.keyHashes.onCompacted();
+    const isEarly = machine.compactions.lastReason === "quota";
+    this.keyHashes.onCompacted(isEarly);
     this.#physicalCompactor.start();
-    if (machine.compactions.lastReason !== "quota") return;
+    if (!isEarly) return;
     metrics.counter("quorate_early_compactions_total").add(1);
     logger.log("warn", "compacted history early to stay within the storage quota", {
       "compact-revision": machine.mvcc.compactRevision,

@@ -37,7 +37,8 @@ const minTriggerRatio = 2 / 3;
 const minGrowthRatio = 0.02;
 /** Full compactions before the alarm is raised. Writes through other members can refill the store during each one. */
 const maxFullCompactions = 5;
-const maxDelayMs = 5000;
+/** Long enough for a busy member to compact a large store. A client with a shorter deadline gives up by itself. */
+const maxDelayMs = 30_000;
 
 export class QuotaCompactor {
   readonly #options: QuotaCompactorOptions;
@@ -136,11 +137,12 @@ export class QuotaCompactor {
     const { mvcc, storeBytes, quotaBytes, waitForFreedSpace, raiseAlarm } = this.#options;
     const [startBytes, startRevision] = [storeBytes(), mvcc.currentRevision];
     const triggerBytes = Math.min(this.#triggerBytes(), quotaBytes);
+    // Chosen first, so that a compaction that another member proposes meanwhile is not halved again.
+    const halfway = Math.floor((mvcc.compactRevision + startRevision) / 2);
     // Another member may have compacted already.
     await waitForFreedSpace();
     if (storeBytes() >= triggerBytes) {
       // Half of the revisions may be far less than half of the bytes, but the last round's revision is measured in bytes.
-      const halfway = Math.floor((mvcc.compactRevision + mvcc.currentRevision) / 2);
       await this.#compactTo(Math.max(halfway, this.#lastRoundRevision));
     }
     for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim(); count++) {

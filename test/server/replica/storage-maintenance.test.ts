@@ -68,7 +68,7 @@ test("with defaults, overwrites and queue traffic of many times the quota see no
     }
   };
   const queue = new Queue(client, "jobs");
-  const job = "x".repeat(iterations(50_000, 10_000));
+  const job = "x".repeat(50_000);
   const jobCount = Math.ceil(bytesEach / job.length);
   const done = new Set<string>();
   const consumer = queue.consume(async (item) => void done.add(item.value.slice(0, item.value.indexOf(" "))), {
