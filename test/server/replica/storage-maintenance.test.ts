@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, Queue } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
+import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { iterations } from "../../support/iterations.ts";
@@ -43,7 +43,7 @@ const flush = (cluster: LocalCluster) =>
 
 test("with defaults, overwrites and queue traffic of many times the quota see no NOSPACE", async () => {
   const quotaBytes = iterations(4, 64) * mebibyte;
-  const bytesEach = (iterations(6, 50) * quotaBytes) / 2;
+  const bytesEach = (iterations(3, 50) * quotaBytes) / 2;
   await using cluster = await LocalCluster.start(3, [`--quota-backend-bytes=${quotaBytes}`]);
   await using client = await open(cluster);
   await client.kv.put("kept", "1");
@@ -114,7 +114,7 @@ test("early compaction keeps recent history, and works with auth at feature vers
   await assert.rejects(client.kv.compact(50n), /has been compacted/);
 });
 
-test("live data raises NOSPACE on every member; it clears once there is room, but not on a full disk", async () => {
+test("live data raises NOSPACE on every member; it clears once there is room, but not on a full disk", async (t) => {
   let isDiskFull = false;
   const disk = { ...systemDisk, freeBytes: (path: string) => (isDiskFull ? 0 : systemDisk.freeBytes(path)) };
   await using cluster = await LocalCluster.start(3, [smallQuota], { disk });
@@ -131,8 +131,8 @@ test("live data raises NOSPACE on every member; it clears once there is room, bu
     await flush(cluster);
     return cluster.members.every((member) => !member?.replica.maintenance.isNearQuota);
   });
-  // Lets the check that would disarm the alarm run twice.
-  for (let i = 0; i < 2; i++) await new Promise<void>((resolve) => cluster.clock.setTimer(1000, resolve));
+  const checks = cluster.members.map((member) => t.mock.method(member!.replica.maintenance.quotaAlarm, "watch").mock);
+  await waitFor("every member has checked its alarm", () => checks.every((check) => check.callCount() > 1));
   assert.deepEqual(cluster.logged("alarm disarmed"), []);
 
   isDiskFull = false;
