@@ -22,6 +22,8 @@ export class ClusterClock {
   #maxOffsetMs = Number.POSITIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
   #isOutvoted = false;
+  /** The last reading and its result. Under load, a hundred proposals share one millisecond. */
+  readonly #last = { ownMs: Number.NaN, timeMs: 0 };
 
   constructor(options: ClusterClockOptions) {
     this.#options = options;
@@ -29,10 +31,18 @@ export class ClusterClock {
 
   /** Returns Unix time in milliseconds, as an integer that fits in 48 bits. */
   wallMs(): number {
+    const ownMs = this.#options.clock.wallMs();
+    if (ownMs !== this.#last.ownMs) {
+      this.#last.ownMs = ownMs;
+      this.#last.timeMs = this.#correct(ownMs);
+    }
+    return this.#last.timeMs;
+  }
+
+  #correct(ownMs: number): number {
     const { clock, logger } = this.#options;
     const nowMs = clock.nowMs();
     if (nowMs >= this.#refreshAtMs) this.#refresh(nowMs);
-    const ownMs = clock.wallMs();
     const medianMs = Math.min(Math.max(ownMs, nowMs + this.#minOffsetMs), nowMs + this.#maxOffsetMs);
     const isOutvoted = Math.abs(ownMs - medianMs) > toleranceMs;
     if (isOutvoted && !this.#isOutvoted) {

@@ -229,7 +229,21 @@ export function stampBytesOf(data: Uint8Array): number {
 export function stampOf(data: Uint8Array): ProposalStamp | undefined {
   const end = headerBytes + stampBytesOf(data);
   if (end === headerBytes) return undefined;
-  return { timeMs: readUint48(data, headerBytes), address: byteStringFrom(data, addressLengthAt + 1, end) };
+  return { timeMs: readUint48(data, headerBytes), address: addressIn(data, addressLengthAt + 1, end) };
+}
+
+/** Recently decoded addresses, by hash. Reusing a string avoids allocating and hashing one for every entry. */
+const recentAddresses: string[] = Array(2048).fill("");
+
+function addressIn(data: Uint8Array, start: number, end: number): string {
+  let hash = 0;
+  for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (data[at] as number)) | 0;
+  const slot = hash & (recentAddresses.length - 1);
+  const known = recentAddresses[slot] as string;
+  let isSame = known.length === end - start;
+  for (let at = start; isSame && at < end; at++) isSame = known.charCodeAt(at - start) === data[at];
+  if (!isSame) recentAddresses[slot] = byteStringFrom(data, start, end);
+  return recentAddresses[slot] as string;
 }
 
 /** Whether a command can create a revision, and therefore gets a stamp. */

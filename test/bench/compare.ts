@@ -138,7 +138,7 @@ function formatRow({ row, shape, ratioMin, generator, entries }: ComparedRow, is
     generator,
     ...entries.map((entry) => formatSpread(spread(entry, "operationsPerSecond"))),
     ...ratio("operationsPerSecond"),
-    ...(isPair ? [ratioMin.toFixed(1)] : []),
+    ...(isPair ? [ratioMin.toFixed(Number.isInteger(ratioMin * 10) ? 1 : 2)] : []),
     all("p50Ms"),
     all("p99Ms"),
     ...ratio("p99Ms"),

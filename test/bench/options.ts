@@ -36,6 +36,9 @@ export interface BenchOptions {
   readonly help: boolean;
 }
 
+/** Revision metadata may cost 5% of throughput. */
+const minMetadataRatio = 0.95;
+
 export const inProcessParts = ["puts", "open", "start"] as const;
 export type InProcessPart = (typeof inProcessParts)[number];
 
@@ -99,6 +102,7 @@ export function parseOptions(args: readonly string[]): BenchOptions {
   const generator = values.generator ?? "h2load";
   if (generator !== "h2load" && generator !== "own") throw new UsageError(`--generator ${generator}: h2load or own`);
   const shapes = values.shapes === undefined ? defaultShapes : listOf(values.shapes).map(shapeNamed);
+  const selected = values.rows === undefined ? rows : listOf(values.rows).map(rowNamed);
   return {
     etcd: values.etcd,
     baseline: values.baseline,
@@ -106,7 +110,7 @@ export function parseOptions(args: readonly string[]): BenchOptions {
     metadata: values.metadata ?? false,
     only,
     profile: values.profile === undefined ? undefined : rowNamed(values.profile),
-    rows: values.rows === undefined ? rows : listOf(values.rows).map(rowNamed),
+    rows: values.metadata === true ? selected.map((row) => ({ ...row, ratioMin: () => minMetadataRatio })) : selected,
     shapes: values.profile !== undefined && values.shapes === undefined ? [{ connections: 100, streams: 1 }] : shapes,
     runs: numberOf("runs", values.runs ?? "5", 1),
     seconds: numberOf("seconds", values.seconds ?? "3", 0.1),

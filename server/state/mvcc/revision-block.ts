@@ -33,7 +33,20 @@ export interface RevisionBlock {
 /** A block of this size is full. With its last record it usually still fits in one 4 KiB page. */
 const fullBytes = 3960;
 const maxFixedRecordBytes = 5 * maxVarintBytes + 3;
-const ports = 0x1_0000;
+const maxSplitAddresses = 4096;
+/** Caches {@link splitAddress}, since a connection usually writes many revisions. */
+const splitAddresses = new Map<string, { readonly host: string; readonly port: number }>();
+
+/** An address without a valid port is returned whole, with port 0. */
+function splitAddress(address: string): { readonly host: string; readonly port: number } {
+  let parts = splitAddresses.get(address);
+  if (parts !== undefined) return parts;
+  const [, host = address, port = "0"] = /^(.*):([1-9]\d{0,4})$/.exec(address) ?? [];
+  parts = Number(port) <= 0xffff ? { host, port: Number(port) } : { host: address, port: 0 };
+  if (splitAddresses.size === maxSplitAddresses) splitAddresses.clear();
+  splitAddresses.set(address, parts);
+  return parts;
+}
 
 export class RevisionBlockWriter {
   readonly firstRevision: number;
@@ -42,8 +55,6 @@ export class RevisionBlockWriter {
   #length: number;
   #timeMs = 0;
   readonly #strings = new Map<ByteString, number>();
-  /** Host index * 65536 + port, so that an address is parsed only once per block. */
-  readonly #addresses = new Map<string, number>();
 
   constructor(firstRevision: number) {
     this.firstRevision = firstRevision;
@@ -73,14 +84,10 @@ export class RevisionBlockWriter {
     this.#timeMs = timeMs;
     this.#bytes[this.#length++] = causes.indexOf(cause);
     this.#putString(user);
-    let known = this.#addresses.get(address);
-    if (known === undefined) {
-      const [, host = address, port = "0"] = /^(.*):([1-9]\d{0,4})$/.exec(address) ?? [];
-      known = Number(port) < ports ? this.#putString(host) * ports + Number(port) : this.#putString(address) * ports;
-      this.#addresses.set(address, known);
-    } else this.#putVarint(known >>> 16);
-    this.#bytes[this.#length++] = known >>> 8;
-    this.#bytes[this.#length++] = known;
+    const { host, port } = splitAddress(address);
+    this.#putString(host);
+    this.#bytes[this.#length++] = port >>> 8;
+    this.#bytes[this.#length++] = port;
     this.#nextRevision++;
   }
 
@@ -88,8 +95,7 @@ export class RevisionBlockWriter {
     this.#length = putVarint(this.#bytes, this.#length, value);
   }
 
-  /** Returns the index of the string. */
-  #putString(text: ByteString): number {
+  #putString(text: ByteString): void {
     const index = this.#strings.get(text) ?? this.#strings.size;
     this.#putVarint(index);
     if (index === this.#strings.size) {
@@ -97,7 +103,6 @@ export class RevisionBlockWriter {
       this.#putVarint(text.length);
       this.#length = writeByteString(this.#bytes, text, this.#length);
     }
-    return index;
   }
 }
 
