@@ -62,6 +62,11 @@ export class BackupScheduler {
     return Math.max(0, clock.wallMs() - lastMs);
   }
 
+  /** The number of attempts by this member that have failed since its last success. */
+  get consecutiveFailures(): number {
+    return this.#failures;
+  }
+
   /** Never rejects. */
   async #run(): Promise<void> {
     const { clock, intervalMs, isLeader } = this.#options;

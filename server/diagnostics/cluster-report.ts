@@ -1,20 +1,10 @@
 // Collects the status of every member concurrently. An unreachable member is reported with the cause. The report is
 // JSON-serializable, and IDs are hexadecimal, as in etcdctl.
 
-import {
-  type CallOptions,
-  type Client,
-  ClientError,
-  type Member,
-  type MemberStatus,
-  readTls,
-  type TlsOptions,
-  type TlsSource,
-} from "../../sdk/index.ts";
-import { httpGet } from "../lib/system-http-get.ts";
-import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
+import { type Client, type Member, type MemberStatus, readTls, type TlsSource } from "../../sdk/index.ts";
+import type { MemberMetrics } from "./member-metrics.ts";
 import type { Failure } from "./port.ts";
-import { connectFailureOf } from "./port.ts";
+import { type ClockReport, failureOf, type Probe, type Prober, probe, withClientOf } from "./probe.ts";
 
 export interface ReportOptions {
   readonly signal?: AbortSignal | undefined;
@@ -41,6 +31,8 @@ export interface ClusterReport {
   /** Sorted by name. If the member list is unavailable, these are the members found at the client's endpoints. */
   readonly members: readonly MemberReport[];
   readonly alarms: readonly AlarmReport[];
+  /** The endpoints of the client. */
+  readonly endpoints: readonly string[];
   /** Client endpoints that do not belong to any identified member. */
   readonly deadEndpoints: readonly AddressReport[];
   /** The error of the member list request, if it failed. */
@@ -58,6 +50,10 @@ export interface AddressReport {
   readonly failure: Failure | undefined;
   /** Whether the endpoint's metrics report no leader. Login is impossible in that state. */
   readonly isLeaderless?: boolean;
+  /** The metrics at an endpoint that belongs to no identified member. They require neither a login nor a quorum. */
+  readonly metrics?: MemberMetrics | undefined;
+  /** The version at such an endpoint. It shows that a server is running there. */
+  readonly version?: string | undefined;
 }
 
 export interface MemberReport {
@@ -107,35 +103,6 @@ export interface StatusReport {
   readonly errors: readonly string[];
 }
 
-/**
- * Bounds of the member's clock offset from the local clock, in milliseconds. The source is the HTTP `Date` header, so
- * the resolution is one second.
- */
-export interface ClockReport {
-  readonly aheadMinMs: number;
-  readonly aheadMaxMs: number;
-}
-
-/** The result of probing one URL. */
-interface Probe {
-  readonly url: string;
-  readonly memberId: bigint | undefined;
-  readonly failure: Failure | undefined;
-  readonly status: (MemberStatus & { readonly tookMs: number }) | undefined;
-  readonly version: string | undefined;
-  readonly metrics: MemberMetrics | undefined;
-  readonly clock: ClockReport | undefined;
-}
-
-interface Prober {
-  readonly signal: AbortSignal | undefined;
-  readonly tls: TlsOptions | undefined;
-  readonly timeoutMs: number;
-  readonly clientOf: (url: string) => Promise<Client>;
-  /** Whether the prober created the clients and must close them. */
-  readonly isOwner: boolean;
-}
-
 const maxListTimeoutMs = 1000;
 
 /**
@@ -159,14 +126,12 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     peerUrls,
     isLearner,
   }));
-  const { listed, probes } = await probeAll(client, prober, known);
-  const members = listed.members.length > 0 ? listed.members : withKnownMembers(membersFromProbes(probes), known);
-  // Listing alarms requires a leader; without one the request would only time out.
-  const isAlarmed = probes.some(
-    ({ status }) => status !== undefined && status.leaderId !== 0n && status.errors.length > 0,
-  );
-  const alarms = isAlarmed ? await readAlarms(client, prober) : [];
+  const endpoints = client.inspect().endpoints.map(({ url }) => url.replace(/\/$/, ""));
+  const { listed, probes: all } = await probeAll(client, endpoints, prober, known);
   signal?.throwIfAborted();
+  const clusterId = listed.clusterId ?? all.find(({ status }) => status !== undefined)?.status?.header.clusterId;
+  const probes = all.map((found) => withoutForeignStatus(found, clusterId));
+  const members = listed.members.length > 0 ? listed.members : withKnownMembers(membersFromProbes(probes), known);
   const statuses = probes.flatMap(({ status }) => (status === undefined ? [] : [status]));
   const leaderId = mostKnownLeader(statuses);
   const committed = Math.max(
@@ -176,17 +141,23 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
       .map((status) => Number(status.raftIndex)),
   );
   const reports = members.map((member) => reportMember(member, probes, leaderId, committed));
-  const clusterId = listed.clusterId ?? statuses[0]?.header.clusterId;
   const led = new Set(reports.flatMap(({ addresses }) => addresses.map(({ url }) => url)));
   return {
     atMs: Date.now(),
     clusterId: clusterId?.toString(16),
     leaderId: leaderId?.toString(16),
     members: reports.sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)),
-    alarms,
+    alarms: alarmsOf(statuses),
+    endpoints,
     deadEndpoints: probes
       .filter(({ url }) => !led.has(url))
-      .map(({ url, failure, metrics }) => ({ url, failure, isLeaderless: metrics?.isLeaderless === true })),
+      .map(({ url, failure, metrics, version }) => ({
+        url,
+        failure,
+        isLeaderless: metrics?.isLeaderless === true,
+        metrics,
+        version,
+      })),
     failure: listed.failure,
   };
 }
@@ -200,21 +171,24 @@ interface Listed {
 /** Lists the members, and probes their advertised URLs and the client's endpoints. */
 async function probeAll(
   client: Client,
+  endpoints: readonly string[],
   prober: Prober,
   known: readonly Member[],
 ): Promise<{ listed: Listed; probes: readonly Probe[] }> {
   const context = async (listed: Listed, earlier: readonly Probe[]) => {
     const advertised = (listed.members.length > 0 ? listed.members : known).flatMap(({ clientUrls }) => clientUrls);
-    const given = client.inspect().endpoints.map(({ url }) => url);
-    const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
+    const urls = [...new Set([...advertised, ...endpoints].map((url) => url.replace(/\/$/, "")))];
     const probes = urls.map((url) => earlier.find((one) => one.url === url) ?? probe(url, prober));
     return { listed, probes: await Promise.all(probes) };
   };
   const first = await context(await listMembers(client, prober, maxListTimeoutMs), []);
-  // The first attempt has a short timeout, so that an outage is reported quickly. If the cluster is only slow, retry
-  // with the full timeout.
-  const isSlow = first.listed.failure !== undefined && first.probes.some(({ status }) => status?.isLearner === false);
-  return isSlow ? context(await listMembers(client, prober, prober.timeoutMs), first.probes) : first;
+  if (first.listed.failure === undefined) return first;
+  // The first attempt has a short timeout, so that an outage is reported quickly. The cluster may only be slow, or the
+  // client may have chosen a learner or a member that hangs, so retry on a voter that has responded.
+  const voter = first.probes.find(({ status }) => status?.isLearner === false);
+  if (voter === undefined) return first;
+  const listed = await withClientOf(voter.url, prober, (direct) => listMembers(direct, prober, prober.timeoutMs));
+  return context(listed, first.probes);
 }
 
 /** Tries a linearizable member list first, then a serializable one, which needs no quorum. */
@@ -233,96 +207,32 @@ async function listMembers(client: Client, { signal, timeoutMs }: Prober, maxRem
   return { members: [], failure };
 }
 
-async function readAlarms(client: Client, { signal, timeoutMs }: Prober): Promise<readonly AlarmReport[]> {
-  try {
-    const { alarms } = await client.maintenance.alarms({ signal, timeout: timeoutMs });
-    return alarms.map(({ memberId, alarm }) => ({ memberId: memberId.toString(16), alarm }));
-  } catch {
-    // Without a quorum or permission, the alarms still appear in each member's `status.errors`.
-    return [];
+/** Reads the alarms from the status responses. Unlike the Alarm RPC, this needs no quorum and includes full disks. */
+function alarmsOf(statuses: readonly MemberStatus[]): readonly AlarmReport[] {
+  const alarms = new Map<string, AlarmReport>();
+  // A partitioned member may still list alarms that have been disarmed.
+  const current = statuses.filter(({ leaderId }) => leaderId !== 0n);
+  for (const error of current.flatMap(({ errors }) => errors)) {
+    // The protobuf text format omits the ID 0, and its spacing varies.
+    const match = /^(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)\b/.exec(error);
+    if (match === null) continue;
+    const alarm = { memberId: BigInt(match[1] ?? 0).toString(16), alarm: match[2] as AlarmReport["alarm"] };
+    alarms.set(`${alarm.memberId} ${alarm.alarm}`, alarm);
   }
+  return [...alarms.values()];
 }
 
-/** Probes one URL for reachability, identity, status and metrics. */
-async function probe(url: string, prober: Prober): Promise<Probe> {
-  const { signal, timeoutMs, tls } = prober;
-  const nothing = { memberId: undefined, status: undefined, version: undefined, metrics: undefined, clock: undefined };
-  // An HTTP request fails immediately, whereas the client would retry. A bare TCP probe would make a TLS member log a
-  // handshake error.
-  const page = await readVersion(url, prober);
-  if ("failure" in page) return { url, ...nothing, failure: page.failure };
-  const [answer, metrics] = await Promise.all([
-    readStatus(url, prober),
-    httpGet(url, "/metrics", { tls, signal, timeoutMs }).then(
-      ({ text }) => readMemberMetrics(text, performance.timeOrigin + performance.now()),
-      () => undefined,
-    ),
-  ]);
-  const { status, failure } = answer;
-  return {
-    url,
-    memberId: status?.header.memberId,
-    status,
-    failure,
-    version: metrics?.productVersion ?? status?.version ?? page.version,
-    metrics,
-    clock: page.clock,
-  };
-}
-
-async function readStatus(url: string, prober: Prober): Promise<Pick<Probe, "status" | "failure">> {
-  const { signal, timeoutMs, clientOf, isOwner } = prober;
-  const call: CallOptions = { signal, timeout: timeoutMs };
-  let client: Client | undefined;
-  try {
-    client = await clientOf(url);
-    // The first call may include a login, so only the second one is timed.
-    await client.maintenance.status(call);
-    const startMs = performance.now();
-    const status = await client.maintenance.status(call);
-    return { status: { ...status, tookMs: performance.now() - startMs }, failure: undefined };
-  } catch (error) {
-    return { status: undefined, failure: failureOf(error) };
-  } finally {
-    if (isOwner) await client?.close();
-  }
-}
-
-/**
- * Reads `/version`, the cheapest endpoint and therefore the best clock sample. Returns a failure only for connection
- * errors.
- */
-async function readVersion(
-  url: string,
-  { tls, signal, timeoutMs }: Prober,
-): Promise<Pick<Probe, "version" | "clock"> | { readonly failure: Failure }> {
-  try {
-    const askedMs = Date.now();
-    const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
-    const answeredMs = Date.now();
-    const saidMs = Date.parse(headers.date ?? "");
-    // The `Date` header is truncated to seconds, and was generated between the request and the response.
-    const clock = { aheadMinMs: saidMs - answeredMs, aheadMaxMs: saidMs + 1000 - askedMs };
-    const { etcdserver: version } = JSON.parse(text) as { readonly etcdserver?: string };
-    return { version, clock: Number.isNaN(saidMs) ? undefined : clock };
-  } catch (error) {
-    const failure = connectFailureOf(error);
-    // The port is open, but the endpoint is missing or the certificate is untrusted. The status request will report the
-    // cause.
-    return failure === undefined ? { version: undefined, clock: undefined } : { failure };
-  }
-}
-
-export function failureOf(error: unknown): Failure {
-  const { code = "UNKNOWN", message } = error as Error & { readonly code?: string };
-  return { code: error instanceof ClientError ? error.code : code, reason: message };
-}
+/** A wiped member that bootstrapped again can have its old member ID in a new cluster. */
+const withoutForeignStatus = (found: Probe, clusterId: bigint | undefined): Probe =>
+  found.status === undefined || found.status.header.clusterId === clusterId
+    ? found
+    : { url: found.url, failure: { code: "OTHER_CLUSTER", reason: "the URL belongs to another cluster" } };
 
 /** Builds a member list from the status responses, for use when the real list is unavailable. */
 function membersFromProbes(probes: readonly Probe[]): readonly Member[] {
-  const ids = new Set(probes.flatMap(({ memberId }) => (memberId === undefined ? [] : [memberId])));
+  const ids = new Set(probes.flatMap(({ status }) => status?.header.memberId ?? []));
   return [...ids].map((id) => {
-    const isLearner = probes.some(({ memberId, status }) => memberId === id && status?.isLearner);
+    const isLearner = probes.some(({ status }) => status?.header.memberId === id && status.isLearner);
     return { id, name: "", clientUrls: [], peerUrls: [], isLearner };
   });
 }
@@ -347,9 +257,10 @@ function reportMember(
 ): MemberReport {
   const advertised = member.clientUrls.map((url) => url.replace(/\/$/, ""));
   // Attribute a probe without a member ID to the member that advertises its URL.
-  const own = probes.filter(({ url, memberId }) =>
-    memberId === undefined ? advertised.includes(url) : memberId === member.id,
-  );
+  const own = probes.filter(({ url, status, metrics }) => {
+    const id = status?.header.memberId.toString(16) ?? metrics?.memberId;
+    return id === undefined ? advertised.includes(url) : id === member.id.toString(16);
+  });
   const best = own.find(({ status }) => status !== undefined) ?? own.find(({ version }) => version !== undefined);
   const failure = best === undefined ? own[0]?.failure : best.failure;
   // A member without a probe has either no client URL yet, or only URLs that reach other members.

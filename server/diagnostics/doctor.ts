@@ -1,32 +1,45 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, readTls } from "../../sdk/index.ts";
-import { type ClusterReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
-import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
+import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
+import { checkCertificates } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
-import { checkAddresses, checkQuorum, checkReachability } from "./doctor/reachability.ts";
-import { checkAlarms, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
+import { checkAddresses, checkPeerLinks } from "./doctor/network.ts";
+import { checkPrefixQuotas } from "./doctor/prefix-quotas.ts";
+import { checkQuorum } from "./doctor/quorum.ts";
+import { checkReachability } from "./doctor/reachability.ts";
+import { checkBackups, checkCorruption, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
+import { endOfCertificate, readCertificate } from "./read-certificate.ts";
 
 const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkReachability,
   checkQuorum,
   checkLeader,
+  checkPeerLinks,
   checkProgress,
   checkLearners,
   checkVersions,
   checkFeatureVersion,
   checkStorageHealth,
-  checkAlarms,
+  checkCorruption,
   checkSpace,
+  checkPrefixQuotas,
+  checkBackups,
   checkDisks,
   checkClocks,
   checkDescriptors,
   checkAddresses,
   checkCertificates,
 ];
+
+/** Findings that a member's start or stop also causes briefly. They are reported only if a second sample agrees. */
+const transientCodes: readonly Finding["code"][] = ["peer.partitioned", "peer.oneWay", "member.hidden"];
+/** Longer than the maximum backoff of a peer connection. */
+const confirmAfterMs = 1500;
 
 const order: readonly Level[] = ["problem", "warning", "note", "good"];
 
@@ -41,8 +54,14 @@ export const judge = (context: CheckContext): readonly Finding[] =>
  * @throws The same errors as {@link reportCluster}.
  */
 export async function examine(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
-  const report = await reportCluster(client, options);
-  return judge({ report, ...(await probeEndpoints(report, options)) });
+  const sample = async (): Promise<readonly Finding[]> => {
+    const report = await reportCluster(client, options);
+    return judge({ report, ...(await probeEndpoints(report, options)) });
+  };
+  const findings = await sample();
+  if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;
+  await sleep(confirmAfterMs, undefined, { signal: options.signal }).catch(() => options.signal?.throwIfAborted());
+  return sample();
 }
 
 /**
@@ -57,7 +76,13 @@ export async function probeEndpoints(report: ClusterReport, options: ReportOptio
     ({ failure }) => failure === undefined || connectFailureOf(failure) === undefined,
   );
   const urls = reached.map(({ url }) => url);
+  // A member logs a warning for each probe of its peer port. It needs none if its metrics report its certificates,
+  // and the other members can connect to it.
+  const isProven = ({ id, metrics }: MemberReport): boolean =>
+    (metrics?.certificates.length ?? 0) > 0 &&
+    !report.members.some(({ metrics: other }) => other?.peers?.known.includes(id) && !other.peers.active.includes(id));
   const peers = report.members
+    .filter((member) => !isProven(member))
     .filter(({ addresses }) => addresses.some(({ url }) => urls.includes(url)))
     .flatMap(({ id, peerUrls }) => peerUrls.map((url) => ({ memberId: id, url })));
   const read = (url: string, isPeer: boolean) => readCertificate(url, { tls, signal, timeoutMs, isPeer });

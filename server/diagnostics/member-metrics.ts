@@ -32,6 +32,44 @@ export interface MemberMetrics {
   readonly maxDescriptors: number | undefined;
   readonly keys: number | undefined;
   readonly quotaBytes: number | undefined;
+  readonly memberId: string | undefined;
+  readonly isLearner: boolean;
+  readonly committedIndex: number | undefined;
+  readonly appliedIndex: number | undefined;
+  readonly compactRevision: number | undefined;
+  /** Superseded versions and tombstones. `undefined` for etcd and before Quorate 0.3. */
+  readonly historyEvents: number | undefined;
+  /** Automatic compactions that quota pressure has caused. */
+  readonly earlyCompactions: number | undefined;
+  /** IDs of the other members, and of those to which this member is connected. `undefined` before Quorate 0.3. */
+  readonly peers: { readonly known: readonly string[]; readonly active: readonly string[] } | undefined;
+  /** The data volume and the WAL volume. Empty for etcd and before Quorate 0.3. */
+  readonly volumes: readonly { readonly freeBytes: number; readonly totalBytes: number }[];
+  readonly isDiskFull: boolean;
+  /** The earliest expiry in each TLS file. `use` is `client`, `peer`, `peer-client`, `client-ca` or `peer-ca`. */
+  readonly certificates: readonly { readonly use: string; readonly endsAtMs: number }[];
+  /** `undefined` if the member has no backup location. */
+  readonly backups: BackupMetrics | undefined;
+  readonly prefixQuotas: readonly PrefixQuotaMetrics[];
+  /** The prefixes whose quota has made this member reject a write. */
+  readonly rejectedPrefixes: readonly string[];
+}
+
+/** A limit of 0 means none. */
+export interface PrefixQuotaMetrics {
+  readonly prefix: string;
+  readonly keys: number;
+  readonly maxKeys: number;
+  readonly bytes: number;
+  readonly maxBytes: number;
+}
+
+export interface BackupMetrics {
+  /** Time since the cluster's last backup, or since the member's start if there is none. */
+  readonly ageSeconds: number;
+  readonly intervalSeconds: number;
+  /** Failed attempts since this member's last success. */
+  readonly failures: number;
 }
 
 export interface FeatureVersions {
@@ -65,6 +103,18 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
   const [current, supported, max] = ["cluster", "supported", "max"].map((name) =>
     first(`quorate_${name}_feature_version`),
   );
+  const memberId = labelOf(samples.get("etcd_server_id")?.[0]?.labels ?? "", "server_id");
+  const remotesOf = (name: string): readonly string[] =>
+    (samples.get(name) ?? [])
+      .flatMap(({ labels, value }) => (value > 0 ? (labelOf(labels, "Remote") ?? []) : []))
+      .filter((id) => id !== memberId);
+  const known = remotesOf("etcd_network_known_peers");
+  const active = remotesOf("etcd_network_active_peers").filter((id) => known.includes(id));
+  const [ageSeconds = 0, intervalSeconds = 0, failures = 0] = [
+    "age_seconds",
+    "interval_seconds",
+    "consecutive_failures",
+  ].map((name) => first(`quorate_backup_${name}`));
   return {
     readAtMs,
     startedAtMs: startedAtSeconds === undefined ? undefined : startedAtSeconds * 1000,
@@ -81,7 +131,42 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     maxDescriptors: first("os_fd_limit", "process_max_fds"),
     keys: first("etcd_debugging_mvcc_keys_total"),
     quotaBytes: first("etcd_server_quota_backend_bytes"),
+    memberId,
+    isLearner: first("etcd_server_is_learner") === 1,
+    committedIndex: first("etcd_server_proposals_committed_total"),
+    appliedIndex: first("etcd_server_proposals_applied_total"),
+    compactRevision: first("etcd_debugging_mvcc_compact_revision"),
+    historyEvents: first("quorate_mvcc_history_events"),
+    earlyCompactions: first("quorate_early_compactions_total"),
+    peers: samples.has("etcd_network_known_peers") ? { known, active } : undefined,
+    volumes: ["quorate_disk", "quorate_wal_disk"].flatMap((volume) => {
+      const [freeBytes, totalBytes] = [first(`${volume}_free_bytes`), first(`${volume}_total_bytes`)];
+      return freeBytes === undefined || !totalBytes ? [] : [{ freeBytes, totalBytes }];
+    }),
+    isDiskFull: first("quorate_disk_full") === 1,
+    certificates: (samples.get("quorate_certificate_expiry_timestamp_seconds") ?? [])
+      .filter(({ value }) => value > 0)
+      .map(({ labels, value }) => ({ use: labelOf(labels, "use") ?? "", endsAtMs: value * 1000 })),
+    backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures } : undefined,
+    prefixQuotas: prefixQuotasOf(samples),
+    rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],
   };
+}
+
+const byPrefix = (samples: Samples, name: string): ReadonlyMap<string, number> =>
+  new Map(
+    samples.get(`quorate_prefix_quota_${name}`)?.map(({ labels, value }) => [labelOf(labels, "prefix") ?? "", value]),
+  );
+
+function prefixQuotasOf(samples: Samples): readonly PrefixQuotaMetrics[] {
+  const [maxKeys, bytes, maxBytes] = ["max_keys", "used_bytes", "max_bytes"].map((name) => byPrefix(samples, name));
+  return [...byPrefix(samples, "used_keys")].map(([prefix, keys]) => ({
+    prefix,
+    keys,
+    maxKeys: maxKeys?.get(prefix) ?? 0,
+    bytes: bytes?.get(prefix) ?? 0,
+    maxBytes: maxBytes?.get(prefix) ?? 0,
+  }));
 }
 
 function productVersionOf(samples: Samples): string | undefined {
@@ -93,7 +178,9 @@ function productVersionOf(samples: Samples): string | undefined {
 }
 
 const labelOf = (labels: string, name: string): string | undefined =>
-  new RegExp(`(?:^|,)${name}="([^"]+)"`).exec(labels)?.[1];
+  new RegExp(`(?:^|,)${name}="((?:[^"\\\\]|\\\\.)*)"`)
+    .exec(labels)?.[1]
+    ?.replace(/\\(.)/g, (_, escaped) => (escaped === "n" ? "\n" : escaped));
 
 function samplesOf(page: string): Samples {
   const samples = new Map<string, Sample[]>();

@@ -81,21 +81,45 @@ export const messagesZh = {
 
   // --- doctor: reachability ---
   "endpoint.dead": "{endpoint} 没有响应：{reason}。",
+  "endpoint.default": "如果集群位于其他地址，请用 --endpoints 指定其客户端 URL。",
   "endpoint.leaderless":
-    "{endpoint} 上的成员正在运行，但不知道领导者是谁：它与其他成员断开了，或运行中的成员太少。请重新启动其他成员。",
+    "{endpoint} 上的成员正在运行，但没有领导者：它已被网络分区隔离，或集群已失去法定人数。请启动已停止的成员，并检查成员之间的网络。",
+  "endpoint.peers": "{endpoint} 上的成员无法连接其 {peers} 个对等成员中的 {count} 个。",
+  "endpoint.learner": "{endpoint} 是学习者，无法列出成员。请在 --endpoints 中加入一个投票成员。",
+  "endpoint.foreign": "{endpoint} 与其他端点不属于同一个集群。请将它从所有客户端的端点列表中移除。",
+  "tls.scheme": "{url} 上有成员在运行，但其 URL 应为 {corrected}。",
+  "tls.advertisedScheme":
+    "某成员公布的地址是 {url}，实际提供服务的却是 {corrected}。请更正其 --advertise-client-urls 并重启。",
+  "tls.clientRejected":
+    "{url} 上的成员正在运行，但拒绝了本客户端：{reason}。请用 --cert 和 --key 提供有效的客户端证书。",
   "cluster.unreachable": "无法从任何成员获取成员列表：{reason}",
-  "member.dead": "{member} 在 {endpoint} 没有响应：{reason}。",
+  "member.dead": "无法通过 {endpoint} 访问 {member}：{reason}。请启动它。如果它随即退出，其日志会给出原因。",
+  "member.replace":
+    "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
+  "member.rejoin":
+    "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动一个成员。",
+  "member.hidden":
+    "{member} 正在运行并已连接其他成员，但从本机无法使用其客户端 URL {endpoint}：{reason}。请更正其 --advertise-client-urls 或 --listen-client-urls 并重启，或放通防火墙。",
+  "member.unresponsive":
+    "{member} 接受连接但没有响应：其进程已暂停或过载，或者它是在没有法定人数时启动的 etcd 成员。请恢复或重启它，并启动已停止的成员。",
+  "member.starting":
+    "{member} 正在运行，但尚未向客户端提供服务：它正在追赶进度，或在恢复快照后等待。其日志会显示进展。",
   "member.closed": "{member} 有响应，但不提供其状态：{reason}",
+  "member.error": "{member} 报告了错误：{reason}。其日志会给出处理方法。",
   "login.missing": "集群已启用认证，需要登录。",
   "login.failed": "用户名或密码不正确。",
   "status.denied": "成员只向 root 提供其状态，因此省略了部分检查。",
-  "member.unstarted": "位于 {urls} 的成员 {id} 已加入集群，但从未启动。它按无响应的成员计算。",
+  "member.unstarted": "位于 {urls} 的成员 {id} 已加入集群，但从未启动。请启动它，或用此命令将其移除。",
   "member.reachable": "有响应的成员：{count}/{count}，最慢的在 {slowestSeconds}内响应。",
-  "member.elsewhere": "{member} 公布的地址是 {url}，但从本机无法通过该地址访问：{reason}。",
+  "member.elsewhere":
+    "{member} 正在运行，但从本机无法使用它公布的地址 {url}：{reason}。请更正其 --advertise-client-urls 并重启，或放通防火墙。",
   "quorum.lost":
-    "有响应的投票成员：{alive}/{voters}。至少需要 {needed} 个才能写入：请重新启动其他成员。如果它们已永久丢失，请参阅 docs/operations/recovery.md。",
+    "已失去法定人数：可访问的投票成员为 {alive}/{voters}，写入至少需要 {needed} 个。请启动其他成员，数据不会丢失。",
+  "quorum.force":
+    "仅当无法访问的成员已永久丢失且不会再启动时：备份 {member}，停止所有成员，然后用 --force-new-cluster 启动 {member} 一次。仅保存在丢失成员上的写入将会丢失。请参阅 docs/operations/recovery.md。",
+  "quorum.unknown": "其他成员可能仍满足法定人数。请用 --endpoints 指定全部 {size} 个成员的客户端 URL 以便确认。",
   "quorum.hidden": "从本机可访问的投票成员：{alive}/{voters}。既然存在领导者，其他成员应在运行，只是本机无法访问。",
-  "quorum.bare": "有响应的投票成员：{alive}/{voters}。若再有一个故障，将无法写入。",
+  "quorum.bare": "运行中的投票成员：{alive}/{voters}。若再有一个故障，将无法写入。",
   "quorum.single": "集群只有一个投票成员。它不可用时，任何人都无法读写。",
   "quorum.safe": "在无法写入之前还可以承受的故障成员数：{spare}。",
   "quorum.even": "共有 {voters} 个投票成员。再增加一个，可承受的故障数将从 {spareNow} 增至 {spare}。",
@@ -109,6 +133,7 @@ export const messagesZh = {
   "member.inSync": "没有成员明显落后于领导者。",
   "learner.ready": "{member} 是学习者，并且已经追上进度。提升之后它才计入法定人数。",
   "learner.behind": "{member} 是学习者，落后领导者 {lag} 条日志。",
+  "learner.dead": "无法通过 {endpoint} 访问学习者 {member}：{reason}。请启动它，或用此命令将其移除。",
   "version.mixed": "成员运行的版本不同：{versions}。请完成升级。",
   "version.features": "集群的功能版本为 {version}。",
   "version.held":
@@ -116,34 +141,63 @@ export const messagesZh = {
   "version.same": "所有成员都运行版本 {version}。",
 
   // --- doctor: hosts ---
-  "clock.off": "与本机相比，{member} 的时钟至少偏差 {offSeconds}。",
-  "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}。",
+  "clock.off": "与本机相比，{member} 的时钟至少偏差 {offSeconds}。请在两台主机上启用 NTP。",
+  "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}。请在本机启用 NTP。",
   "clock.good": "时钟一致。响应中的时间只精确到秒，因此只能确认偏差在 {withinSeconds}以内。",
   "disk.slow": "自启动以来，{member} 的 WAL fsync 延迟（p99）为 {p99Seconds}，应低于 {limitSeconds}。",
-  "disk.full":
-    "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，或运行此命令。如果先删除了键，请重新运行 doctor 以获取新的修订号。警报会自动解除。",
+  "disk.full": "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，之后警报会自动解除。",
+  "disk.compact": "存储在已满的磁盘上占用 {usedBytes}。用此命令清除历史版本可能会腾出足够的空间。",
+  "disk.low": "{member} 的磁盘共 {totalBytes}，剩余 {freeBytes}。请在它拒绝写入之前释放或扩充磁盘空间。",
   "disk.stalled": "{member} 的存储已停滞：{reason}。请检查其磁盘。",
   "disk.good": "WAL fsync 延迟（p99）不超过 {p99Seconds}。",
-  "descriptors.few": "{member} 已打开 {open} 个文件和连接，上限为 {most}。",
+  "descriptors.few": "{member} 已使用 {open} 个文件描述符，上限为 {most}。请提高上限（LimitNOFILE、ulimit -n）并重启。",
   "descriptors.good": "没有成员缺少文件描述符。",
 
   // --- doctor: storage ---
-  "space.alarm": "{member} 已发出 NOSPACE 警报，无法写入。此命令会清除键的历史版本以腾出空间，并解除警报。",
+  "space.alarm":
+    "{member} 已发出 NOSPACE 警报，无法写入。此命令会清除历史版本、整理碎片并解除警报。如果警报再次出现，请重新运行 doctor。",
   "space.low": "{member} 的存储已使用 {usedBytes}，配额为 {quotaBytes}。存满后将无法写入。此命令会清除键的历史版本。",
+  "space.live":
+    "{member} 的存储已使用 {usedBytes}，配额为 {quotaBytes}；压缩无法腾出足够的空间，存满后将无法写入。请删除键，或用更大的 --quota-backend-bytes 逐个重启成员，然后再次运行 doctor。",
   "space.fragmented":
     "{member} 的磁盘文件共 {sizeBytes}，其中 {freeBytes} 是空闲的。此命令会归还这些空间；执行期间该成员不提供服务。",
   "space.good": "存储空间充足：使用最多的成员占其配额的 {percent}%。",
-  "store.corrupt": "{member} 已发出 CORRUPT 警报：其数据与其他成员不一致。请比较哈希值。",
+  "store.corrupt":
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
+  "store.corruptRejoin":
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动该成员。",
+  "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
+  "store.diverged": "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请比较它们的哈希值，并从备份恢复集群。",
+  "quota.keys": "前缀 {prefix} 已有 {keys} 个键，配额为 {maxKeys} 个。请删除键，或用此命令将配额加倍。",
+  "quota.bytes": "前缀 {prefix} 已使用 {usedBytes}，配额为 {maxBytes}。请删除键，或用此命令将配额加倍。",
+  "backup.failing":
+    "{member} 上的定时备份失败。请确保其 --backup-location 可写；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
+  "backup.stale":
+    "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
+  "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---
-  "peer.loopback": "{member} 让其他成员通过 {url} 访问它，但它们在那里只会访问到自己：请改用该机器的地址。",
-  "client.loopback": "{member} 让客户端通过 {url} 访问它。在其他机器上，该地址无法到达它。",
+  "peer.loopback":
+    "{member} 公布的对等 URL {url} 是回环地址，其他主机上的成员无法访问。请在 --listen-peer-urls 中使用可路由的地址重启它，并更新其对等 URL。",
+  "client.loopback":
+    "{member} 公布的客户端 URL {url} 是回环地址，其他主机上的客户端无法访问。请在 --advertise-client-urls 中使用可路由的地址重启它。",
   "peer.unreachable": "从本机无法通过 {url} 访问 {member}，其他成员通过该地址与它通信：{reason}。",
-  "port.good": "所有运行中成员的地址都接受来自本机的连接。",
-  "certificate.expired": "{url} 的证书已于 {date} 过期。",
-  "certificate.expiring": "{url} 的证书将于 {date} 过期，还剩 {days} 天。",
-  "certificate.untrusted": "本机不信任 {url} 的证书：{reason}。",
-  "certificate.name": "{url} 的证书是为其他名称签发的：{names}。",
-  "certificate.own": "本机使用的客户端证书将于 {date} 过期，还剩 {days} 天。",
+  "peer.partitioned":
+    "{from} 和 {to} 都在运行，但无法通过 {fromUrls} 和 {toUrls} 相互连接。请修复它们之间的网络；如果网络正常，请检查其对等证书。",
+  "peer.oneWay":
+    "{from} 无法通过 {toUrls} 连接 {to}，尽管两者都在运行。请放通该方向的连接；如果已放通，请检查该对等 URL 及其证书。",
+  "peer.connected": "所有成员均已相互连接。",
+  "port.good": "所有客户端 URL 都接受来自本机的连接。",
+  "certificate.expired": "{url} 的证书已于 {date} 过期。请替换其证书和私钥文件，无需重启。",
+  "certificate.expiring":
+    "{url} 的证书将于 {date} 过期，还剩 {leftSeconds}。请替换其证书和私钥文件，无需重启。如果它本应自动续期，成员的日志会给出原因。",
+  "certificate.caExpired": "CA 证书 {name} 已于 {date} 过期。请续期，并在所有成员和客户端的 CA 文件中替换它。",
+  "certificate.caExpiring":
+    "CA 证书 {name} 将于 {date} 过期，还剩 {leftSeconds}，届时它签发的所有证书都会失效。请续期，并在所有成员和客户端的 CA 文件中替换它。",
+  "certificate.file": "{member} 的 {flag} 中有证书的有效期截至 {date}。请替换它，无需重启。",
+  "certificate.untrusted": "本机不信任 {url} 的证书：{reason}。请用 --cacert 指定集群的 CA 证书。",
+  "certificate.name": "{url} 的证书与其主机名不匹配，它适用于：{names}。请使用其中一个名称，或重新签发证书。",
+  "certificate.own": "客户端证书将于 {date} 过期，还剩 {leftSeconds}。请签发新证书。",
+  "certificate.ownExpired": "客户端证书已于 {date} 过期。请签发新证书。",
   "certificate.good": "证书正常。最早过期的是 {url} 的证书，日期为 {date}。",
 } as const satisfies { readonly [code in Code]: string };

@@ -85,22 +85,49 @@ export const texts = {
 
   // --- doctor: reachability ---
   "endpoint.dead": "{endpoint} is unreachable: {reason}.",
+  "endpoint.default": "If the cluster is at another address, pass its client URLs with --endpoints.",
   "endpoint.leaderless":
-    "The member at {endpoint} has no leader: it is partitioned, or the cluster has lost its quorum. Restart the other members. If they are lost permanently, see docs/operations/recovery.md.",
+    "The member at {endpoint} is running, but has no leader: it is partitioned, or the cluster has lost its quorum. Start the members that are down, and check the network between the members.",
+  "endpoint.peers": "The member at {endpoint} cannot connect to {count} of its {peers} peers.",
+  "endpoint.learner": "{endpoint} is a learner, which cannot list the members. Add a voting member to --endpoints.",
+  "endpoint.foreign":
+    "{endpoint} belongs to a different cluster than the other endpoints. Remove it from the endpoints of all clients.",
+  "tls.scheme": "A member is running at {url}, but its URL is {corrected}.",
+  "tls.advertisedScheme":
+    "A member advertises {url}, but serves {corrected}. Correct its --advertise-client-urls and restart it.",
+  "tls.clientRejected":
+    "The member at {url} is running, but rejected this client: {reason}. Pass a valid client certificate with --cert and --key.",
   "cluster.unreachable": "Failed to list the members: {reason}",
-  "member.dead": "{member} is unreachable at {endpoint}: {reason}.",
+  "member.dead": "{member} is unreachable at {endpoint}: {reason}. Start it. If it exits, its log gives the cause.",
+  "member.replace":
+    "Only if {member} or its data is lost permanently: run this command, then start the member with an empty data directory and the variables that the command prints.",
+  "member.rejoin":
+    "Only if {member} or its data is lost permanently: run this command, then start a member with an empty data directory and the --join and --token flags that the command prints.",
+  "member.hidden":
+    "{member} is running and connected to its peers, but its client URL {endpoint} fails from this host: {reason}. Correct its --advertise-client-urls or --listen-client-urls and restart it, or open the firewall.",
+  "member.unresponsive":
+    "{member} accepts connections, but does not respond: its process is paused or overloaded, or it is an etcd member that started without a quorum. Resume or restart it, and start any members that are down.",
+  "member.starting":
+    "{member} is running, but does not serve clients yet: it is catching up, or waiting after a restore. Its log shows the progress.",
   "member.closed": "{member} is reachable, but its status request failed: {reason}",
+  "member.error": "{member} reports an error: {reason}. Its log gives the remedy.",
   "login.missing": "Auth is enabled, and no credentials were given.",
   "login.failed": "Authentication failed: invalid username or password.",
   "status.denied": "Some checks were skipped, because reading member status requires the root role.",
-  "member.unstarted": "Member {id} at {urls} was added but has never started. It counts as unavailable.",
+  "member.unstarted":
+    "Member {id} at {urls} was added but has never started. Start it, or remove it with this command.",
   "member.reachable": "{count} of {count} members are reachable; the slowest responded in {slowestSeconds}.",
-  "member.elsewhere": "{member} advertises {url}, which is unreachable from this host: {reason}.",
+  "member.elsewhere":
+    "{member} is running, but advertises {url}, which fails from this host: {reason}. Correct its --advertise-client-urls and restart it, or open the firewall.",
   "quorum.lost":
-    "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Restart the other members. If they are lost permanently, see docs/operations/recovery.md.",
+    "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Start the other members; no data is lost.",
+  "quorum.force":
+    "Only if the unreachable members are lost permanently and will never start again: back up {member}, stop all members, and start {member} once with --force-new-cluster. Writes that only the lost members held are lost. See docs/operations/recovery.md.",
+  "quorum.unknown":
+    "The other members may still have a quorum. To check, pass the client URLs of all {size} members with --endpoints.",
   "quorum.hidden":
     "{alive} of {voters} voting members are reachable from this host. The cluster has a leader, so a quorum is running.",
-  "quorum.bare": "{alive} of {voters} voting members are reachable. One more failure will lose the quorum.",
+  "quorum.bare": "{alive} of {voters} voting members are running. One more failure will lose the quorum.",
   "quorum.single": "The cluster has one voting member and cannot tolerate a failure.",
   "quorum.safe": "Member failures that the cluster can tolerate: {spare}.",
   "quorum.even":
@@ -115,6 +142,8 @@ export const texts = {
   "member.inSync": "No member is far behind the leader.",
   "learner.ready": "{member} is a learner and has caught up. Promote it to make it a voting member.",
   "learner.behind": "{member} is a learner, {lag} entries behind the leader.",
+  "learner.dead":
+    "The learner {member} is unreachable at {endpoint}: {reason}. Start it, or remove it with this command.",
   "version.mixed": "Members run different versions: {versions}. Finish the upgrade.",
   "version.features": "The cluster is at feature version {version}.",
   "version.held":
@@ -122,40 +151,77 @@ export const texts = {
   "version.same": "All members run version {version}.",
 
   // --- doctor: hosts ---
-  "clock.off": "The clock of {member} differs from this host's by at least {offSeconds}.",
-  "clock.here": "This host's clock differs from every member's by at least {offSeconds}.",
+  "clock.off": "The clock of {member} differs from this host's by at least {offSeconds}. Enable NTP on both hosts.",
+  "clock.here": "This host's clock differs from every member's by at least {offSeconds}. Enable NTP on this host.",
   "clock.good": "Clock skew is at most {withinSeconds} (measured with a resolution of 1 s).",
   "disk.slow":
     "The WAL fsync latency (p99) of {member} since startup is {p99Seconds}; it should be below {limitSeconds}.",
-  "disk.full":
-    "The disk of {member} is full (alarm NOSPACE). Free or add disk space, or run this command. If you delete keys first, run doctor again to get their revision. The alarm clears by itself.",
+  "disk.full": "The disk of {member} is full (alarm NOSPACE). Free or add disk space; the alarm then clears by itself.",
+  "disk.compact":
+    "The store uses {usedBytes} of the full disk. Discarding its history with this command may free enough space.",
+  "disk.low":
+    "The disk of {member} has {freeBytes} free of {totalBytes}. Free or add disk space before it rejects writes.",
   "disk.stalled": "The storage of {member} has stalled: {reason}. Check its disk.",
   "disk.good": "WAL fsync latency (p99) is at most {p99Seconds}.",
-  "descriptors.few": "{member} uses {open} of its {most} file descriptors.",
+  "descriptors.few":
+    "{member} uses {open} of its {most} file descriptors. Raise its limit (LimitNOFILE, ulimit -n) and restart it.",
   "descriptors.good": "All members have enough file descriptors.",
 
   // --- doctor: storage ---
   "space.alarm":
-    "{member} has raised the NOSPACE alarm, so writes are rejected. Compact the history, defragment, and disarm the alarm.",
+    "The NOSPACE alarm is raised for {member}, so writes are rejected. This command discards the history, defragments, and disarms the alarm. If the alarm returns, run doctor again.",
   "space.low":
     "The store of {member} uses {usedBytes} of its {quotaBytes} quota. Writes are rejected at the quota; compact the history and defragment.",
+  "space.live":
+    "The store of {member} uses {usedBytes} of its {quotaBytes} quota. Compaction cannot free enough, and writes are rejected at the quota. Delete keys, or restart each member with a larger --quota-backend-bytes. Then run doctor again.",
   "space.fragmented":
     "Defragmenting {member} would reclaim {freeBytes} of {sizeBytes}. On etcd, the member does not serve requests during defragmentation.",
   "space.good": "The largest store uses {percent}% of its quota.",
   "store.corrupt":
-    "{member} has raised the CORRUPT alarm: its data differs from the other members'. Compare the hashes.",
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, then start the member with an empty data directory and the variables that the command prints.",
+  "store.corruptRejoin":
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, then start the member with an empty data directory and the --join and --token flags that the command prints.",
+  "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
+  "store.diverged":
+    "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Compare their hashes, and restore the cluster from a backup.",
+  "quota.keys":
+    "The prefix {prefix} has {keys} of the {maxKeys} keys that its quota allows. Delete keys, or double the quota with this command.",
+  "quota.bytes":
+    "The prefix {prefix} uses {usedBytes} of its {maxBytes} quota. Delete keys, or double the quota with this command.",
+  "backup.failing":
+    "Scheduled backups are failing on {member}. Make its --backup-location writable; the log line 'failed to save backup' gives the cause. Until then, this command saves a backup here.",
+  "backup.stale":
+    "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader takes the backups, so set --backup-location on every member. Until then, this command saves a backup here.",
+  "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---
   "peer.loopback":
-    "{member} advertises the loopback peer URL {url}, which members on other hosts cannot reach. Set a routable address.",
-  "client.loopback": "{member} advertises the loopback client URL {url}, which clients on other hosts cannot reach.",
+    "{member} advertises the loopback peer URL {url}, which members on other hosts cannot reach. Restart it with a routable address in --listen-peer-urls, and update its peer URL.",
+  "client.loopback":
+    "{member} advertises the loopback client URL {url}, which clients on other hosts cannot reach. Restart it with a routable address in --advertise-client-urls.",
   "peer.unreachable": "The peer URL {url} of {member} is unreachable from this host: {reason}.",
-  "port.good": "All URLs of the running members accept connections from this host.",
-  "certificate.expired": "The certificate at {url} expired on {date}.",
-  "certificate.expiring": "The certificate at {url} expires on {date}, in {days} days.",
-  "certificate.untrusted": "The certificate at {url} is not trusted: {reason}.",
-  "certificate.name": "The certificate at {url} does not match its hostname; it is valid for {names}.",
-  "certificate.own": "The client certificate expires on {date}, in {days} days.",
+  "peer.partitioned":
+    "{from} and {to} are running, but cannot connect to each other at {fromUrls} and {toUrls}. Repair the network between them; if it works, check their peer certificates.",
+  "peer.oneWay":
+    "{from} cannot connect to {to} at {toUrls}, although both are running. Allow connections in that direction; if they are allowed, check that peer URL and its certificate.",
+  "peer.connected": "All members are connected to each other.",
+  "port.good": "All client URLs accept connections from this host.",
+  "certificate.expired":
+    "The certificate at {url} expired on {date}. Replace its certificate and key files; no restart is needed.",
+  "certificate.expiring":
+    "The certificate at {url} expires on {date}, in {leftSeconds}. Replace its certificate and key files; no restart is needed. If it should have been renewed automatically, the member's log gives the cause.",
+  "certificate.caExpired":
+    "The CA certificate {name} expired on {date}. Renew it, and replace it in the CA files of all members and clients.",
+  "certificate.caExpiring":
+    "The CA certificate {name} expires on {date}, in {leftSeconds}, and with it every certificate that it issued. Renew it, and replace it in the CA files of all members and clients.",
+  "certificate.file":
+    "A certificate in the {flag} of {member} is valid only until {date}. Replace it; no restart is needed.",
+  "certificate.untrusted":
+    "The certificate at {url} is not trusted: {reason}. Pass the cluster's CA certificate with --cacert.",
+  "certificate.name":
+    "The certificate at {url} does not match its hostname; it is valid for {names}. Use one of these names, or reissue it.",
+  "certificate.own": "The client certificate expires on {date}, in {leftSeconds}. Issue a new one.",
+  "certificate.ownExpired": "The client certificate expired on {date}. Issue a new one.",
   "certificate.good": "All certificates are valid. The first to expire is at {url}, on {date}.",
 } as const;
 

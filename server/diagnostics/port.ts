@@ -26,6 +26,13 @@ export function connectFailureOf(error: unknown): Failure | undefined {
   return reason === undefined || code === "ECONNRESET" ? undefined : { code, reason };
 }
 
+/** Whether a server is listening, but its TLS settings and the client's do not match. */
+export const isTlsFailure = ({ code }: Failure): boolean => code.startsWith("TLS_");
+
+/** Switches a URL from plaintext to TLS, or back. */
+export const withOtherScheme = (url: string): string =>
+  url.replace(/^(http|unix)(s?):/, (_, base, secure) => `${base}${secure ? "" : "s"}:`);
+
 const portDefault = 2379;
 
 /** Returns `undefined` for an invalid URL. */
@@ -68,7 +75,10 @@ export async function tryPort(
 }
 
 export interface Failure {
-  /** A {@link ClientError} code or a Node.js system error code. */
+  /**
+   * A {@link ClientError} code, a Node.js system error code, or a diagnosis: `STARTING`, `NOT_STARTED`, `OTHER_MEMBER`,
+   * `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED` or `TLS_SERVER_REJECTED`.
+   */
   readonly code: string;
   readonly reason: string;
 }

@@ -24,6 +24,18 @@ export interface HttpTextResponse {
   readonly headers: IncomingHttpHeaders;
 }
 
+/** The server responded with a status other than 200. */
+export class HttpStatusError extends Error {
+  readonly status: number;
+  readonly body: string;
+
+  constructor(path: string, status: number, body: string) {
+    super(`${path}: status ${status}`);
+    this.status = status;
+    this.body = body;
+  }
+}
+
 const maxBodyBytes = 64 * 1024 * 1024;
 
 /**
@@ -43,8 +55,15 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
     socketPath === undefined ? { host: url.hostname.replace(/^\[(.*)\]$/, "$1"), port: url.port } : { socketPath };
   const { serverName, ...context } = tls ?? {};
   const allowPartialTrustChain = context.ca !== undefined;
+  // With ALPN, a member that rejects the client certificate sends the reason as a response.
+  const ALPNProtocols = ["http/1.1"];
   const secure = isTls
-    ? { ...context, allowPartialTrustChain, ...(serverName === undefined ? {} : { servername: serverName }) }
+    ? {
+        ...context,
+        allowPartialTrustChain,
+        ALPNProtocols,
+        ...(serverName === undefined ? {} : { servername: serverName }),
+      }
     : {};
   const timeLimit = AbortSignal.timeout(timeoutMs);
   return new Promise((resolve, reject) => {
@@ -60,9 +79,9 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
         });
         response.on("error", reject);
         response.on("end", () => {
-          if (response.statusCode === 200)
-            resolve({ text: Buffer.concat(chunks).toString(), headers: response.headers });
-          else reject(new Error(`${path}: status ${response.statusCode}`));
+          const text = Buffer.concat(chunks).toString();
+          if (response.statusCode === 200) resolve({ text, headers: response.headers });
+          else reject(new HttpStatusError(path, response.statusCode ?? 0, text));
         });
       },
     );

@@ -105,7 +105,9 @@ export function describeMember(
     metrics.gauge("etcd_server_proposals_applied_total").set(machine.appliedIndex);
     metrics.gauge("quorate_disk_full").set(replica.health.diskSpace.isFull ? 1 : 0);
     metrics.gauge("os_fd_used").set(descriptorsInUse());
-    metrics.gauge("etcd_debugging_mvcc_keys_total").set(backend.rowCount("current") + backend.rowCount("longCurrent"));
+    const keys = backend.rowCount("current") + backend.rowCount("longCurrent");
+    metrics.gauge("etcd_debugging_mvcc_keys_total").set(keys);
+    metrics.gauge("quorate_mvcc_history_events").set(backend.rowCount("events") - keys);
     metrics.gauge("etcd_server_is_learner").set(replica.isLearner ? 1 : 0);
     const size = backend.sizeBytes();
     metrics.gauge("etcd_mvcc_db_total_size_in_bytes").set(size.total);

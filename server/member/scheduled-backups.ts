@@ -67,7 +67,10 @@ export async function startScheduledBackups(
     },
   });
   metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);
-  metrics.beforeScrape(() => metrics.gauge("quorate_backup_age_seconds").set(scheduler.ageMs / 1000));
+  metrics.beforeScrape(() => {
+    metrics.gauge("quorate_backup_age_seconds").set(scheduler.ageMs / 1000);
+    metrics.gauge("quorate_backup_consecutive_failures").set(scheduler.consecutiveFailures);
+  });
   return async () => {
     scheduler.close();
     await snapshots.close();

@@ -295,7 +295,15 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Age of the cluster's last verified backup, or the member's uptime if it knows of none; 0 without backups.",
   },
   quorate_backup_interval_seconds: { kind: "gauge", help: "Time between scheduled backups; 0 if they are disabled." },
+  quorate_backup_consecutive_failures: {
+    kind: "gauge",
+    help: "Scheduled backups that have failed on this member since its last success. Only the leader's value is current.",
+  },
   quorate_backup_failures_total: { kind: "counter", help: "Failed attempts of this member to save or prune backups." },
+  quorate_mvcc_history_events: {
+    kind: "gauge",
+    help: "Current number of superseded versions and tombstones, which a compaction can discard.",
+  },
   quorate_early_compactions_total: {
     kind: "counter",
     help: "Compactions that discarded history before its retention had passed, to stay within the storage quota.",

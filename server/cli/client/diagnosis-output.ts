@@ -35,29 +35,44 @@ const connectionFlags = [
   "insecure-discovery",
 ] as const;
 /** Commands that require the root role when auth is enabled. */
-const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member|role) /;
+export const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member|quota|role|snapshot|token|top)\b/;
 
-/** Adds the connection flags of the current command line to each `quorate` command in `advice`. */
-export function adviceWithFlags({ flags }: CommandContext, advice: string): string {
+/**
+ * Adds the connection flags of the current command line to each `quorate` command in `advice`. Passwords and tokens are
+ * never included; `--user` prompts for the password.
+ *
+ * @param isRoot Whether the current credentials have the root role. Default: guessed from the username.
+ */
+export function adviceWithFlags({ flags }: CommandContext, advice: string, isRoot?: boolean): string {
   const typed = connectionFlags
     .filter((name) => flags.isTyped(name))
     .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.string(name)] as const);
   const [user = ""] = flags.string("user").split(":");
+  const lacksRoot = flags.isTyped("auth-jwt-token") || !(isRoot ?? (user === "" || user === "root"));
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
-    const needsRoot = user !== "" && user !== "root" && rootCommands.test(command);
-    const login = needsRoot ? "root" : flags.isTyped("user") ? user : "";
-    const words = [...typed, ...(login === "" ? [] : [["user", login] as const])]
+    const values = new Map<string, string>(typed);
+    if (lacksRoot && rootCommands.test(command)) values.set("user", "root");
+    else if (flags.isTyped("user")) values.set("user", user);
+    // SRV discovery would override the command's own endpoints.
+    if (command.includes("--endpoints=") && flags.isSet("discovery-srv")) values.set("discovery-srv", "");
+    const words = [...values]
       .filter(([name]) => !command.includes(`--${name}=`))
       .map(([name, value]) => `--${name}=${shellQuote(value)}`);
     return ["quorate", ...words, command.slice("quorate ".length)].join(" ");
   };
-  return advice.split(" && ").map(complete).join(" && ");
+  // Split only outside of quotes: a key prefix may contain the separator.
+  const commands = advice.match(/(?:\$'(?:\\.|[^'\\])*'|'[^']*'|\\.|(?! && ).)+| && /gs) ?? [];
+  return commands.map(complete).join("");
 }
 
-export const withFlags = (context: CommandContext, findings: readonly Finding[]): readonly Finding[] =>
+export const withFlags = (
+  context: CommandContext,
+  findings: readonly Finding[],
+  isRoot?: boolean,
+): readonly Finding[] =>
   findings.map((finding) =>
-    finding.advice === undefined ? finding : { ...finding, advice: adviceWithFlags(context, finding.advice) },
+    finding.advice === undefined ? finding : { ...finding, advice: adviceWithFlags(context, finding.advice, isRoot) },
   );
 
 // Formats findings for a terminal: one line per finding, followed by its suggested command.

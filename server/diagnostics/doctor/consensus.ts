@@ -1,5 +1,7 @@
 // Checks leadership, replication lag, learners and versions.
+import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
+import { clusterCommand } from "./advice.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** A member that lags by more entries may need a snapshot to catch up. */
@@ -7,16 +9,19 @@ const maxLag = 5000;
 const changesMin = 4;
 const secondsPerChangeMin = 3600;
 
+const isLeaderlessOrUnknown = ({ endpoint, status, metrics }: MemberReport): boolean =>
+  status === undefined ? endpoint === undefined || metrics?.isLeaderless !== false : status.leaderId === undefined;
+
 export function checkLeader({ report }: CheckContext): readonly Finding[] {
   const { members, leaderId } = report;
-  const answering = members.filter(({ status }) => status !== undefined);
-  if (answering.length === 0) return [];
-  if (leaderId === undefined)
-    return [finding("problem", "leader.none", {}, "quorate endpoint status --cluster -w table")];
-  const findings = answering
+  // A member without a leader cannot process a login, so its status may be missing.
+  const responding = members.filter(({ status, metrics }) => status !== undefined || metrics?.isLeaderless);
+  if (responding.length === 0) return [];
+  if (leaderId === undefined && members.every(isLeaderlessOrUnknown)) return [finding("problem", "leader.none", {})];
+  const findings = responding
     .filter(({ status }) => status?.leaderId === undefined)
     .map((member) => finding("problem", "leader.partitioned", { member: nameOf(member) }));
-  for (const member of answering) {
+  for (const member of responding) {
     const { leaderChanges: changes = 0, startedAtMs } = member.metrics ?? {};
     const upSeconds = startedAtMs === undefined ? 0 : (report.atMs - startedAtMs) / 1000;
     if (changes < changesMin || upSeconds <= 0 || upSeconds / changes > secondsPerChangeMin) continue;
@@ -38,12 +43,16 @@ export function checkProgress({ report }: CheckContext): readonly Finding[] {
 
 export function checkLearners({ report }: CheckContext): readonly Finding[] {
   return report.members.flatMap((member) => {
-    const { id, isLearner, status } = member;
-    if (!isLearner || status === undefined) return [];
+    const { id, isLearner, status, metrics, failure } = member;
+    if (!isLearner || isLeaderlessOrUnknown(member) || failure?.code === "STARTING") return [];
+    // A learner cannot process a login, so its status may be missing.
+    const committed = report.members.find(({ isLeader }) => isLeader)?.status?.raftIndex;
+    if (committed === undefined) return [];
+    const lag = status?.lag ?? committed - (metrics?.appliedIndex ?? 0);
     const name = nameOf(member);
-    return status.lag > maxLag
-      ? [finding("note", "learner.behind", { member: name, lag: status.lag })]
-      : [finding("warning", "learner.ready", { member: name }, `quorate member promote ${id}`)];
+    return lag > maxLag
+      ? [finding("note", "learner.behind", { member: name, lag })]
+      : [finding("warning", "learner.ready", { member: name }, clusterCommand(report, `member promote ${id}`))];
   });
 }
 

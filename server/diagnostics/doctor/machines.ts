@@ -23,7 +23,7 @@ export function checkClocks({ report }: CheckContext): readonly Finding[] {
   // If all members are offset in the same direction, assume that the local clock is wrong.
   if (clocks.length > 1 && (early.length === clocks.length || late.length === clocks.length)) {
     const offSeconds = Math.min(...clocks.map(offSecondsOf));
-    return [finding("warning", "clock.here", { offSeconds }, "timedatectl")];
+    return [finding("warning", "clock.here", { offSeconds })];
   }
   if (off.length === 0) {
     const withinMs = Math.max(...clocks.map(({ aheadMinMs, aheadMaxMs }) => Math.max(-aheadMinMs, aheadMaxMs)));

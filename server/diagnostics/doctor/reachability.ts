@@ -1,55 +1,43 @@
-// Checks that members are reachable and form a quorum.
+// Checks that the client's endpoints and the members are reachable, and names the cause if they are not.
 
-import type { MemberReport } from "../cluster-report.ts";
+import type { AddressReport, ClusterReport, MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import {
-  type CheckContext,
-  examplePeerUrl,
-  hostOf,
-  isLoginFailure,
-  isLoopback,
-  nameOf,
-  nextStep,
-} from "./check-context.ts";
+import { isTlsFailure, withOtherScheme } from "../port.ts";
+import { clusterCommand, endpointsFlag, replacementOf } from "./advice.ts";
+import { type CheckContext, isLoginFailure, isLoopback, isRunning, nameOf } from "./check-context.ts";
+
+const asRoot = "quorate doctor --user=root";
 
 /** A member has no name or client URLs until its first start. */
 const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>
   name !== "" || clientUrls.length > 0 || endpoint !== undefined;
 
-export function checkReachability({ report }: CheckContext): readonly Finding[] {
+export function checkReachability(context: CheckContext): readonly Finding[] {
+  const { report } = context;
   const { members, deadEndpoints, failure } = report;
   // Suggest logging in only if there is a leader, because login requires one.
   const isLeaderMissed = deadEndpoints.some(({ isLeaderless }) => isLeaderless);
-  const refusals = [
+  const rejections = [
     ...(isLeaderMissed ? [] : [failure]),
     ...deadEndpoints.filter(({ isLeaderless }) => !isLeaderless).map(({ failure: dead }) => dead),
   ];
-  if (members.length === 0 && refusals.some((refusal) => refusal !== undefined && isLoginFailure(refusal))) {
-    const isUnknown = refusals.some((refusal) => refusal?.code === "AUTH_FAILED");
-    const code = isUnknown ? "login.failed" : "login.missing";
-    return [finding("problem", code, {}, "quorate doctor --user=root")];
+  if (members.length === 0 && rejections.some((rejection) => rejection !== undefined && isLoginFailure(rejection))) {
+    const isUnknown = rejections.some((rejection) => rejection?.code === "AUTH_FAILED");
+    return [finding("problem", isUnknown ? "login.failed" : "login.missing", {}, asRoot)];
   }
   const findings: Finding[] = [];
   // Omit the generic finding if an endpoint has a more specific error.
   const isExplained = deadEndpoints.some(({ failure: dead }) => dead !== undefined);
-  if (failure !== undefined && !isExplained)
-    findings.push(finding("problem", "cluster.unreachable", { reason: failure.reason }));
-  for (const { url, failure: dead, isLeaderless } of deadEndpoints) {
-    if (dead === undefined) continue;
-    if (isLeaderless) {
-      findings.push(finding("problem", "endpoint.leaderless", { endpoint: url }));
-      continue;
-    }
-    // The user probably omitted --endpoints, which defaults to loopback.
-    const advice =
-      members.length === 0 && dead.code === "ECONNREFUSED" && isLoopback(url)
-        ? "quorate doctor --endpoints=HOST:2379"
-        : nextStep(url, dead);
-    const level = members.length === 0 ? "problem" : "warning";
-    findings.push(finding(level, "endpoint.dead", { endpoint: url, reason: dead.reason }, advice));
+  if (failure !== undefined && !isExplained) {
+    findings.push(
+      members.length > 0 && members.every(({ isLearner }) => isLearner)
+        ? finding("problem", "endpoint.learner", { endpoint: members[0]?.endpoint ?? "" })
+        : finding("problem", "cluster.unreachable", { reason: failure.reason }),
+    );
   }
-  for (const member of members) findings.push(...checkMember(member));
-  if (members.some(isClosed)) findings.push(finding("note", "status.denied", {}, "quorate doctor --user=root"));
+  for (const address of deadEndpoints) findings.push(...checkEndpoint(context, address));
+  for (const member of members) findings.push(...checkMember(context, member));
+  if (members.some(isClosed)) findings.push(finding("note", "status.denied", {}, asRoot));
   const times = members.flatMap(({ status }) => (status === undefined ? [] : [status.tookMs]));
   if (times.length === members.length && times.length > 0) {
     const slowestSeconds = Math.max(...times) / 1000;
@@ -58,89 +46,100 @@ export function checkReachability({ report }: CheckContext): readonly Finding[] 
   return findings;
 }
 
+/** Checks a URL that could not be attributed to a member. */
+function checkEndpoint(context: CheckContext, address: AddressReport): readonly Finding[] {
+  const { report } = context;
+  const { url: endpoint, failure, isLeaderless, metrics, version } = address;
+  if (failure === undefined) return [];
+  const { code, reason } = failure;
+  if (code === "OTHER_CLUSTER") return [finding("problem", "endpoint.foreign", { endpoint })];
+  if (isLeaderless) {
+    const missing = metrics?.peers?.known.filter((id) => !metrics.peers?.active.includes(id)) ?? [];
+    const values = { endpoint, count: missing.length, peers: metrics?.peers?.known.length ?? 0 };
+    return [
+      finding("problem", "endpoint.leaderless", { endpoint }),
+      ...(missing.length === 0 ? [] : [finding("note", "endpoint.peers", values)]),
+    ];
+  }
+  if (isTlsFailure(failure)) return checkTls(context, address);
+  const level = report.members.length === 0 ? "problem" : "warning";
+  if (code === "STARTING") return [finding(level, "member.starting", { member: endpoint })];
+  if (code === "ERR_NO_ANSWER") return [finding(level, "member.unresponsive", { member: endpoint })];
+  if (metrics?.isLearner) return [finding(level, "endpoint.learner", { endpoint })];
+  if (version !== undefined) return [finding(level, "member.closed", { member: endpoint, reason })];
+  // The user probably omitted --endpoints, which defaults to loopback.
+  const isDefault = code === "ECONNREFUSED" && report.endpoints.length === 1 && isLoopback(endpoint);
+  return [
+    finding(level, "endpoint.dead", { endpoint, reason }),
+    ...(isDefault && report.members.length === 0 ? [finding("note", "endpoint.default", {})] : []),
+  ];
+}
+
+/** Explains why the TLS settings of a running member and of this client do not match. */
+function checkTls({ report, certificates }: CheckContext, { url, failure }: AddressReport): readonly Finding[] {
+  const { code = "", reason = "" } = failure ?? {};
+  if (code === "TLS_CLIENT_REJECTED") return [finding("problem", "tls.clientRejected", { url, reason })];
+  if (code === "TLS_SERVER_REJECTED") {
+    // The certificate check is more specific.
+    const isRead = certificates.some((certificate) => certificate.url === url);
+    return isRead ? [] : [finding("problem", "certificate.untrusted", { url, reason })];
+  }
+  const corrected = withOtherScheme(url);
+  if (!report.endpoints.includes(url)) return [finding("problem", "tls.advertisedScheme", { url, corrected })];
+  const mismatched = [...report.deadEndpoints, ...report.members.flatMap(({ addresses }) => addresses)]
+    .filter((address) => address.failure?.code === code)
+    .map((address) => address.url);
+  const endpoints = report.endpoints.map((given) => (mismatched.includes(given) ? withOtherScheme(given) : given));
+  return [finding("problem", "tls.scheme", { url, corrected }, `quorate doctor ${endpointsFlag(endpoints)}`)];
+}
+
 /** Before etcd 3.6, the Status RPC requires the root role. */
 const isClosed = ({ endpoint, failure }: MemberReport): boolean =>
   endpoint !== undefined && failure?.code === "PERMISSION_DENIED";
 
-function checkMember(member: MemberReport): readonly Finding[] {
-  const { id, peerUrls, endpoint, failure, addresses } = member;
-  if (!hasStarted(member)) {
-    const values = { id, urls: peerUrls.join(", ") };
-    return [finding("warning", "member.unstarted", values, `quorate member remove ${id}`)];
-  }
+function checkMember(context: CheckContext, member: MemberReport): readonly Finding[] {
+  const { report } = context;
+  const { id, peerUrls, endpoint, failure, addresses, metrics } = member;
   const name = nameOf(member);
-  if (endpoint === undefined) {
-    const url = addresses[0]?.url ?? member.clientUrls[0] ?? "";
-    const why = failure ?? { code: "UNKNOWN", reason: "" };
-    return [finding("problem", "member.dead", { member: name, endpoint: url, reason: why.reason }, nextStep(url, why))];
+  if (!hasStarted(member)) {
+    // A new member publishes its name after it has caught up.
+    if (isRunning(report, member)) return [finding("warning", "member.starting", { member: name })];
+    const advice = report.leaderId === undefined ? undefined : clusterCommand(report, `member remove ${id}`);
+    return [finding("warning", "member.unstarted", { id, urls: peerUrls.join(", ") }, advice)];
   }
-  const closed =
-    failure === undefined || isClosed(member)
-      ? []
-      : [finding("warning", "member.closed", { member: name, reason: failure.reason })];
-  const elsewhere = addresses.flatMap(({ url, failure: dead }) =>
-    dead === undefined || url === endpoint
-      ? []
-      : [finding("warning", "member.elsewhere", { member: name, url, reason: dead.reason })],
-  );
-  return [...closed, ...elsewhere];
+  if (endpoint === undefined) return checkUnreachable(context, member);
+  const findings = addresses.flatMap(({ url, failure: dead }) => {
+    if (dead === undefined || url === endpoint) return [];
+    if (isTlsFailure(dead)) return checkTls(context, { url, failure: dead });
+    return [finding("warning", "member.elsewhere", { member: name, url, reason: dead.reason })];
+  });
+  // A learner or a member without a leader cannot process a login. Other checks report both from their metrics.
+  if (failure === undefined || isClosed(member) || metrics?.isLeaderless) return findings;
+  if (failure.code === "STARTING") return [...findings, finding("warning", "member.starting", { member: name })];
+  if (member.isLearner && metrics !== undefined) return findings;
+  return [...findings, finding("warning", "member.closed", { member: name, reason: failure.reason })];
 }
 
-export function checkQuorum({ report }: CheckContext): readonly Finding[] {
+function checkUnreachable(context: CheckContext, member: MemberReport): readonly Finding[] {
+  const { report } = context;
+  const { failure = { code: "UNKNOWN", reason: "" }, addresses, clientUrls, id, isLearner } = member;
+  const url = addresses[0]?.url ?? clientUrls[0] ?? "";
+  const values = { member: nameOf(member), endpoint: url, reason: failure.reason };
+  if (isTlsFailure(failure)) return checkTls(context, { url, failure });
+  if (isRunning(report, member)) return [finding("warning", "member.hidden", values)];
+  if (failure.code === "ERR_NO_ANSWER") return [finding("problem", "member.unresponsive", { member: values.member })];
+  if (isLearner && report.leaderId !== undefined)
+    return [finding("warning", "learner.dead", values, clusterCommand(report, `member remove ${id}`))];
+  return [finding("problem", "member.dead", values), ...suggestReplacement(report, member)];
+}
+
+/** A separate finding, because the command is destructive and most members only need to be started. */
+function suggestReplacement(report: ClusterReport, member: MemberReport): readonly Finding[] {
   const voters = report.members.filter(({ isLearner }) => !isLearner);
-  if (voters.length === 0 || report.failure !== undefined) return [];
-  const alive = voters.filter(({ endpoint }) => endpoint !== undefined).length;
-  const needed = majorityOf(voters.length);
-  const counts = { alive, voters: voters.length };
-  const findings: Finding[] = [];
-  if (alive < needed) {
-    findings.push(
-      report.leaderId === undefined
-        ? finding("problem", "quorum.lost", { ...counts, needed })
-        : finding("warning", "quorum.hidden", counts),
-    );
-  } else if (voters.length === 1) findings.push(finding("note", "quorum.single", {}));
-  else if (alive === needed) findings.push(finding("warning", "quorum.bare", counts));
-  else findings.push(finding("good", "quorum.safe", { spare: alive - needed }));
-  if (voters.length % 2 === 0) {
-    const spareNow = voters.length - needed;
-    const values = { voters: voters.length, spare: spareNow + 1, spareNow };
-    findings.push(
-      finding("note", "quorum.even", values, `quorate member add NAME --peer-urls=${examplePeerUrl(report)} --learner`),
-    );
-  }
-  return findings;
-}
-
-const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
-
-/** Checks that the members' advertised URLs are reachable. */
-export function checkAddresses({ report, peerPorts }: CheckContext): readonly Finding[] {
-  const { members } = report;
-  // All loopback addresses count as one host.
-  const machineOf = (url: string): string | undefined => (isLoopback(url) ? "localhost" : hostOf(url));
-  const hosts = new Set(members.flatMap(({ peerUrls }) => peerUrls.map(machineOf)));
-  const isSpread = hosts.size > 1;
-  const findings: Finding[] = [];
-  for (const member of members) {
-    const name = nameOf(member);
-    const { endpoint, clientUrls, peerUrls } = member;
-    for (const url of peerUrls.filter((candidate) => isSpread && isLoopback(candidate))) {
-      const advice = `quorate member update ${member.id} --peer-urls=${examplePeerUrl(report)}`;
-      findings.push(finding("problem", "peer.loopback", { member: name, url }, advice));
-    }
-    // A member that was reached remotely, or that has remote peers, probably has remote clients.
-    const isFar = isSpread || (endpoint !== undefined && !isLoopback(endpoint));
-    for (const url of clientUrls.filter((candidate) => isFar && isLoopback(candidate))) {
-      findings.push(finding("warning", "client.loopback", { member: name, url }));
-    }
-    for (const { url, failure } of peerPorts) {
-      // A single member needs no peer port, and an unreachable member has its own finding.
-      if (failure === undefined || endpoint === undefined || members.length === 1) continue;
-      if (!peerUrls.includes(url)) continue;
-      findings.push(finding("note", "peer.unreachable", { member: name, url, reason: failure.reason }));
-    }
-  }
-  const isAllOpen = members.some(({ endpoint }) => endpoint !== undefined) && findings.length === 0;
-  return isAllOpen ? [finding("good", "port.good", {})] : findings;
+  // If the cluster has a leader without a reachable majority, some unreachable members are running.
+  const hasQuorum = voters.filter((voter) => isRunning(report, voter)).length > voters.length / 2;
+  const replacement = hasQuorum ? replacementOf(report, member) : undefined;
+  if (replacement === undefined) return [];
+  const { advice, canJoin } = replacement;
+  return [finding("note", canJoin ? "member.rejoin" : "member.replace", { member: nameOf(member) }, advice)];
 }

@@ -1,76 +1,149 @@
-// Checks storage health, alarms, quota usage and fragmentation.
-import type { MemberReport, StatusReport } from "../cluster-report.ts";
+// Checks storage health, alarms, quota usage, fragmentation and backups.
+import type { ClusterReport, MemberReport, StatusReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
+import {
+  clusterCommand,
+  compactCommand,
+  defragCommand,
+  endpointsFlag,
+  inSequence,
+  replacementOf,
+  snapshotCommand,
+} from "./advice.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
 
-const fullShare = 0.95;
-const littleShare = 0.8;
-const looseShare = 0.5;
-const looseBytesMin = 100 * 1024 * 1024;
+const mebibyte = 2 ** 20;
+const problemShare = 0.95;
+const warningShare = 0.8;
+const minFragmentedShare = 0.5;
+const minFragmentedBytes = 100 * mebibyte;
+/** Free space is low if it is below both limits. */
+const lowDisk = { share: 0.1, bytes: 2048 * mebibyte };
+/** Compacting a smaller store would not help a full disk. */
+const minCompactableBytes = 16 * mebibyte;
 
 /** The entry of a member's `Status.errors` that starts with `prefix`, without it. */
 const problemOf = ({ status }: MemberReport, prefix: "disk full: " | "storage stalled: "): string | undefined =>
   status?.errors.find((error) => error.startsWith(prefix))?.slice(prefix.length);
 
+const isDiskFull = (member: MemberReport): boolean =>
+  member.metrics?.isDiskFull === true || problemOf(member, "disk full: ") !== undefined;
+
+/** Entries of `Status.errors` that have their own finding. */
+const explainedErrors = /^disk full: |^storage stalled: |\balarm:|no leader/;
+
 export function checkStorageHealth({ report }: CheckContext): readonly Finding[] {
-  return report.members.flatMap((member) => {
-    const values = { member: nameOf(member) };
-    const reason = problemOf(member, "storage stalled: ");
-    const advice = `quorate compaction ${member.status?.revision} && quorate defrag --endpoints=${member.endpoint}`;
-    return [
-      ...(problemOf(member, "disk full: ") === undefined ? [] : [finding("problem", "disk.full", values, advice)]),
-      ...(reason === undefined ? [] : [finding("problem", "disk.stalled", { ...values, reason })]),
-    ];
-  });
-}
-
-export function checkAlarms({ report }: CheckContext): readonly Finding[] {
-  // The alarm of a full disk has its own finding and remedy.
-  const full = report.members.filter((member) => problemOf(member, "disk full: ") !== undefined).map(({ id }) => id);
-  const alarms = report.alarms.filter(({ memberId, alarm }) => alarm !== "NOSPACE" || !full.includes(memberId));
-  return alarms.map(({ memberId, alarm }) => {
-    // An alarm stays in force when its member is removed.
-    const member = nameOf(report.members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
-    return alarm === "NOSPACE"
-      ? finding("problem", "space.alarm", { member }, noSpaceRemedy(report.members))
-      : finding("problem", "store.corrupt", { member }, "quorate endpoint hashkv --cluster -w table");
-  });
-}
-
-/** Returns the commands that compact, defragment and disarm the NOSPACE alarm. */
-function noSpaceRemedy(members: readonly MemberReport[]): string {
-  const revision = Math.max(0, ...members.map(({ status }) => status?.revision ?? 0));
-  return `quorate compaction ${revision} && quorate defrag --cluster && quorate alarm disarm`;
-}
-
-export function checkSpace({ report }: CheckContext): readonly Finding[] {
   const findings: Finding[] = [];
-  let fullest = 0;
   for (const member of report.members) {
-    const { status, endpoint } = member;
-    if (status === undefined) continue;
-    const { quotaBytes = 0, usedBytes } = status;
-    const share = quotaBytes > 0 ? usedBytes / quotaBytes : 0;
-    fullest = Math.max(fullest, share);
-    if (share > littleShare) {
-      const revision = `quorate compaction ${status.revision} && quorate defrag --cluster`;
-      const level = share > fullShare ? "problem" : "warning";
-      findings.push(finding(level, "space.low", { member: nameOf(member), usedBytes, quotaBytes }, revision));
-    }
-    const freeBytes = looseBytesOf(status);
-    if (freeBytes > 0) {
-      const values = { member: nameOf(member), freeBytes, sizeBytes: status.dbSizeBytes };
-      findings.push(finding("note", "space.fragmented", values, `quorate defrag --endpoints=${endpoint}`));
-    }
+    const values = { member: nameOf(member) };
+    const stall = problemOf(member, "storage stalled: ");
+    if (stall !== undefined) findings.push(finding("problem", "disk.stalled", { ...values, reason: stall }));
+    const low = member.metrics?.volumes.find(
+      ({ freeBytes, totalBytes }) => freeBytes < Math.min(lowDisk.bytes, totalBytes * lowDisk.share),
+    );
+    if (isDiskFull(member)) findings.push(finding("problem", "disk.full", values));
+    else if (low !== undefined) findings.push(finding("warning", "disk.low", { ...values, ...low }));
+    for (const reason of member.status?.errors.filter((error) => !explainedErrors.test(error)) ?? [])
+      findings.push(finding("problem", "member.error", { ...values, reason }));
   }
-  const isKnown = report.members.some(({ status }) => status?.quotaBytes !== undefined);
-  const hasFullDisk = report.members.some((member) => problemOf(member, "disk full: ") !== undefined);
-  if (fullest > littleShare || !isKnown || hasFullDisk) return findings;
-  return [...findings, finding("good", "space.good", { percent: Math.ceil(fullest * 100) })];
+  // Free pages count as free space, so no defragmentation is needed. Its copy might not fit.
+  const usedBytes = Math.max(0, ...report.members.filter(isDiskFull).map(({ status }) => status?.usedBytes ?? 0));
+  const advice = usedBytes >= minCompactableBytes ? compactCommand(report) : undefined;
+  if (advice !== undefined) findings.push(finding("note", "disk.compact", { usedBytes }, advice));
+  return findings;
 }
 
-/** Returns the bytes that defragmentation would reclaim, or 0 if it is not worthwhile. */
-function looseBytesOf({ dbSizeBytes, dbSizeInUseBytes }: StatusReport): number {
-  const free = dbSizeBytes - dbSizeInUseBytes;
-  return free >= looseBytesMin && free / dbSizeBytes >= looseShare ? free : 0;
+/** An alarm stays in force when its member is removed, so the member may be unknown. */
+const memberNameOf = ({ members }: ClusterReport, id: string): string =>
+  nameOf(members.find((member) => member.id === id) ?? { id, name: "" });
+
+export function checkCorruption({ report }: CheckContext): readonly Finding[] {
+  const ids = report.alarms.filter(({ alarm }) => alarm === "CORRUPT").map(({ memberId }) => memberId);
+  if (ids.length === 0) return [];
+  const corrupt = report.members.filter(({ id }) => ids.includes(id));
+  // The ID 0 means that no majority had the same hash.
+  const hasGoodMajority = !ids.includes("0") && corrupt.length < report.members.length / 2;
+  const [member] = corrupt;
+  if (hasGoodMajority && member === undefined) {
+    const values = { member: ids.join(", ") };
+    return [finding("problem", "store.corruptRemoved", values, clusterCommand(report, "alarm disarm"))];
+  }
+  // `alarm disarm` clears all alarms, so it must follow the removal of the last corrupt member.
+  const disarm = corrupt.length === 1 ? "alarm disarm" : undefined;
+  const replacement = hasGoodMajority && member !== undefined ? replacementOf(report, member, disarm) : undefined;
+  if (member === undefined || replacement === undefined) {
+    const endpoints = report.members.flatMap(({ endpoint, isLearner }) => (endpoint && !isLearner ? [endpoint] : []));
+    return [finding("problem", "store.diverged", {}, `quorate endpoint hashkv -w table ${endpointsFlag(endpoints)}`)];
+  }
+  const { advice, canJoin } = replacement;
+  return [finding("problem", canJoin ? "store.corruptRejoin" : "store.corrupt", { member: nameOf(member) }, advice)];
+}
+
+const shareOf = ({ status }: MemberReport): number => (status?.quotaBytes ? status.usedBytes / status.quotaBytes : 0);
+
+/** Reports the quota once for the cluster, because all members hold the same data and share one remedy. */
+export function checkSpace({ report }: CheckContext): readonly Finding[] {
+  const { members, alarms } = report;
+  // The alarm of a full disk has its own finding and remedy.
+  const fullDisks = members.filter(isDiskFull).map(({ id }) => id);
+  const alarmed = alarms.filter(({ memberId, alarm }) => alarm === "NOSPACE" && !fullDisks.includes(memberId));
+  const [fullest] = members.filter(({ status }) => status !== undefined).sort((a, b) => shareOf(b) - shareOf(a));
+  if (fullest?.status === undefined) return [];
+  const { usedBytes, quotaBytes = 0, dbSizeInUseBytes } = fullest.status;
+  const share = shareOf(fullest);
+  if (alarmed.length === 0 && share <= warningShare) {
+    const isGood = quotaBytes > 0 && fullDisks.length === 0;
+    const good = isGood ? [finding("good", "space.good", { percent: Math.ceil(share * 100) })] : [];
+    return [...members.flatMap(checkFragmentation), ...good];
+  }
+  const level = alarmed.length > 0 || share > problemShare ? "problem" : "warning";
+  const values = { member: nameOf(fullest), usedBytes, quotaBytes };
+  const compact = compactCommand(report);
+  // After an early compaction, the member keeps the history as small as the quota requires.
+  const { historyEvents, earlyCompactions = 0 } = fullest.metrics ?? {};
+  const isCompacted = compact === undefined || historyEvents === 0 || earlyCompactions > 0;
+  if (isCompacted && quotaBytes > 0 && dbSizeInUseBytes > quotaBytes * warningShare) {
+    const hasTop = (fullest.metrics?.featureVersions?.supported ?? 0) >= 3;
+    return [finding(level, "space.live", values, hasTop ? clusterCommand(report, "top") : undefined)];
+  }
+  const reclaim = inSequence(compact, defragCommand(members));
+  if (alarmed.length === 0) return [finding(level, "space.low", values, reclaim)];
+  // Disarming would also clear a CORRUPT alarm, whose remedy comes first.
+  const isCorrupt = alarms.some(({ alarm }) => alarm === "CORRUPT");
+  const member = alarmed.map(({ memberId }) => memberNameOf(report, memberId)).join(", ");
+  const advice = inSequence(reclaim, isCorrupt ? undefined : clusterCommand(report, "alarm disarm"));
+  return [finding("problem", "space.alarm", { member }, advice)];
+}
+
+function checkFragmentation(member: MemberReport): readonly Finding[] {
+  const { status } = member;
+  if (status === undefined || !isFragmented(status) || isDiskFull(member)) return [];
+  const { dbSizeBytes: sizeBytes, dbSizeInUseBytes } = status;
+  const values = { member: nameOf(member), freeBytes: sizeBytes - dbSizeInUseBytes, sizeBytes };
+  return [finding("note", "space.fragmented", values, defragCommand([member]))];
+}
+
+function isFragmented({ dbSizeBytes, dbSizeInUseBytes, quotaBytes }: StatusReport): boolean {
+  const freeBytes = dbSizeBytes - dbSizeInUseBytes;
+  const minBytes = Math.min(minFragmentedBytes, (quotaBytes || Number.POSITIVE_INFINITY) / 4);
+  return freeBytes >= minBytes && freeBytes / dbSizeBytes >= minFragmentedShare;
+}
+
+/** Checks scheduled backups, if any member has a backup location. */
+export function checkBackups({ report }: CheckContext): readonly Finding[] {
+  const members = report.members.flatMap((member) => {
+    const backups = member.metrics?.backups;
+    return backups === undefined ? [] : [{ member, ...backups }];
+  });
+  if (members.length === 0) return [];
+  const ageSeconds = Math.min(...members.map((one) => one.ageSeconds));
+  const intervalSeconds = Math.max(...members.map((one) => one.intervalSeconds));
+  const source = report.members.find(({ status, isLeader }) => isLeader && status !== undefined);
+  const advice = source && snapshotCommand(report, source);
+  // Only the leader takes backups, so the failures of a former leader are obsolete.
+  const failing = members.find(({ member, failures }) => member.isLeader && failures > 0);
+  if (failing !== undefined) return [finding("problem", "backup.failing", { member: nameOf(failing.member) }, advice)];
+  if (ageSeconds > 2 * intervalSeconds)
+    return [finding("problem", "backup.stale", { ageSeconds, intervalSeconds }, advice)];
+  return [finding("good", "backup.good", { intervalSeconds })];
 }

@@ -133,9 +133,9 @@ test("keeps the member list and polls the other members when the only endpoint f
     async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`,
   );
   await asked.kill();
-  // A poll that was in flight may still have received the member list.
-  await waitFor("the member list is unavailable", async () =>
-    (await fixture.monitor.snapshot(fixture.client)).findings.some(({ code }) => code === "cluster.unreachable"),
+  // The client's only endpoint is down, so the member list must come from the other member.
+  await waitFor("the stopped member is reported", async () =>
+    (await fixture.monitor.snapshot(fixture.client)).findings.some(({ code }) => code === "member.dead"),
   );
   await waitFor("only one member is unreachable", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });

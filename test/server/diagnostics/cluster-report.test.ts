@@ -91,7 +91,12 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
     const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
       findings.filter(({ level }) => level !== "good").map(({ code, values }) => [code, values["member"]]),
-      [["member.dead", "m2"], ["quorum.bare", undefined], ...restless.map(({ name }) => ["leader.flapping", name])],
+      [
+        ["member.dead", "m2"],
+        ["quorum.bare", undefined],
+        ...restless.map(({ name }) => ["leader.flapping", name]),
+        ["member.rejoin", "m2"],
+      ],
     );
     await servers[2]!.kill();
     await waitFor("the last one knows that it is alone", async () => {
@@ -153,18 +158,18 @@ test("with auth enabled and no quorum, doctor reports the missing leader instead
   for (const asker of [client, root]) {
     await waitFor("the leader is missed, and nothing else", async () => {
       const findings = await examine(asker, { timeoutMs: 1000 });
-      return findings.length === 1 && findings[0]?.code === "endpoint.leaderless";
+      return findings.map(({ code }) => code).join() === "endpoint.leaderless,endpoint.peers,quorum.unknown";
     });
   }
 });
 
-test("a member whose URL reaches another member is not reported as unstarted", async () => {
+test("a member whose URL reaches another cluster is not reported as unstarted", async () => {
   await using server = await startTestServer();
   await using other = await targets()[0]!.start();
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   await using astray = await connect({ endpoints: other.endpoint, ...lenientLiveness });
   const { members } = await reportCluster(client, { ...unhurried, clientOf: async () => astray });
-  assert.equal(members[0]?.failure?.code, "OTHER_MEMBER");
+  assert.equal(members[0]?.failure?.code, "OTHER_CLUSTER");
 });
 
 test("an abort signal cancels a report", async () => {

@@ -22,7 +22,10 @@ test("doctor prints JSON in a pipe or text on request, and sets the exit status"
 
   const gone = await runInProcess(["--endpoints", "127.0.0.1:1", "doctor", "-w", "simple"]);
   assert.equal(gone.status, 1);
-  assert.match(gone.stdout.toString(), /^✖ http:\/\/127\.0\.0\.1:1 is unreachable: connection refused\.\n {4}quorate /);
+  assert.match(
+    gone.stdout.toString(),
+    /^✖ http:\/\/127\.0\.0\.1:1 is unreachable: connection refused\.\n· .* --endpoints/,
+  );
 });
 
 test("explain repeats connection flags in its advice and uses color on a terminal", async () => {

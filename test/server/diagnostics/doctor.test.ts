@@ -62,6 +62,7 @@ function checkContext({
   return {
     report: {
       ...{ atMs: nowMs, clusterId: "c", leaderId: "a1", members, alarms: [], deadEndpoints: [], failure: undefined },
+      endpoints: ["http://10.0.0.1:2379"],
       ...report,
     },
     ...{ peerPorts: [], certificates: [], skipsVerification: false, ownCertificateEndsAtMs: undefined },
@@ -73,7 +74,7 @@ const refused = { code: "ECONNREFUSED", reason: "connection refused" };
 const dead: Change = { endpoint: undefined, failure: refused, version: undefined, status: null, metrics: {} };
 const certificate = {
   ...{ url: "https://10.0.0.1:2379", isPeer: false, endsAtMs: nowMs + 300 * dayMs, names: "IP Address:10.0.0.1" },
-  ...{ isForHost: true, distrust: undefined },
+  ...{ isForHost: true, distrust: undefined, issuers: [] },
 };
 
 test("a healthy cluster has only good findings", () => {
@@ -93,8 +94,8 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
   [
     "a dead member",
     { members: [member(1), member(2), member(3, dead)] },
-    ["member.dead", "quorum.bare"],
-    "ssh 10.0.0.3 systemctl status quorate etcd",
+    ["member.dead", "member.replace", "quorum.bare"],
+    "quorate member remove a3 && quorate member add m3 --learner --peer-urls=http://10.0.0.3:2380",
   ],
   [
     "an anonymous request to a cluster with auth enabled",
@@ -117,7 +118,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
       members: [member(1, { status: { leaderId: undefined } }), member(2, dead), member(3, dead)],
       report: { leaderId: undefined },
     },
-    ["member.dead", "member.dead", "quorum.lost", "leader.none"],
+    ["member.dead", "member.dead", "quorum.lost", "quorum.force", "leader.none"],
   ],
   [
     "members that only we cannot reach",
@@ -186,7 +187,6 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "our own clock",
     { members: [1, 2, 3].map((index) => member(index, { clock: { aheadMinMs: -9000, aheadMaxMs: -8000 } })) },
     ["clock.here"],
-    "timedatectl",
   ],
   ["a slow disk", { members: [member(1), member(2), member(3, { metrics: slowDisk })] }, ["disk.slow"]],
   [
@@ -198,7 +198,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "a store that fills up",
     { members: [member(1), member(2), member(3, { status: { usedBytes: 1.7 * gigabyte } })] },
     ["space.low"],
-    "quorate compaction 900 && quorate defrag --cluster",
+    "quorate compaction 900 --physical && quorate defrag --endpoints=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379",
   ],
   [
     "a file with much empty room",
@@ -210,13 +210,75 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "a corrupt store",
     { report: { alarms: [{ memberId: "a2", alarm: "CORRUPT" }] } },
     ["store.corrupt"],
-    "quorate endpoint hashkv --cluster -w table",
+    "quorate member remove a2 && quorate alarm disarm && quorate member add m2 --learner --peer-urls=http://10.0.0.2:2380",
+  ],
+  [
+    "a corrupt member that is the client's endpoint",
+    { report: { alarms: [{ memberId: "a1", alarm: "CORRUPT" }] } },
+    ["store.corrupt"],
+    ["member remove a1", "alarm disarm", "member add m1 --learner --peer-urls=http://10.0.0.1:2380"]
+      .map((words) => `quorate ${words} --endpoints=http://10.0.0.2:2379,http://10.0.0.3:2379`)
+      .join(" && "),
+  ],
+  ["corruption without a majority", { report: { alarms: [{ memberId: "0", alarm: "CORRUPT" }] } }, ["store.diverged"]],
+  [
+    "the CORRUPT alarm of a removed member",
+    { report: { alarms: [{ memberId: "ff", alarm: "CORRUPT" }] } },
+    ["store.corruptRemoved"],
+    "quorate alarm disarm",
+  ],
+  [
+    "NOSPACE after the history has been compacted",
+    {
+      members: [member(1, { metrics: { compactRevision: 900 } })],
+      report: { alarms: [{ memberId: "a1", alarm: "NOSPACE" }] },
+    },
+    ["space.alarm", "quorum.single"],
+    "quorate defrag --endpoints=http://10.0.0.1:2379 && quorate alarm disarm",
+  ],
+  [
+    "an error that has no check of its own",
+    { members: [member(1), member(2), member(3, { status: { errors: ["another member's history has diverged"] } })] },
+    ["member.error"],
+  ],
+  [
+    "a disk that is almost full",
+    {
+      members: [
+        member(1),
+        member(2),
+        member(3, { metrics: { volumes: [{ freeBytes: gigabyte, totalBytes: 50 * gigabyte }] } }),
+      ],
+    },
+    ["disk.low"],
+  ],
+  [
+    "a large disk with a small share of free space",
+    {
+      members: [
+        member(1),
+        member(2),
+        member(3, { metrics: { volumes: [{ freeBytes: 9 * gigabyte, totalBytes: 500 * gigabyte }] } }),
+      ],
+    },
+    [],
+  ],
+  [
+    "a peer CA that only the metrics show",
+    {
+      members: [
+        member(1),
+        member(2),
+        member(3, { metrics: { certificates: [{ use: "peer-ca", endsAtMs: nowMs + dayMs }] } }),
+      ],
+    },
+    ["certificate.file"],
   ],
   [
     "a loopback address among others",
     { members: [member(1), member(2), member(3, { peerUrls: ["http://127.0.0.1:2380"] })] },
     ["peer.loopback"],
-    "quorate member update a3 --peer-urls=http://HOST:2380",
+    "quorate member update a3 --peer-urls=http://10.0.0.3:2380",
   ],
   [
     "clients sent to themselves",

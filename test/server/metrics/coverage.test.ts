@@ -37,6 +37,7 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_rate_limit_rejections_total: "server/services/quotas.test.ts",
   quorate_backup_age_seconds: "server/backup/scheduled.test.ts",
   quorate_backup_interval_seconds: "server/backup/scheduled.test.ts",
+  quorate_backup_consecutive_failures: "robustness/doctor/storage-scenarios.ts",
   quorate_backup_failures_total: "server/backup/scheduled.test.ts",
   etcd_grpc_proxy_events_coalescing_total: "server/proxy/grpc-proxy.test.ts",
   etcd_grpc_proxy_watchers_coalescing_total: "server/proxy/grpc-proxy.test.ts",

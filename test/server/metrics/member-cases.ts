@@ -76,6 +76,11 @@ export const singleMember: Scenario<Context> = {
       },
     },
     {
+      event: "an overwrite",
+      cause: ({ client }) => client.kv.put("a", "1"),
+      changes: { quorate_mvcc_history_events: 1 },
+    },
+    {
       event: "a get",
       cause: ({ client }) => client.kv.get("a"),
       changes: {

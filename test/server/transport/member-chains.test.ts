@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { type ConnectionOptions, connect as connectTls, createServer } from "node:tls";
 import { connect } from "../../../sdk/index.ts";
-import { readCertificate } from "../../../server/diagnostics/doctor/certificates.ts";
+import { readCertificate } from "../../../server/diagnostics/read-certificate.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { httpGetText } from "../../../server/lib/system-http-get.ts";
 import { dial } from "../../../server/peers/dial.ts";

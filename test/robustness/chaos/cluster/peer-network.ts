@@ -84,6 +84,13 @@ export class PeerNetwork implements AsyncDisposable {
     this.#links.get(linkName(to, from))?.blackhole("toClient");
   }
 
+  /** Blocks the connections that one member dials to another, as a firewall rule does. */
+  block(from: string, to: string): void {
+    const link = this.#links.get(linkName(from, to));
+    link?.blackhole();
+    link?.cut();
+  }
+
   /** Partitions a member in one or both directions. */
   isolate(name: string, what: "sends" | "receives" | "both"): void {
     for (const other of this.names) {
@@ -113,6 +120,11 @@ export class PeerNetwork implements AsyncDisposable {
 
   #linksOf(name: string): readonly TcpProxy[] {
     return [...this.#links].filter(([link]) => link.split(">").includes(name)).map(([, proxy]) => proxy);
+  }
+
+  /** Closes every connection, including those that bypass fault injection because their caller was unknown. */
+  reconnect(): void {
+    for (const socket of this.#sockets) socket.destroy();
   }
 
   /** Removes all faults and delivers the buffered data. */

@@ -75,8 +75,8 @@ export class TestPki {
   readonly folder = mkdtempSync(join(tmpdir(), "quorate-pki-"));
   #count = 0;
 
-  authority(commonName: string): Authority {
-    return this.#authority(commonName, undefined, {});
+  authority(commonName: string, options: LeafOptions = {}): Authority {
+    return this.#authority(commonName, undefined, options);
   }
 
   #authority(commonName: string, parent: Issuer | undefined, ownOptions: LeafOptions): Authority {

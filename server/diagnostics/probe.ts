@@ -1,0 +1,147 @@
+// Probes one client URL for reachability, identity, status and metrics, and finds the cause if the member does not
+// respond. A member can be running and still fail the status request: it may be starting, have no leader to process a
+// login, or expect other TLS settings.
+import { type Client, ClientError, type MemberStatus, type TlsOptions } from "../../sdk/index.ts";
+import { HttpStatusError, httpGet } from "../lib/system-http-get.ts";
+import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
+import { connectFailureOf, type Failure, withOtherScheme } from "./port.ts";
+import { readCertificate } from "./read-certificate.ts";
+
+/**
+ * Bounds of the member's clock offset from the local clock, in milliseconds. The source is the HTTP `Date` header, so
+ * the resolution is one second.
+ */
+export interface ClockReport {
+  readonly aheadMinMs: number;
+  readonly aheadMaxMs: number;
+}
+
+/** The result of probing one URL. */
+export interface Probe {
+  readonly url: string;
+  readonly failure?: Failure | undefined;
+  readonly status?: MemberStatus & { readonly tookMs: number };
+  readonly version?: string | undefined;
+  readonly metrics?: MemberMetrics | undefined;
+  readonly clock?: ClockReport | undefined;
+}
+
+export interface Prober {
+  readonly signal: AbortSignal | undefined;
+  readonly tls: TlsOptions | undefined;
+  readonly timeoutMs: number;
+  readonly clientOf: (url: string) => Promise<Client>;
+  /** Whether the prober created the clients and must close them. */
+  readonly isOwner: boolean;
+}
+
+/** A starting member responds to the readiness check immediately; a member without a leader would block. */
+const maxReadinessTimeoutMs = 1000;
+
+export async function probe(url: string, prober: Prober): Promise<Probe> {
+  const { signal, timeoutMs, tls } = prober;
+  // An HTTP request fails immediately, whereas the client would retry. A bare TCP probe would make a TLS member log a
+  // handshake error.
+  const { failure, version, clock } = await readVersion(url, prober);
+  if (failure !== undefined) return { url, failure };
+  const [result, metrics] = await Promise.all([
+    readStatus(url, prober),
+    httpGet(url, "/metrics", { tls, signal, timeoutMs }).then(
+      ({ text }) => readMemberMetrics(text, performance.timeOrigin + performance.now()),
+      () => undefined,
+    ),
+  ]);
+  const found = {
+    url,
+    ...result,
+    metrics,
+    clock,
+    version: metrics?.productVersion ?? result.status?.version ?? version,
+  };
+  if (result.failure === undefined) return found;
+  if (metrics?.isQuorate && (await isStarting(url, prober)))
+    return { ...found, failure: { code: "STARTING", reason: "the member is starting" } };
+  const mismatch = version === undefined ? await schemeMismatchOf(url, prober) : undefined;
+  return mismatch === undefined ? found : { url, failure: mismatch };
+}
+
+/** Tries the other scheme. A server just closes a connection that uses the wrong one, so the error is no evidence. */
+async function schemeMismatchOf(url: string, prober: Prober): Promise<Failure | undefined> {
+  const other = withOtherScheme(url);
+  if (/^(https|unixs):/.test(url)) {
+    const { version } = await readVersion(other, prober);
+    return version === undefined ? undefined : { code: "TLS_UNSUPPORTED", reason: "the port does not use TLS" };
+  }
+  const certificate = await readCertificate(other, { ...prober, isPeer: false });
+  return certificate === undefined ? undefined : { code: "TLS_REQUIRED", reason: "the port requires TLS" };
+}
+
+/** Calls `work` with a client for `url` alone. */
+export async function withClientOf<T>(url: string, prober: Prober, work: (client: Client) => Promise<T>): Promise<T> {
+  const client = await prober.clientOf(url);
+  try {
+    return await work(client);
+  } finally {
+    if (prober.isOwner) await client.close();
+  }
+}
+
+function readStatus(url: string, prober: Prober): Promise<Pick<Probe, "status" | "failure">> {
+  const call = { signal: prober.signal, timeout: prober.timeoutMs };
+  return withClientOf(url, prober, async (client) => {
+    // The first call may include a login, so only the second one is timed.
+    await client.maintenance.status(call);
+    const startMs = performance.now();
+    const status = await client.maintenance.status(call);
+    return { status: { ...status, tookMs: performance.now() - startMs } };
+  }).catch((error: unknown) => ({ failure: failureOf(error) }));
+}
+
+/**
+ * Reads `/version`, the cheapest endpoint and therefore the best clock sample. Returns a failure only for errors that
+ * would also fail a gRPC connection; a port that serves only gRPC is not one of them.
+ */
+async function readVersion(
+  url: string,
+  { tls, signal, timeoutMs }: Prober,
+): Promise<Pick<Probe, "version" | "clock" | "failure">> {
+  try {
+    const requestMs = Date.now();
+    const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
+    const responseMs = Date.now();
+    const dateMs = Date.parse(headers.date ?? "");
+    // The `Date` header is truncated to seconds, and was generated between the request and the response.
+    const clock = { aheadMinMs: dateMs - responseMs, aheadMaxMs: dateMs + 1000 - requestMs };
+    const { etcdserver: version } = JSON.parse(text) as { readonly etcdserver?: string };
+    return { version, clock: Number.isNaN(dateMs) ? undefined : clock };
+  } catch (error) {
+    return { failure: connectFailureOf(error) ?? tlsFailureOf(error) };
+  }
+}
+
+function tlsFailureOf(error: unknown): Failure | undefined {
+  const { code = "", message } = error as NodeJS.ErrnoException;
+  // Quorate completes the handshake and reports the reason in a response; etcd sends a TLS alert.
+  if (error instanceof HttpStatusError) {
+    const reason = /^.*client certificate.{0,200}/.exec(error.body)?.[0];
+    return error.status === 403 && reason !== undefined ? { code: "TLS_CLIENT_REJECTED", reason } : undefined;
+  }
+  const alert = /alert[ _](certificate[ _][a-z]+|bad[ _]certificate|unknown[ _]ca)/i.exec(`${code} ${message}`)?.[1];
+  if (alert !== undefined) return { code: "TLS_CLIENT_REJECTED", reason: alert.toLowerCase().replace("_", " ") };
+  if (/^CERT_|SELF_SIGNED|^UNABLE_TO_(VERIFY|GET)|ALTNAME_INVALID/.test(code))
+    return { code: "TLS_SERVER_REJECTED", reason: message };
+  return undefined;
+}
+
+function isStarting(url: string, { tls, signal, timeoutMs }: Prober): Promise<boolean> {
+  const options = { tls, signal, timeoutMs: Math.min(timeoutMs, maxReadinessTimeoutMs) };
+  return httpGet(url, "/readyz/linearizable_read", options).then(
+    () => false,
+    (error: unknown) => error instanceof HttpStatusError && error.body.includes("the member is starting"),
+  );
+}
+
+export function failureOf(error: unknown): Failure {
+  const { code = "UNKNOWN", message } = error as Error & { readonly code?: string };
+  return { code: error instanceof ClientError ? error.code : code, reason: message };
+}

@@ -1,0 +1,48 @@
+// Breaks real clusters, checks what `quorate doctor` reports, follows its advice, and checks that they recover.
+// QUORATE_LONG runs every scenario, and also runs those that apply on etcd if it is on PATH.
+import { describe, test } from "node:test";
+import { isLongRun } from "../../support/iterations.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { DataVolume } from "../chaos/cluster/data-volume.ts";
+import { testManagedCluster } from "./managed-cluster.ts";
+import { memberScenarios } from "./member-scenarios.ts";
+import { describeScenarios, quoted } from "./scenario.ts";
+import {
+  diskScenario,
+  failingBackupScenario,
+  liveDataScenario,
+  quotaBytes,
+  quotaScenarios,
+  staleBackupScenario,
+} from "./storage-scenarios.ts";
+import { tlsScenarios } from "./tls-scenarios.ts";
+
+const smallQuota = `--quota-backend-bytes=${quotaBytes}`;
+const noMaintenance = ["--auto-compaction-retention=0", "--auto-defrag=false", "--auto-disarm=false"];
+
+// The clusters run concurrently, because scenarios mostly wait for timeouts.
+describe("quorate doctor", { concurrency: 3 }, () => {
+  describeScenarios("default settings", {}, [...memberScenarios, staleBackupScenario]);
+  describeScenarios("no automatic maintenance", { flags: () => [smallQuota, ...noMaintenance] }, [
+    ...tlsScenarios,
+    ...quotaScenarios,
+  ]);
+  describeScenarios("a small quota", { size: 1, flags: () => [smallQuota] }, [liveDataScenario, failingBackupScenario]);
+  if (DataVolume.canMount()) describeScenarios("a small disk", { size: 1, diskBytes: 128 * 2 ** 20 }, [diskScenario]);
+  describeScenarios("an unfinished upgrade", { flags: (name) => (name === "m2" ? ["--max-feature-version=2"] : []) }, [
+    {
+      title: "a member holds the feature version back",
+      async run(cluster) {
+        const held = (await cluster.diagnose(["version.held"]))("version.held");
+        const member = cluster.member(quoted(held, / by (\S+)\. .* without --max-feature-version/));
+        member.flags = [];
+        await cluster.restart(member);
+      },
+    },
+  ]);
+  if (isLongRun) test("a cluster from `quorate init` is healthy, and loses a volume and a machine", testManagedCluster);
+  if (isLongRun && targets().some(({ name }) => name === "etcd")) {
+    const scenarios = [...memberScenarios, ...tlsScenarios, ...quotaScenarios].filter(({ isForEtcd }) => isForEtcd);
+    describeScenarios("etcd", { isEtcd: true, flags: () => [smallQuota] }, scenarios);
+  }
+});
