@@ -13,7 +13,8 @@ import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../replic
 import type { Member } from "../state/cluster/member-codec.ts";
 import { memberIdOf } from "../state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../state/feature-version.ts";
-import { type RejoinFile, type RejoinRecord, readRejoinFile } from "./rejoin-file.ts";
+import type { FormerCluster } from "./former-cluster.ts";
+import { type RejoinFile, readRejoinFile } from "./rejoin-file.ts";
 
 export type JoinConfig = Pick<
   MemberConfig,
@@ -33,6 +34,8 @@ export interface JoinOptions {
   /** The member directory. */
   readonly dir: string;
   readonly rejoinFile: RejoinFile | undefined;
+  /** Called if there is no rejoin file. Looks for other signs that this member belonged to a cluster. */
+  readonly findFormerCluster?: () => Promise<FormerCluster | undefined>;
   /** Sends a request to a peer URL. Rejects if there is no response within a timeout. */
   readonly send: (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
   /** Fetches the member list. Resolves to undefined if no member responds. */
@@ -58,7 +61,8 @@ const pendingFileName = "join.json";
  */
 export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
   const { config, rejoinFile, disk, dir } = options;
-  const record = rejoinFile && readRejoinFile(rejoinFile);
+  const stored = rejoinFile && readRejoinFile(rejoinFile);
+  const record = stored ? { ...stored, remedy: `delete ${rejoinFile.path}` } : await options.findFormerCluster?.();
   if (config.join === undefined && record === undefined) return undefined;
   if (config.initialClusterState === "existing" && (await wasAddedManually(options, record))) return undefined;
   if (hasDirectoryId(disk, dir)) {
@@ -84,7 +88,7 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
 }
 
 /** Whether the cluster lists a member at this one's peer URLs that has never started, as after `member add`. */
-async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: RejoinRecord): Promise<boolean> {
+async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: FormerCluster): Promise<boolean> {
   const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
   const members = await fetchMembers(otherPeerUrls(config));
   const own = members?.find(({ peerUrls }) => [...peerUrls].sort().join() === ownUrls);
@@ -93,12 +97,12 @@ async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: 
 
 class Joiner {
   readonly #options: JoinOptions;
-  readonly #record: RejoinRecord | undefined;
+  readonly #record: FormerCluster | undefined;
   /** The peer URLs to contact, in order. */
   readonly #urls: readonly string[];
   #logged = { reason: "", atMs: 0 };
 
-  constructor(options: JoinOptions, record: RejoinRecord | undefined) {
+  constructor(options: JoinOptions, record: FormerCluster | undefined) {
     const { config } = options;
     this.#options = options;
     this.#record = record;
@@ -181,10 +185,10 @@ class Joiner {
   }
 
   async #wait(reason: string): Promise<void> {
-    const { clock, logger, signal, rejoinFile } = this.#options;
+    const { clock, logger, signal } = this.#options;
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
       this.#logged = { reason, atMs: clock.nowMs() };
-      const advice = `This member has lost its data. To leave its former cluster instead, delete ${rejoinFile?.path}.`;
+      const advice = `This member has lost its data. To leave its former cluster instead, ${this.#record?.remedy}.`;
       logger.log("warn", "waiting to join the cluster", { reason, ...(this.#record && { advice }) });
     }
     await sleep(clock, retryMs, signal);

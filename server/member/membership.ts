@@ -1,5 +1,6 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
+import { foundsAlone } from "../bootstrap/former-cluster.ts";
 import type { JoinConfig } from "../bootstrap/join.ts";
 import { type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
@@ -75,11 +76,10 @@ export class Membership {
     return { kind: isUnused ? "id-unused" : "id-unavailable" };
   }
 
-  /** If this member's flags would found a cluster after a wipe, only the rejoin file prevents a second one. */
+  /** If this member's flags would found a cluster after a wipe, only the rejoin file reliably prevents a second one. */
   async #protectFounder(addedPeerUrls: readonly string[]): Promise<string | undefined> {
     const { config, rejoinFile } = this.#options;
-    const isFounder =
-      config.join === undefined && config.initialClusterState === "new" && config.initialCluster.length === 1;
+    const isFounder = foundsAlone(config);
     try {
       if (isFounder) await this.#writer?.write(addedPeerUrls);
       return undefined;

@@ -1,5 +1,6 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 import { randomBytes } from "node:crypto";
+import { findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
@@ -11,8 +12,9 @@ import { isLocalHost } from "../lib/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
-import { PeerListener } from "../peers/peer-listener.ts";
+import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
 import { verifyJoinToken } from "../pki/join-token.ts";
+import type { NewMemberResponse } from "../replica/membership/join-protocol.ts";
 import {
   areLoopback,
   areRemote,
@@ -61,33 +63,36 @@ export async function joinOverNetwork(
   await checkOwnPeerUrls(config);
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
+  const listen = async (handlers: Pick<NewMemberListenerOptions, "onNewMember" | "onHello">) => {
+    const listener = new PeerListener({
+      ...listening,
+      ...handlers,
+      reusePort: config.reusePort,
+      checksAddresses: config.verifyPeerAddresses,
+      connectionsMax: maxConnections,
+      clock,
+      metrics,
+      logger: logger.child("peers/peer-listener"),
+    });
+    parts.add(() => listener.close());
+    for (const url of config.listenPeerUrls) await listener.listen(url);
+    return () => listener.close();
+  };
+  const shared = { config, disk, dir, clock, logger: logger.child("bootstrap/join"), signal: stopped.signal };
+  const stillFounding: NewMemberResponse = { kind: "wait", reason: "it is starting" };
   return joinIfNeeded({
-    config,
-    disk,
-    dir,
+    ...shared,
     rejoinFile: rejoinFileOf(env, config),
     send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: requestTimeoutMs }),
     fetchMembers: async (urls) => (await fetchCluster(urls, { ...dialing, clock, logger }))?.members,
+    findFormerCluster: () =>
+      findFormerCluster({
+        ...shared,
+        listen: (onHello) => listen({ onHello, onNewMember: async () => stillFounding }),
+      }),
     // This also finds a port that is in use before the cluster has added the member.
-    listen: async (respond) => {
-      const listener = new PeerListener({
-        ...listening,
-        reusePort: config.reusePort,
-        checksAddresses: config.verifyPeerAddresses,
-        connectionsMax: maxConnections,
-        onNewMember: async (request) => respond(request),
-        clock,
-        metrics,
-        logger: logger.child("peers/peer-listener"),
-      });
-      parts.add(() => listener.close());
-      for (const url of config.listenPeerUrls) await listener.listen(url);
-      return () => listener.close();
-    },
+    listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
     randomId,
-    clock,
-    logger: logger.child("bootstrap/join"),
-    signal: stopped.signal,
   });
 }
 

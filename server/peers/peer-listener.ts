@@ -69,7 +69,10 @@ export interface PeerListenerOptions {
 export type NewMemberListenerOptions = Omit<
   PeerListenerOptions,
   "clusterId" | "ownId" | "handler" | "members" | "peerVerifier" | "versions" | "onCaller"
->;
+> & {
+  /** Called with each handshake of an existing member, whose connection is then closed. */
+  readonly onHello?: (hello: Hello) => void;
+};
 
 const handshakeTimeoutMs = 5000;
 
@@ -157,12 +160,13 @@ export class PeerListener {
       );
       return;
     }
+    const hello = decodeHello(text);
     if (!("handler" in options)) {
+      if (hello !== undefined) options.onHello?.(hello);
       socket.destroy();
       return;
     }
     const { clusterId, members, versions } = options;
-    const hello = decodeHello(text);
     if (hello?.purpose === "members") {
       endWith(
         socket,

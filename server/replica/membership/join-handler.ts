@@ -51,9 +51,10 @@ export class JoinHandler {
 
   /** Expected failures are returned as responses. */
   async handle(request: JoinRequest): Promise<NewMemberResponse> {
-    const { replica, clusterId } = this.#options;
-    if (request.clusterId !== 0n && request.clusterId !== clusterId)
-      return wait(`it belongs to cluster ${clusterId.toString(16)}, not ${request.clusterId.toString(16)}`);
+    const { replica } = this.#options;
+    // Only the leader can verify a token.
+    const mismatch = request.token === undefined ? this.#clusterMismatch(request) : undefined;
+    if (mismatch !== undefined) return wait(mismatch);
     try {
       // Revocations and removals that were acknowledged must be visible. This also proves that there is a quorum.
       if (replica.roleState.role === "leader") await replica.readBarrier();
@@ -62,6 +63,20 @@ export class JoinHandler {
       if (!(error instanceof ReplicaError || error instanceof StateError)) throw error;
       return wait(`the leader failed to change the membership: ${error.code}`);
     }
+  }
+
+  /**
+   * Returns the reason why a former member of another cluster must not join this one, if any. A valid token shows that
+   * the operator wants it to, as after a restore.
+   */
+  #clusterMismatch({ clusterId: formerId, token }: JoinRequest): string | undefined {
+    const { clusterId, verifyToken } = this.#options;
+    if (formerId === 0n || formerId === clusterId) return undefined;
+    const obstacle =
+      token === undefined
+        ? "to join it, start with --join and a --token from `quorate token create`"
+        : verifyToken(token);
+    return obstacle && `it belongs to cluster ${clusterId.toString(16)}, not ${formerId.toString(16)}; ${obstacle}`;
   }
 
   #redirect(): NewMemberResponse {
@@ -75,6 +90,8 @@ export class JoinHandler {
     const { replica, autopilot, checkPeerUrls, logger } = this.#options;
     const { members, featureVersion } = replica.machine;
     const { memberId, peerUrls } = request;
+    const mismatch = this.#clusterMismatch(request);
+    if (mismatch !== undefined) return wait(mismatch);
     // An earlier request succeeded. This needs no credential, because any peer may fetch the member list.
     if (members.get(memberId) !== undefined) return this.#joined();
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };

@@ -182,6 +182,46 @@ test("a single member grows to three and heals without commands", async (t) => {
   await load.verify(endpoints);
 });
 
+test("a founder that has lost its data and its rejoin file rejoins the members that dial it", async (t) => {
+  const [a, b, c] = await planHosts(t);
+  const { clusterId, memberId } = await a.start();
+  await Promise.all([b, c].map((host) => host.start(`--join=${a.spec.peerUrl}`)));
+  await untilVoters(a, b, c);
+  await a.cli("put", "key", "survivor");
+  // Without a quorum, the rejoin cannot finish before the next restart.
+  await Promise.all([a.wipe(), c.stop()]);
+  rmSync(a.stateHome, { recursive: true });
+
+  // A member that advertises only localhost does not listen first. Nothing can be dialed at a multicast address.
+  void a.start(`--initial-advertise-peer-urls=${a.spec.peerUrl},http://224.0.0.1:2380`);
+  await waitFor("the founder has decided", () => /are dialing this one/.test(a.log) || a.isServing, 60_000);
+  assert.match(a.log, /are dialing this one/);
+
+  await Promise.all([a.stop(), b.stop()]);
+  // It remembers the cluster although no member dials it now.
+  await a.expectWait(/ECONNREFUSED/);
+  await Promise.all([b.start(), c.start()]);
+  await untilVoters(a, b, c);
+  assert.equal(a.member.clusterId, clusterId);
+  assert.notEqual(a.member.memberId, memberId);
+  assert.match(await a.cli("get", "key"), /survivor/);
+});
+
+test("a former member of another cluster joins only with a valid token", async (t) => {
+  const [a, b, c] = await planHosts(t);
+  await Promise.all([a.start(), c.start()]);
+  await b.start(`--join=${a.spec.peerUrl}`);
+  await untilVoters(a, b);
+  await Promise.all([a.stop(), b.wipe()]);
+  const joinFlag = `--join=${c.spec.peerUrl}`;
+  await b.expectWait(/belongs to cluster/, joinFlag);
+  await b.stop();
+  await b.expectWait(/belongs to cluster.*malformed/, joinFlag, "--token=wrong");
+  await b.stop();
+  void b.start(joinFlag, `--token=${JSON.parse(await c.cli("token", "create")).token}`);
+  await untilVoters(b, c);
+});
+
 test("with auth enabled, joining requires a valid credential", async (t) => {
   const [a, b, c] = await planHosts(t);
   await a.start();
