@@ -2,7 +2,7 @@
 // immediate, while the rows are removed in steps. Other commands are applied in between, as long as they do not touch
 // the affected keys. The delete's events and their order do not depend on that interleaving, so all members reach the
 // same state.
-import type { ByteString } from "../lib/byte-string.ts";
+import { type ByteString, endOfPrefix } from "../lib/byte-string.ts";
 import { deleteVersion, type KeyValueState, previousField, writeRows } from "./apply-kv.ts";
 import type { Command, DeleteRangeOperation, Operation, TxnOperation } from "./command.ts";
 import { CorruptRecordError } from "./errors.ts";
@@ -11,19 +11,19 @@ import { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
+import { disjointWithin } from "./quota/quota-check.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Number of keys loaded per batch. */
 const chunkKeys = 128;
 
 export class IncrementalDelete {
-  /** The range being deleted; undefined for the keys of a lease. */
-  readonly range: KeyRange | undefined;
   readonly #state: KeyValueState;
   readonly #touches: (key: ByteString) => boolean;
   readonly #run: (budget: WorkBudget) => Steps<CommandResult>;
   readonly #txn: WriteTxn;
-  readonly #lease: bigint | undefined;
+  /** The range being deleted, or the ID of the lease being revoked. */
+  readonly #target: KeyRange | bigint;
 
   private constructor(
     state: KeyValueState,
@@ -34,8 +34,7 @@ export class IncrementalDelete {
   ) {
     this.#state = state;
     this.#txn = txn;
-    this.#lease = typeof target === "bigint" ? target : undefined;
-    this.range = typeof target === "bigint" ? undefined : target;
+    this.#target = target;
     this.#touches = touches;
     this.#run = run;
   }
@@ -91,6 +90,15 @@ export class IncrementalDelete {
     return { result, events: this.#txn.end() };
   }
 
+  /** Whether a key under `prefix` has yet to be removed. */
+  readonly hasKeysUnder = (prefix: ByteString): boolean => {
+    const { mvcc, leases } = this.#state;
+    if (typeof this.#target === "bigint")
+      return leases.hasKeyIn(this.#target, [{ kind: "interval", from: prefix, to: endOfPrefix(prefix) }]);
+    const [overlap] = disjointWithin(prefix, [this.#target]);
+    return overlap !== undefined && mvcc.storedIn({ kind: "interval", ...overlap }, 1).length > 0;
+  };
+
   /**
    * Whether `command` must wait for this delete because it may modify one of the affected keys. Blocking also delays
    * all later commands, so this reads a few rows to avoid false positives.
@@ -120,7 +128,7 @@ export class IncrementalDelete {
       }
       // The new lease would inherit the keys that are still attached to the revoked one.
       case "lease-grant":
-        return command.id === this.#lease;
+        return command.id === this.#target;
       // Watchers have not received the delete events yet, and may need history that the compaction would remove.
       case "compact":
         return true;

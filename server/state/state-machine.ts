@@ -51,7 +51,7 @@ import { type Steps, WorkBudget } from "./work-budget.ts";
  *   and readers see the previous state.
  * - `deleting`: the command has taken effect for readers and the applied index. {@link StateMachine.stepDeletion}
  *   removes the rows, and other commands may be applied in between.
- * - `blocked`: the command was not started and must wait for the incremental delete to finish.
+ * - `blocked`: the command was not started and must wait for the incremental delete. Retry it after each step.
  */
 export type ApplyProgress = "stepping" | "deleting" | "blocked";
 
@@ -280,9 +280,10 @@ export class StateMachine {
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-        dependsOnUsage(this.quotas, command, this.#deletion.deletion.range) ||
         this.#deletion.deletion.blocks(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
+      // Not cached, so that the command proceeds as soon as the delete has made room for it.
+      if (dependsOnUsage(this.quotas, command, this.#deletion.deletion.hasKeysUnder)) return "blocked";
     }
     const begun =
       command === undefined

@@ -54,11 +54,13 @@ function addMaxGrowth(quotas: QuotaTable, { key, value }: PutOperation, growths:
 /**
  * Whether a command must wait for an incremental delete, which lowers the usage at a different speed on each member. It
  * need not if it fits even the present usage: it then also fits the final one, so all members decide alike.
- * @param deleted The range being deleted, or undefined if it could be any key.
+ * @param isAffected Whether the delete has yet to remove a key under a prefix. If not, that prefix's usage is final.
  */
-export function dependsOnUsage(quotas: QuotaTable, command: Command, deleted: KeyRange | undefined): boolean {
-  const isAffected = (prefix: ByteString): boolean =>
-    deleted === undefined || [...disjointWithin(prefix, [deleted])].length > 0;
+export function dependsOnUsage(
+  quotas: QuotaTable,
+  command: Command,
+  isAffected: (prefix: ByteString) => boolean,
+): boolean {
   if (command.kind === "quota-set" || command.kind === "quota-count") return isAffected(command.prefix);
   if (quotas.isEmpty || (command.kind !== "put" && command.kind !== "txn")) return false;
   const growths = new Map<Quota, Usage>();
@@ -145,7 +147,7 @@ function* growthOf(mvcc: MvccStore, quota: Quota, writes: readonly Write[], budg
 }
 
 /** Yields disjoint intervals that cover the parts of `ranges` under `prefix`, so that no key is counted twice. */
-function* disjointWithin(
+export function* disjointWithin(
   prefix: ByteString,
   ranges: readonly KeyRange[],
 ): Iterable<{ readonly from: ByteString; readonly to: ByteString | undefined }> {

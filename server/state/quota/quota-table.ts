@@ -132,6 +132,8 @@ export class QuotaTable {
       this.#backend.remove("meta", rowPrefix + prefix);
       this.#index(this.#quotas.filter((quota) => quota !== known));
     } else if (known !== undefined) {
+      // Repeating the command must not move the start of the reserve up to a usage that includes the reserve.
+      if (known.maxKeys === maxKeys && known.maxBytes === maxBytes) return true;
       Object.assign(known, { maxKeys, maxBytes, initial: { keys: known.keys, bytes: known.bytes } });
       this.#changed.add(known);
     } else {

@@ -219,8 +219,8 @@ export class QuotaChecker {
     const { command, verdict } = this.#log[index - 1]!;
     if (!machine.isAtCommandBoundary && this.#random.below(2) === 0) machine.stepDeletion();
     let begun = machine.begin(index, 1, command);
-    if (begun === "blocked") {
-      this.#finishDeletion();
+    while (begun === "blocked") {
+      machine.stepDeletion();
       begun = machine.begin(index, 1, command);
     }
     while (begun === "stepping") begun = machine.step() ?? begun;

@@ -61,25 +61,39 @@ test("moves use a bounded reserve, which starts at the usage if the quota was se
   assert(passes({ kind: "quota-count", prefix: "q/", maxKeys: 100 }));
   assert(!passes(txn(remove("q/0"), put("q/1", "other"), put("q/2", "x"))), "a different value is no move");
   assert.equal(fillReserve(), 50 + 16);
+  assert(passes({ kind: "quota-set", prefix: "q/", maxKeys: 10, maxBytes: 0 }));
+  assert(!passes(txn(remove("q/16"), put("q/17"), put("q/more", "x"))), "setting the same limits adds no reserve");
   assert(passes({ kind: "delete-range", range: { kind: "interval", from: "q/", to: "q0" }, wantsPrevious: false }));
   assert(passes(put("q/0")));
   assert.equal(fillReserve(), 10 + 16);
 });
 
-test("a write to a full prefix waits only for an incremental delete that may affect the prefix", () => {
+test("a write to a full prefix waits only until an incremental delete has made room or has left the prefix", () => {
   const options = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, maxEventsKept: 3 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({})), options);
   const apply = (command: Command) => machine.apply(machine.appliedIndex + 1, 1, command);
-  const begin = (command: Command) => machine.begin(machine.appliedIndex + 1, 1, command);
-  for (const prefix of ["a/", "b/"]) {
-    for (let n = 0; n < 5; n++) apply(put(`${prefix}${n}`));
+  const begin = (command: Command): string => {
+    const outcome = machine.begin(machine.appliedIndex + 1, 1, command);
+    return typeof outcome === "string" ? outcome : outcome.result.kind;
+  };
+  apply({ kind: "lease-grant", id: 1n, ttlSeconds: 10 });
+  for (const prefix of ["a/", "b/", "c/"]) {
+    for (let n = 0; n < 5; n++) apply({ ...put(`${prefix}${n}`), lease: prefix === "c/" ? 1n : 0n });
     apply({ kind: "quota-set", prefix, maxKeys: 5, maxBytes: 0 });
     apply({ kind: "quota-count", prefix, maxKeys: 100 });
   }
   const range = { kind: "interval", from: "a/", to: "a/4" } as const;
-  assert.equal(begin({ kind: "delete-range", range, wantsPrevious: false }), "deleting");
-  const outcome = begin(put("b/new"));
-  assert.equal(typeof outcome === "string" ? outcome : outcome.result.kind, "rejected");
-  assert.equal(begin(put("a/new")), "blocked");
-  assert.equal(apply(put("a/new")).result.kind, "put");
+  const deletes = [
+    ["a/new", { kind: "delete-range", range, wantsPrevious: false }],
+    ["c/new", { kind: "lease-revoke", id: 1n, expiry: undefined }],
+  ] as const;
+  for (const [key, command] of deletes) {
+    assert.equal(begin(command), "deleting");
+    assert.equal(begin(put("b/new")), "rejected");
+    assert.equal(begin(put(key)), "blocked");
+    while (machine.quotas.covering(key)[0]!.keys === 5) machine.stepDeletion();
+    assert.equal(begin(put(key)), "put");
+    assert(!machine.isAtCommandBoundary);
+    while (machine.stepDeletion() === undefined);
+  }
 });
