@@ -1,7 +1,7 @@
 // Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
 // has crashed.
 
-import { type Client, ClientError, ClosedError, compare, op } from "../../sdk/index.ts";
+import { type Client, ClientError, ClosedError, compare, op, QuotaExceededError } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { describeHolder, uniquePart } from "../internal/ownership/contenders.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
@@ -190,7 +190,9 @@ export class Fetcher {
         // A lost session is replaced here; the takers do not need to know.
         const session = await sessions.get(deadline.signal, deadline.onError);
         const present = [...this.#takers];
-        const sleepMs = await layouts.run("write", deadline, (selected) => this.#fetch(selected, session, deadline));
+        const sleepMs = await layouts.run("write", deadline, (selected) =>
+          this.#fetch(selected, session, deadline).catch((error) => this.#freeQuota(error, selected.own, deadline)),
+        );
         if (sleepMs === undefined) continue;
         for (const taker of present) {
           taker.hasSeenAll = true;
@@ -224,6 +226,24 @@ export class Fetcher {
     const claiming = this.#claimAll(selected, layouts.own, session);
     this.#claiming.add(claiming);
     await claiming.finally(() => this.#claiming.delete(claiming));
+    return undefined;
+  }
+
+  /**
+   * Deletes some failure reasons if `error` is a quota rejection. They can use up the quota's reserve for claims, and
+   * only a claim leads to their removal. Rethrows `error` if it is another one, or if there are no reasons.
+   */
+  async #freeQuota(error: unknown, layout: QueueLayout, { signal }: WaitDeadline): Promise<undefined> {
+    if (!(error instanceof QuotaExceededError)) throw error;
+    const reasons = await this.#client.kv.keys({ prefix: layout.reasons }, { limit: maxClaims, signal });
+    if (reasons.length === 0) throw error;
+    const deletes = reasons.map(({ keyBytes }) => op.delete(keyBytes));
+    await this.#client
+      .txn()
+      .then(...deletes)
+      .commit({ signal });
+    const text = `deleted ${reasons.length} failure reasons of queue ${this.#context.name} to claim an item: ${error.message}`;
+    process.emitWarning(text, "QuorateJobWarning");
     return undefined;
   }
 

@@ -79,6 +79,7 @@ export class QueueLayout {
   /** Common prefix of {@link claimed} and {@link claims}. */
   readonly work: string;
   readonly deadLetters: string;
+  readonly reasons: string;
   readonly writers: string;
   /** Prefix of the keys that {@link tailKey} returns. */
   readonly tails: string;
@@ -96,6 +97,7 @@ export class QueueLayout {
     this.claimed = `${this.work}ed/`;
     this.claims = `${this.work}s/`;
     this.deadLetters = `${this.state}poison/`;
+    this.reasons = `${this.state}reasons/`;
     this.writers = `${this.state}writers`;
     this.tails = kind === "go" ? `__${name}/` : `${this.state}tail/`;
   }
@@ -129,7 +131,7 @@ export class QueueLayout {
 
   deadLetterKey = (record: ItemRecord): string => this.deadLetters + recordText({ ...record, isSuspect: false });
 
-  reasonKey = (record: ItemRecord): string => `${this.state}reasons/${record.hasCustomId ? tagOf(record) : record.id}`;
+  reasonKey = (record: ItemRecord): string => this.reasons + (record.hasCustomId ? tagOf(record) : record.id);
 
   idKey = (id: string): string => `${this.state}ids/${encodeURIComponent(id)}`;
 
