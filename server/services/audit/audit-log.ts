@@ -29,6 +29,8 @@ const maxEventsPerSource = 20;
 /** Further sources of a period share one limit. */
 const maxSources = 100;
 
+const overLimit = /^\w+: quorate: (rate limit|prefix quota) exceeded/;
+
 interface Source {
   count: number;
   last: AuditEvent;
@@ -47,9 +49,14 @@ export class AuditLog {
     this.#suppressed = options.metrics.counter("quorate_audit_events_dropped_total", { reason: "rate_limit" });
   }
 
-  /** Successes and the failures of authenticated users are never suppressed, so a flood cannot hide them. */
+  /**
+   * Successes and the failures of authenticated users are never suppressed, so a flood cannot hide them. The exception
+   * is a rejection by a quota or rate limit, which had no effect and which nothing else limits.
+   */
   record(event: AuditEvent): void {
-    const isLimited = event.outcome === "denied" || (event.outcome === "failure" && event.user === undefined);
+    const isLimited =
+      event.outcome === "denied" ||
+      (event.outcome === "failure" && (event.user === undefined || overLimit.test(event.error ?? "")));
     if (isLimited && this.#count(event) > maxEventsPerSource) this.#suppressed.add(1);
     else this.#write(event);
   }

@@ -197,6 +197,17 @@ test("a flood from many addresses is bounded, is counted, and hides no success",
   assert.equal(lines.at(-1)?.["suppressed"], undefined);
 });
 
+test("a user that keeps exceeding a limit cannot flood the audit log", () => {
+  const lines: LogFields[] = [];
+  const log = new AuditLog({ write: (line) => lines.push(line), clock: new VirtualClock(), metrics: noMetrics });
+  const observer = auditCalls({}, (event) => log.record(event), true);
+  const call = { peer: "host:1", user: "app", request: {}, requestBytes: 0, responseBytes: 0 };
+  const status = { code: 8, details: 'quorate: rate limit exceeded: user "app" is limited to 1 requests per second' };
+  for (let i = 0; i < 100; i++) observer.afterHandler?.({ path: "/etcdserverpb.KV/Put" } as GrpcMethod, status, call);
+  log.flush();
+  assert.deepEqual([lines.length, lines.at(-1)?.["suppressed"]], [21, 80]);
+});
+
 test("only the listed RPCs are exempt from auditing, and no secret field is logged", () => {
   const events: AuditEvent[] = [];
   const observer = auditCalls({}, (event) => events.push(event), true);
