@@ -15,7 +15,7 @@ import type { ConnectionInfo } from "../../transport/call-context.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 import { type ClientRecord, ClientTable } from "./client-table.ts";
 import { RateLimiter, type RequestKind } from "./rate-limiter.ts";
-import { keyPutBy, type RateTicket } from "./request-kinds.ts";
+import { createTicket, keyPutBy, type RateTicket, rewrittenBytes } from "./request-kinds.ts";
 
 export interface QuotaMonitorOptions {
   readonly replica: Pick<Replica, "machine" | "roleState" | "proposeInternal">;
@@ -62,17 +62,22 @@ export class QuotaMonitor {
   admit(kind: RequestKind, request: unknown, context: CallContext, principal: Principal): void {
     const { connection = unknownConnection, ticket } = context as MeteredContext;
     const record = this.clients.recordOf(principal ?? "", connection);
+    // A v2 refresh is a keepalive only if it keeps the TTL. Otherwise it rewrites the key.
+    if (ticket?.kind === "exempt" && kind === "write") Object.assign(ticket, createTicket("write"));
     const isFirst = ticket === undefined || !ticket.isAdmitted;
     const { operation, bytes } = request as Partial<WireRequest<Operation>>;
     const writeBytes = kind === "write" ? (bytes?.length ?? 0) : 0;
     if (isFirst) record.current.requests++;
-    if (principal !== undefined && this.#limiter.isActive)
-      this.#limit(record, ticket?.kind ?? kind, writeBytes, isFirst);
+    const isLimited = principal !== undefined && this.#limiter.isActive;
+    if (isLimited) this.#limit(record, ticket?.kind ?? kind, writeBytes, isFirst);
     if (ticket !== undefined) ticket.isAdmitted = true;
     if (kind !== "write" && kind !== "release") return;
     record.current.writes++;
-    record.current.writeBytes += writeBytes;
-    record.totalWriteBytes += writeBytes;
+    // Measured only now, so that a rejected request reads nothing.
+    const rewritten = operation === undefined ? 0 : rewrittenBytes(this.#options.replica.machine.mvcc, operation);
+    if (isLimited && rewritten > 0) this.#limiter.chargeBytes(record.user, rewritten);
+    record.current.writeBytes += writeBytes + rewritten;
+    record.totalWriteBytes += writeBytes + rewritten;
     const key = operation && keyPutBy(operation);
     if (key !== undefined && key.length <= maxLoggedKeyBytes) record.lastKey = key;
   }

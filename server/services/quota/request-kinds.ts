@@ -2,6 +2,8 @@
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { DeleteRangeOperation, Operation, TxnOperation } from "../../state/command.ts";
 import { addsToStore } from "../../state/guards.ts";
+import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
+import { sizeOf } from "../../state/quota/measure.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 import type { RequestKind } from "./rate-limiter.ts";
 
@@ -10,7 +12,7 @@ import type { RequestKind } from "./rate-limiter.ts";
  * the rate limit, so that a request is not rejected after it has written, and a waiter does not lose its position.
  */
 export interface RateTicket {
-  readonly kind: RequestKind;
+  kind: RequestKind;
   isAdmitted: boolean;
 }
 
@@ -18,11 +20,17 @@ export const createTicket = (kind: RequestKind): RateTicket => ({ kind, isAdmitt
 
 export type Classifier = (request: never) => RequestKind;
 
+/** A larger request that goes to the WAL counts as a write, even if it stores nothing. */
+const maxUnmeteredBytes = 4096;
+
 const classifiers: { readonly [path: string]: Classifier } = {
   "/etcdserverpb.KV/Put": () => "write",
-  "/etcdserverpb.KV/DeleteRange": ({ operation }: WireRequest<DeleteRangeOperation>) =>
-    operation.range.kind === "key" ? "release" : "write",
-  "/etcdserverpb.KV/Txn": ({ operation }: WireRequest<TxnOperation>) => kindOfTxn(operation),
+  "/etcdserverpb.KV/DeleteRange": ({ operation, bytes }: WireRequest<DeleteRangeOperation>) =>
+    operation.range.kind === "key" && bytes.length <= maxUnmeteredBytes ? "release" : "write",
+  "/etcdserverpb.KV/Txn": ({ operation, bytes }: WireRequest<TxnOperation>) => {
+    const kind = kindOfTxn(operation);
+    return kind === "read" || bytes.length <= maxUnmeteredBytes ? kind : "write";
+  },
   "/etcdserverpb.Lease/LeaseGrant": () => "write",
   "/etcdserverpb.Lease/LeaseRevoke": () => "release",
   // Clients call these two when they connect, before they can renew a lease.
@@ -50,4 +58,28 @@ const sizeOfTxn = ({ compares, success, failure }: TxnOperation): number =>
 export function keyPutBy(operation: Operation): ByteString | undefined {
   if (operation.kind === "put") return operation.key;
   return operation.kind === "txn" ? operation.success.findLast((inner) => inner.kind === "put")?.key : undefined;
+}
+
+/** Measuring a value reads it, so further values of a request are assumed to be as large as the last. */
+const maxMeasuredBytes = 4 * 1024 * 1024;
+
+/** Estimates the bytes that puts with `ignore_value`, in any branch, write again although the request omits them. */
+export function rewrittenBytes(mvcc: MvccStore, request: Operation): number {
+  if (request.kind !== "txn" && !(request.kind === "put" && request.ignoresValue)) return 0;
+  let total = 0;
+  let last = 0;
+  const visit = (operation: Operation): void => {
+    if (operation.kind === "txn") {
+      operation.success.forEach(visit);
+      operation.failure.forEach(visit);
+    } else if (operation.kind === "put" && operation.ignoresValue) {
+      if (total < maxMeasuredBytes) {
+        const version = mvcc.current(operation.key);
+        last = version === undefined ? 0 : sizeOf(mvcc, version) - version.key.length;
+      }
+      total += last;
+    }
+  };
+  visit(request);
+  return total;
 }

@@ -176,7 +176,7 @@ class KeysHandler {
   }
 }
 
-/** Returns how a request is rate limited. A refresh is v2's keepalive. */
+/** Returns how a request is rate limited. A refresh is v2's keepalive, and is limited only if it writes. */
 function kindOf({ method, isRefresh, isRecursive }: KeysRequest): RequestKind {
   if (method === "GET") return "read";
   if (method === "PUT" && isRefresh) return "exempt";

@@ -125,6 +125,14 @@ test("quotas and rate limits", async (t) => {
     await must("root", "quota remove app/jobs/");
   });
 
+  await t.test("failure reasons that use up the reserve do not stop a queue's consumers", async () => {
+    await using queue = new Queue(app, "app/failing");
+    for (let n = 0; n < 20; n++) await queue.add("x");
+    await must("root", "quota set app/failing/ --max-keys=5");
+    for (let n = 0; n < 20; n++) await (await queue.take()).fail("unavailable", { delayMs: 3_600_000 });
+    await must("root", "quota remove app/failing/");
+  });
+
   await t.test("top shows the largest prefixes and the busiest clients that the user may see", async () => {
     await fill(root, "big/x/", 2500);
     await root.kv.put("big/y/1", "v".repeat(100_000));
@@ -266,10 +274,26 @@ test("quotas and rate limits", async (t) => {
     await app.kv.put("app/last", "1");
   });
 
+  for (const [name, write] of Object.entries({
+    "a put that keeps a large value": () => post("kv/put", { key: base64("app/large"), ignoreValue: true }, token),
+    "a txn that keeps a large value": () =>
+      post("kv/txn", { success: [{ requestPut: { key: base64("app/large"), ignoreValue: true } }] }, token),
+    "a delete of a large key": () => post("kv/deleterange", { key: base64("app/".padEnd(150_000)) }, token),
+    "a v2 refresh that rewrites a large value": (ttl: number) => v2("PUT", `large?refresh=true&ttl=${ttl}`),
+  })) {
+    await t.test(`the write rate applies to ${name}`, async () => {
+      await root.kv.put("/v2/keys/large", "x".repeat(150_000));
+      await clock.advance(3000);
+      assert.deepEqual([(await write(600)).status, (await write(700)).status], [200, 429]);
+    });
+  }
+
   await t.test("NOSPACE logs the heaviest writers", async () => {
+    await clock.advance(3000);
+    await app.kv.put("app/last", "1");
     await root.maintenance.raiseAlarm({ memberId: member.memberId, alarm: "NOSPACE" });
     await assert.rejects(root.kv.put("a", "1"), { code: "NO_SPACE" });
-    assertLogged(/heaviest writers.*"app at 127.0.0.1: 2\d{5} bytes, last key \\"app\/last\\"; root at/);
+    assertLogged(/heaviest writers.*"app at 127.0.0.1: \d{7} bytes, last key \\"app\/last\\"; root at/);
     await must("root", "quota set app/ --max-keys=1");
   });
 });
