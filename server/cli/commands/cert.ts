@@ -14,7 +14,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
-import { lines, print, shortTime, table } from "../config/output.ts";
+import { lines, print, shortTime, table } from "../printers/report.ts";
 
 function openDir(path: string | undefined): PkiDir {
   const dir = path === undefined ? undefined : new PkiDir(path);

@@ -7,7 +7,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { print, table } from "../config/output.ts";
+import { print, table } from "../printers/report.ts";
 
 const maxLimit = 10_000;
 /** Searching all history makes the member scan it, which takes longer than the default --command-timeout. */

@@ -9,7 +9,7 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
-import { print } from "../config/output.ts";
+import { print } from "../printers/report.ts";
 
 const onlyId = (context: CommandContext): bigint =>
   parseMemberId(context.onlyArgument("member ID is not provided"), "bad member ID arg");

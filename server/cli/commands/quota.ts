@@ -11,7 +11,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { isJsonOutput, lines, print, table } from "../config/output.ts";
+import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */
 interface QuotaLimits {

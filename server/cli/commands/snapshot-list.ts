@@ -3,7 +3,7 @@ import { BackupLocationError, openBackupLocation, type StoredBackup } from "../.
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import { onStop } from "../client/until-signal.ts";
-import { print, shortTime, table } from "../config/output.ts";
+import { print, shortTime, table } from "../printers/report.ts";
 
 export const listCommand: Command = {
   name: "snapshot list",

@@ -10,7 +10,7 @@ import { badArguments, CommandError, SilentExit } from "../client/command-error.
 import type { CommandContext } from "../client/context.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { print, table } from "../config/output.ts";
+import { print, table } from "../printers/report.ts";
 
 interface Query {
   readonly prefix: ByteString;

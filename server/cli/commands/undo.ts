@@ -10,7 +10,7 @@ import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
-import { isJsonOutput, lines, print, table } from "../config/output.ts";
+import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 import { type Action, applyBatch, batchesOf, type Difference, differences, type UndoRange } from "../undo/changes.ts";
 import { PlanFile } from "../undo/plan-file.ts";

@@ -6,7 +6,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { escapeControls, isJsonOutput } from "./output.ts";
+import { escapeControls, isJsonOutput } from "../printers/report.ts";
 
 export const keysVariable = "QUORATE_CONFIG_KEYS";
 

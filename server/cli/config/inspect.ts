@@ -7,17 +7,9 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { escapeControls, print, shortTime, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readTextFile, toCommandError } from "./arguments.ts";
-import {
-  diffText,
-  escapeControls,
-  historyText,
-  print,
-  shortTime,
-  statusText,
-  suggestCommand,
-  table,
-} from "./output.ts";
+import { diffText, historyText, statusText, suggestCommand } from "./output.ts";
 
 export const secretFlag = flag.list(
   "secret",

@@ -7,36 +7,12 @@ import type {
   ReleaseStatus,
 } from "../../../recipes/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
-import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
-import { drawTable } from "../printers/table.ts";
+import { lines, shortTime, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 
 const maxInstanceRows = 50;
-
-/** @throws CommandError if --write-out names a format that `config` does not support. */
-export function isJsonOutput({ flags, format, io }: CommandContext): boolean {
-  if (!flags.isSet("write-out")) return (io.output as Partial<NodeJS.WriteStream>).isTTY !== true;
-  if (format === "json" || format === "simple" || format === "table") return format === "json";
-  throw new CommandError(`${format} not supported as output format`, exitStatus.unsupported);
-}
-
-/** Prints `value` as JSON, or the result of `toText`. */
-export const print = (context: CommandContext, value: unknown, toText: () => string): Promise<void> =>
-  context.out.write(isJsonOutput(context) ? `${JSON.stringify(value, null, 2)}\n` : toText());
-
-/** Escapes control characters. Other clients write names, messages and reasons, and a terminal would interpret them. */
-export const escapeControls = (text: string): string =>
-  text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
-
-export const lines = (texts: readonly string[]): string => texts.map((text) => `${escapeControls(text)}\n`).join("");
-
-export const table = (headings: readonly string[], rows: readonly (readonly (string | number)[])[]): string =>
-  drawTable(
-    headings,
-    rows.map((row) => row.map((cell) => escapeControls(String(cell)))),
-  );
 
 /** Returns `quorate config VERB NAME` with this command's connection flags, so that it can be run unchanged. */
 export const suggestCommand = (context: CommandContext, verb: string, name: string): string =>
@@ -44,8 +20,6 @@ export const suggestCommand = (context: CommandContext, verb: string, name: stri
     adviceWithFlags(context, `quorate config ${verb} ${shellQuotePositional(name)}`),
     context.io.environment,
   );
-
-export const shortTime = (time: string): string => time.replace(/\.\d+/, "");
 
 export function historyText(history: readonly ReleaseInfo[]): string {
   const rows = history.map(({ version, state, time, author, message }) => [

@@ -14,9 +14,10 @@ import { badArguments, CommandError, exitStatus } from "../client/command-error.
 import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
+import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, keysVariable, readCount, readKeys, readLabels } from "./arguments.ts";
 import { readDocument, secretFlag } from "./inspect.ts";
-import { escapeControls, lines, print, resultText, suggestCommand } from "./output.ts";
+import { resultText, suggestCommand } from "./output.ts";
 
 const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
 const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");

@@ -1,0 +1,30 @@
+// Output of the commands that etcdctl does not have: text and tables on a terminal, JSON otherwise.
+import { CommandError, exitStatus } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { drawTable } from "./table.ts";
+
+/** @throws CommandError if --write-out names a format other than json, simple or table. */
+export function isJsonOutput({ flags, format, io }: CommandContext): boolean {
+  if (!flags.isSet("write-out")) return (io.output as Partial<NodeJS.WriteStream>).isTTY !== true;
+  if (format === "json" || format === "simple" || format === "table") return format === "json";
+  throw new CommandError(`${format} not supported as output format`, exitStatus.unsupported);
+}
+
+/** Prints `value` as JSON, or the result of `toText`. */
+export const print = (context: CommandContext, value: unknown, toText: () => string): Promise<void> =>
+  context.out.write(isJsonOutput(context) ? `${JSON.stringify(value, null, 2)}\n` : toText());
+
+/** Escapes control characters. Other clients write names, messages and reasons, and a terminal would interpret them. */
+export const escapeControls = (text: string): string =>
+  text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
+
+export const lines = (texts: readonly string[]): string => texts.map((text) => `${escapeControls(text)}\n`).join("");
+
+export const table = (headings: readonly string[], rows: readonly (readonly (string | number)[])[]): string =>
+  drawTable(
+    headings,
+    rows.map((row) => row.map((cell) => escapeControls(String(cell)))),
+  );
+
+/** Removes the fraction of a second from an ISO time. */
+export const shortTime = (time: string): string => time.replace(/\.\d+/, "");
