@@ -12,7 +12,15 @@ import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
-import { type Action, applyBatch, batchesOf, type Difference, differences, type UndoRange } from "../undo/changes.ts";
+import {
+  type Action,
+  applyBatch,
+  batchesOf,
+  type Difference,
+  differences,
+  guardedDifferences,
+  type UndoRange,
+} from "../undo/changes.ts";
 import { PlanFile } from "../undo/plan-file.ts";
 import { resolveTarget } from "../undo/target.ts";
 
@@ -79,7 +87,10 @@ async function run(context: CommandContext): Promise<void> {
   async function* found(): AsyncGenerator<Difference> {
     let count = 0;
     try {
-      for await (const difference of differences(client, range, stop.signal)) {
+      const all = isApplying
+        ? guardedDifferences(client, range, current, stop.signal)
+        : differences(client, range, stop.signal);
+      for await (const difference of all) {
         bar.update(0, `found ${++count} changed keys`);
         yield difference;
       }

@@ -1,5 +1,8 @@
-// Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's KV and Lease APIs.
+// Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
 import { bytes, type Client, ClientError, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
+import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../mirror/retry.ts";
 
 export interface UndoRange {
@@ -19,7 +22,7 @@ export interface Change {
   /** Undefined to delete the key. */
   readonly value: Uint8Array | undefined;
   readonly leaseId: bigint;
-  /** The key's mod revision at `from`, or 0n if it did not exist. The write requires that it is unchanged. */
+  /** The key's mod revision at `from`, 0n if it did not exist, or -1n if it has changed since. The write requires it. */
   readonly modRevision: bigint;
 }
 
@@ -38,6 +41,8 @@ type Version = KeyValue<Uint8Array> | undefined;
 
 const maxCachedLeases = 10_000;
 
+const keysUnder = (prefix: Uint8Array) => (prefix.length === 0 ? ({ all: true } as const) : { prefix });
+
 /**
  * Yields the keys that differ between the two revisions, in key order, with constant memory.
  * @throws ClientError `COMPACTED` if `to` is compacted before the last key has been read.
@@ -47,7 +52,7 @@ export async function* differences(
   { prefix, from, to, includesLeased }: UndoRange,
   signal: AbortSignal,
 ): AsyncGenerator<Difference, void, undefined> {
-  const keys = prefix.length === 0 ? ({ all: true } as const) : { prefix };
+  const keys = keysUnder(prefix);
   const older = client.kv.scan(keys, { codec: bytes, revision: to, signal });
   const newer = client.kv.scan(keys, { codec: bytes, revision: from, signal });
   const next = async (scan: typeof older): Promise<Version> => (await scan.next()).value ?? undefined;
@@ -85,6 +90,37 @@ export async function* differences(
     if (order <= 0) left = await next(older);
     if (order >= 0) right = await next(newer);
   }
+}
+
+const maxLaterDeletes = 1_000_000;
+const replayTimeoutMs = 300_000;
+
+/**
+ * Yields the {@link differences}, with a guard that always fails for the keys that were deleted after `from` and up to
+ * `current`. A comparison cannot tell a key that was recreated and deleted again from one that stayed deleted.
+ */
+export async function* guardedDifferences(
+  client: Client,
+  range: UndoRange,
+  current: bigint,
+  signal: AbortSignal,
+): AsyncGenerator<Difference, void, undefined> {
+  const deleted = new Set<ByteString>();
+  const onDelete = ({ keyBytes }: { readonly keyBytes: Uint8Array }): void => {
+    if (deleted.add(byteStringFrom(keyBytes)).size <= maxLaterDeletes) return;
+    throw new CommandError(
+      `failed to check for later changes: more than ${maxLaterDeletes} keys were deleted after revision ${range.from}, ` +
+        "and nothing was written. Choose a longer prefix or a later --from.",
+    );
+  };
+  if (range.from < current) {
+    const window = { first: range.from + 1n, last: current, only: "delete" } as const;
+    await withOwnClient(client, { signal, timeoutMs: replayTimeoutMs }, (own, limit) =>
+      replayEvents(own, keysUnder(range.prefix), { ...window, signal: limit }, onDelete),
+    );
+  }
+  for await (const difference of differences(client, range, signal))
+    yield deleted.has(byteStringFrom(difference.key)) ? { ...difference, modRevision: -1n } : difference;
 }
 
 function isSatisfiedBy({ value, leaseId }: Change, current: Version): boolean {

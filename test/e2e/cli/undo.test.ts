@@ -82,6 +82,17 @@ for (const target of targets()) {
       assert.deepEqual(await content("c/"), { created: "later", deleted: "later", modified: "later", quiet: "old" });
     });
 
+    test("a key that was recreated and deleted again after --from stays deleted", async () => {
+      await put("d/again", "old");
+      const to = await put("d/once", "old");
+      const { revision: from } = await client.kv.delete({ prefix: "d/" });
+      await put("d/again", "later");
+      await client.kv.delete("d/again");
+      const { status, output } = await apply(await undo("--prefix=d/", `--to=${to}`, `--from=${from}`));
+      assert.deepEqual(await content("d/"), { once: "old" });
+      assert.deepEqual([status, output.skipped], [7, [{ key: "d/again", reason: "conflict" }]]);
+    });
+
     test("keys of live leases are restored only on request, and those of expired leases never", async () => {
       const [alive, ended, ending] = await Promise.all([1, 2, 3].map(() => client.lease.grant({ ttl: "10m" })));
       await put("l/alive", "v", alive!.id);
