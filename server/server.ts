@@ -12,6 +12,7 @@ import {
   type Identity,
   loadIdentity,
   recordFeatureVersion,
+  replacementAdvice,
   StartError,
 } from "./datadir/identity.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
@@ -115,8 +116,6 @@ const maxUndoMs = 10_000;
 /** Deadlines and pings are timed on both ends of a connection, and clients always use the system clock. */
 const callClock = systemClock;
 
-/** Flags for a replacement member. Without the second, it would reuse the old member's ID. */
-const freshStart = "an empty --data-dir and --join";
 const removedText = "this member was permanently removed from its cluster and cannot rejoin with the same ID";
 
 /**
@@ -155,7 +154,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
     if (wasRemoved) return;
     wasRemoved = true;
     if (isStarted) options.onRemoved?.();
-    else failed.reject(new StartError(`${removedText}. To add it again, start it with ${freshStart}.`));
+    else failed.reject(new StartError(`${removedText}. To add it again, ${replacementAdvice}.`));
   };
   options.signal?.addEventListener("abort", () => failed.reject(options.signal?.reason), { once: true });
   const logLevel = new MutableLogLevel("info");
@@ -494,7 +493,7 @@ async function compareBeforeServing(replica: Replica): Promise<void> {
   if (!differing.includes(replica.memberId) && !differing.includes(0n)) return;
   throw new StartError(
     `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. To replace it, ` +
-      `start it with ${freshStart}, or disable the InitialCorruptCheck feature gate.`,
+      `${replacementAdvice}. To start it as it is, disable the InitialCorruptCheck feature gate.`,
   );
 }
 

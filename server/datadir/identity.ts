@@ -42,6 +42,11 @@ export class StartError extends Error {
   override readonly name = "StartError";
 }
 
+/** How to replace a member whose data is unusable, as a clause for error messages. */
+export const replacementAdvice =
+  "empty its --data-dir and --wal-dir, and start it with --join and the peer URL of a running member (and with " +
+  "--token, if the cluster uses auth or TLS)";
+
 const fileName = "identity.json";
 /** Subdirectory of the data directory that a restore writes to. It is renamed to `member` when complete. */
 export const unfinishedName = "member.restoring";
@@ -196,7 +201,7 @@ export function dataDirMismatchError({ memberId }: Identity, config: MemberConfi
   return new StartError(
     `member ${id} has already been bootstrapped with another data directory (${cause.message}). It cannot vote ` +
       "without the entries that it acknowledged. Restore that directory, or replace the member: " +
-      `empty ${config.dataDir} and start with --join and the peer URL of a running member. To do it manually: ` +
+      `${replacementAdvice}. To do it manually: ` +
       `\`quorate member remove ${id}\`, ` +
       `\`quorate member add ${config.name} --peer-urls=${config.initialAdvertisePeerUrls.join()}\`, empty ` +
       `${config.dataDir} and start with --initial-cluster-state existing. ` +

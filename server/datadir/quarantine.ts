@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
 import { LostEntriesError } from "../raft/lost-entries.ts";
-import { StartError } from "./identity.ts";
+import { replacementAdvice, StartError } from "./identity.ts";
 
 const fileName = "quarantine.json";
 
@@ -23,20 +23,17 @@ export class SupersededError extends Error {
 }
 
 /** Returns the quarantine message for `error`, or undefined if the error does not require a quarantine. */
-function quarantineMessageOf(error: unknown, memberId: bigint): string | undefined {
-  const rejoin =
-    '"quorate member add", then start this member with an empty --data-dir and --initial-cluster-state existing';
+function quarantineMessageOf(error: unknown): string | undefined {
   if (error instanceof SupersededError) {
     return (
-      `${error.message}. To join the new cluster, run ${rejoin}. To keep this member's data instead, stop the new ` +
-      "cluster and start this member with --force-new-cluster."
+      `${error.message}. To add this member to the new cluster, ${replacementAdvice}. To keep its data ` +
+      "instead, stop the new cluster and start this member with --force-new-cluster."
     );
   }
   if (!(error instanceof LostEntriesError)) return undefined;
   return (
     `this member lost log entries that it had acknowledged, so its data directory is an older copy (${error.message}). ` +
-    `Run "quorate member remove ${memberId.toString(16)}" and ${rejoin}. If no other member's data is left, use ` +
-    "--force-new-cluster."
+    `To replace it, ${replacementAdvice}. If no other member's data is left, use --force-new-cluster.`
   );
 }
 
@@ -45,11 +42,11 @@ function quarantineMessageOf(error: unknown, memberId: bigint): string | undefin
  * then reported as a {@link StartError}. Other failures pass through synchronously.
  */
 export function withQuarantine(
-  { disk, dir, memberId }: { readonly disk: Disk; readonly dir: string; readonly memberId: bigint },
+  { disk, dir }: { readonly disk: Disk; readonly dir: string },
   onFailed: (error: unknown) => void,
 ): (error: unknown) => void {
   return (cause) => {
-    const message = quarantineMessageOf(cause, memberId);
+    const message = quarantineMessageOf(cause);
     if (message === undefined) return onFailed(cause);
     writeCheckedJson(disk, dir, join(dir, fileName), { message } satisfies QuarantineFile).then(
       () => onFailed(new StartError(message, { cause })),
@@ -69,7 +66,7 @@ export function checkNotQuarantined(disk: Disk, dir: string): void {
   try {
     ({ message } = readCheckedJson(disk, path) as QuarantineFile);
   } catch (cause) {
-    message = `failed to read the reason: ${(cause as Error).message}. Replace this member.`;
+    message = `failed to read the reason: ${(cause as Error).message}. To replace this member, ${replacementAdvice}.`;
   }
   throw new StartError(`the data directory is quarantined by ${path}: ${message}`);
 }

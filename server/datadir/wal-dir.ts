@@ -5,7 +5,7 @@ import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
 import { isSegmentName } from "../wal/segment.ts";
-import { StartError } from "./identity.ts";
+import { replacementAdvice, StartError } from "./identity.ts";
 
 const markName = "owner.json";
 
@@ -53,7 +53,7 @@ export async function claimWalDir(
     throw new StartError(
       `the WAL in ${walDir} is missing, including entries that this member acknowledged. If it is elsewhere, set ` +
         "--wal-dir and check that its volume is mounted. Otherwise restore all of this member's directories from one " +
-        "backup, or remove the member, add it again and start it with an empty data directory.",
+        `backup, or replace the member: ${replacementAdvice}.`,
     );
   }
   const owner = names.includes(markName) ? ownerOf(disk, join(walDir, markName)) : undefined;

@@ -9,7 +9,7 @@ import {
   waitForRegistration,
 } from "../bootstrap/register-data-dir.ts";
 import type { Identity } from "../datadir/identity.ts";
-import { StartError } from "../datadir/identity.ts";
+import { replacementAdvice, StartError } from "../datadir/identity.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../datadir/quarantine.ts";
 import { claimWalDir, defaultWalDir } from "../datadir/wal-dir.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -200,7 +200,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     unfinished,
     transport,
     meetsOtherHistory: () => peerVerifier.meetsOtherHistory,
-    onFailed: withQuarantine({ disk, dir, memberId: identity.memberId }, options.onFailed),
+    onFailed: withQuarantine({ disk, dir }, options.onFailed),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);
@@ -264,6 +264,6 @@ function matchLogToState(
   throw new StartError(
     `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${wal.firstIndex()} to ` +
       `${wal.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
-      "remove the member, add it again and start it with an empty data directory.",
+      `replace the member: ${replacementAdvice}.`,
   );
 }

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { StartError, upgradeDataDirFormat, wasRestored } from "../datadir/identity.ts";
+import { replacementAdvice, StartError, upgradeDataDirFormat, wasRestored } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import { systemClock as clock } from "../lib/system-clock.ts";
 import { systemDisk as disk } from "../lib/system-disk.ts";
@@ -40,7 +40,7 @@ export const systemEnv: Env = {
     if (!storeExists(storeDir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) {
       throw new StartError(
         `failed to open the store in ${storeDir}: data.mdb is missing or empty. Put the file back, restore a snapshot, ` +
-          "or remove this member and add it again with an empty data directory.",
+          `or replace this member: ${replacementAdvice}.`,
       );
     }
     await upgradeStore(dir, storeDir, logger);

@@ -196,7 +196,7 @@ export class PeerVerifier {
       logger.log("error", "rejected a peer whose history has diverged from this member's", {
         member: memberId.toString(16),
         advice:
-          "Keep one of the two histories. Stop the members of the other, delete their data directories and add them again.",
+          "Keep one of the two histories. Stop the members of the other, empty their data directories and start them with --join.",
       });
     }
     this.#otherHistories.set(memberId, clock.nowMs());

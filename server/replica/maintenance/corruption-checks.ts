@@ -173,8 +173,8 @@ export class CorruptionChecks {
         ...facts,
         corrupt: differing.map((id) => (id === 0n ? "unknown: there is no majority" : id.toString(16))),
         advice:
-          "remove the corrupt member, add it again, start it with an empty --data-dir and " +
-          "--initial-cluster-state existing, then disarm the alarm",
+          "stop the corrupt member, empty its --data-dir and --wal-dir, and start it with --join (and with --token, " +
+          "if the cluster uses auth or TLS); then disarm the alarm",
       },
     );
     for (const id of differing) await raiseAlarm(id);

@@ -220,9 +220,9 @@ export class Maintenance {
     await handOver();
     onFailed(
       new CorruptStoreError(
-        `${error.message}: this member's store is corrupt; the other members continue without it. Remove this member ` +
-          `(quorate member remove ${hex(memberId)}), add it again, and start it with an empty --data-dir and ` +
-          "--initial-cluster-state existing.",
+        `${error.message}: this member's store is corrupt; the other members continue without it. To replace it, ` +
+          "empty its --data-dir and --wal-dir, and start it with --join (and with --token, if the cluster uses auth " +
+          "or TLS).",
         { cause: error },
       ),
     );

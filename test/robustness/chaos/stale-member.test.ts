@@ -29,7 +29,7 @@ test("a member restored from an older copy stops, and refuses to start until it 
   stale.volume.empty();
   cpSync(copy, stale.volume.folder, { recursive: true });
 
-  const reason = /lost log entries that it had acknowledged.*quorate member remove/;
+  const reason = /lost log entries that it had acknowledged.*start it with --join/;
   await expectExit(stale, reason);
 
   // Without the leader, nothing but the data directory knows about the loss.

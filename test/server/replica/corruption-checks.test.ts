@@ -106,7 +106,7 @@ for (const finder of ["scrub", "comparison"] as const) {
     damage(leader);
     await world.until(() => leader.failures.length > 0);
     const [error] = leader.failures;
-    assert(error instanceof CorruptStoreError && /quorate member remove \d/.test(error.message), String(error));
+    assert(error instanceof CorruptStoreError && /start it with --join/.test(error.message), String(error));
     assert.notEqual(world.leader, leader);
     for (const member of world.members) assert.deepEqual(alarmsOf(member), []);
     await world.close();
