@@ -200,7 +200,7 @@ async function buildMember(
     fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
   const listenerTls = await openTls(context, "peer", peerTls);
   const identity = await loadIdentity(disk, dir, config, ask, () =>
-    joinOverNetwork(context, dir, callTls, listenerTls),
+    joinOverNetwork(context, dir, callTls, listenerTls, pki?.hasNewCas),
   );
   await pki?.afterJoin(identity);
 

@@ -1,6 +1,8 @@
 // The certificates of a member that has a PKI directory: obtains them at the first start, renews them, and enrolls other
 // members. See ../pki/DESIGN.md.
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Identity, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -11,6 +13,7 @@ import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { type EnrollmentOptions, enroll, fetchCaKeys } from "../pki/enrollment-client.ts";
 import { enrollmentProtocol } from "../pki/enrollment-protocol.ts";
 import { EnrollmentServer } from "../pki/enrollment-server.ts";
+import { findFormerPeers } from "../pki/former-peers.ts";
 import { initializeCluster } from "../pki/initialize-cluster.ts";
 import { type JoinToken, parseJoinToken } from "../pki/join-token.ts";
 import {
@@ -64,6 +67,7 @@ export class ManagedPki {
   /** Undefined until the member has started; until then the certificates name only the configured hosts. */
   #replica: Replica | undefined;
   #recordedEndpoints = "";
+  #hasNewCas = false;
 
   constructor(options: ManagedPkiOptions, dir: PkiDir) {
     this.#options = options;
@@ -73,6 +77,11 @@ export class ManagedPki {
       this.#closed.abort();
       await Promise.all(this.#tasks);
     });
+  }
+
+  /** Whether this start has created the CAs. No existing member can then complete a handshake with this one. */
+  get hasNewCas(): boolean {
+    return this.#hasNewCas;
   }
 
   /** The hash of the signing peer CA, for join tokens. */
@@ -90,7 +99,9 @@ export class ManagedPki {
     const token = parseJoinToken(config.join?.token ?? "");
     return this.#explained(async () => {
       if (config.pki?.isInit === true && !hasRun && !existsSync(caDirOf(dir.path))) {
+        if (!hasData) await this.#checkNoFormerPeers();
         await dir.createAuthorities(env.clock.wallMs());
+        this.#hasNewCas = true;
         this.#logger.log("info", "created the peer and client CAs", { audit: "pki.create", dir: caDirOf(dir.path) });
       }
       if (!dir.canSign) return this.#enroll(token, hasData);
@@ -136,6 +147,31 @@ export class ManagedPki {
     await this.#recordEndpoints(replica);
     this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints(replica));
     return config.pki?.isInit === true ? initializeCluster(replica, this.caHash(), env.clock.wallMs()) : undefined;
+  }
+
+  /** The result is stored, so that restarts by a service manager keep failing while the former peers are down. */
+  async #checkNoFormerPeers(): Promise<void> {
+    const { config, env } = this.#options;
+    const path = join(this.#dir.path, "former-peers");
+    if (!existsSync(path)) {
+      if (!mayHaveFormerPeers(config)) return;
+      const fields = { "wait-ms": redialCycleMs };
+      this.#logger.log("info", "listening for members of an existing cluster before creating the CAs", fields);
+      const urls = await findFormerPeers({
+        listenUrls: config.listenPeerUrls,
+        advertisedUrls: config.initialAdvertisePeerUrls,
+        listenMs: redialCycleMs,
+        clock: env.clock,
+        signal: this.#closed.signal,
+      });
+      if (urls.length === 0) return;
+      await writePrivateFile(path, urls.join());
+    }
+    throw new Error(
+      `members of an existing cluster (${readFileSync(path, "utf8")}) have dialed this one. To rejoin them, start with ` +
+        "the --join and --token that `quorate token create` prints there, instead of `init`. To create a new cluster, " +
+        `stop them or remove this member from their cluster, and delete ${path}`,
+    );
   }
 
   #trusts({ caHash }: JoinToken): boolean {

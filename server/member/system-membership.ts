@@ -52,12 +52,17 @@ function rejoinFileOf({ disk }: Env, { rejoinFile, defaultRejoinFile }: MemberCo
   return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
 }
 
-/** See {@link joinIfNeeded}. */
+/**
+ * See {@link joinIfNeeded}.
+ *
+ * @param hasNewCas Whether `init` has just created the CAs, for which it has listened for former peers already.
+ */
 export async function joinOverNetwork(
   { env, config, logger, metrics, parts }: MembershipContext,
   dir: string,
   dialing: Pick<DialOptions, "tls">,
   listening: { readonly tls?: TlsContext },
+  hasNewCas = false,
 ): Promise<JoinedCluster | undefined> {
   const { clock, disk } = env;
   await checkOwnPeerUrls(config);
@@ -85,11 +90,13 @@ export async function joinOverNetwork(
     rejoinFile: rejoinFileOf(env, config),
     send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: requestTimeoutMs }),
     fetchMembers: async (urls) => (await fetchCluster(urls, { ...dialing, clock, logger }))?.members,
-    findFormerCluster: () =>
-      findFormerCluster({
-        ...shared,
-        listen: (onHello) => listen({ onHello, onNewMember: async () => stillFounding }),
-      }),
+    findFormerCluster: async () =>
+      hasNewCas
+        ? undefined
+        : findFormerCluster({
+            ...shared,
+            listen: (onHello) => listen({ onHello, onNewMember: async () => stillFounding }),
+          }),
     // This also finds a port that is in use before the cluster has added the member.
     listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
     randomId,

@@ -28,6 +28,8 @@ export interface EnrollmentOptions {
   readonly signal: AbortSignal;
 }
 
+type CallOptions = Pick<EnrollmentOptions, "clock" | "signal">;
+
 /** A rejection that a retry cannot fix. */
 export class EnrollmentError extends Error {
   override readonly name = "EnrollmentError";
@@ -83,6 +85,14 @@ export function fetchCaKeys(options: EnrollmentOptions): Promise<void> {
   });
 }
 
+/** Whether a member with managed certificates responds at a peer URL. The member is not verified. */
+export function isManagedMember(url: string, options: CallOptions, timeoutMs: number): Promise<boolean> {
+  return call(url, { kind: "ca" }, { rejectUnauthorized: false }, options, timeoutMs).then(
+    ({ ca }) => ca !== undefined,
+    () => false,
+  );
+}
+
 /** Tries each URL in turn. Fails once all have rejected the request permanently: one may be stale, and the others right. */
 async function untilDone(
   action: string,
@@ -111,7 +121,8 @@ async function call(
   url: string,
   request: EnrollmentRequest,
   tls: ConnectionOptions,
-  { clock, signal }: EnrollmentOptions,
+  { clock, signal }: CallOptions,
+  timeoutMs = responseTimeoutMs,
 ): Promise<EnrollmentResponse> {
   const { isTls, target } = parseListenUrl(url);
   if (!isTls || target.kind !== "tcp") throw new EnrollmentError("expected an https:// peer URL");
@@ -132,7 +143,7 @@ async function call(
     timer.cancel();
     if (socket.alpnProtocol !== enrollmentProtocol) throw new EnrollmentError(notManaged);
     socket.write(`${JSON.stringify(request)}\n`);
-    const { text } = await readLine(socket, clock, maxResponseBytes, responseTimeoutMs);
+    const { text } = await readLine(socket, clock, maxResponseBytes, timeoutMs);
     const response = parseResponse(text);
     if (response.error === undefined) return response;
     // An unverified listener chooses this text.

@@ -2,12 +2,12 @@
 import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
+import { requiredFeatureVersions } from "../state/feature-version.ts";
 import { defaultTokenTtlMs, formatJoinToken, generateJoinToken } from "./join-token.ts";
 import { registerJoinToken } from "./token-store.ts";
 
 /** Set last, so that an interrupted initialization is resumed, and a finished one does not undo later changes. */
 const doneSetting = "pki/initialized";
-const settingsFeatureVersion = 3;
 
 /**
  * Returns the join token, or undefined if the cluster was already initialized or cannot store tokens yet.
@@ -28,7 +28,7 @@ export async function initializeCluster(replica: Replica, caHash: string, nowMs:
     await propose({ kind: "user-grant-role", name, role: name });
     await propose({ kind: "auth-enable" });
   }
-  if (replica.machine.featureVersion < settingsFeatureVersion) return undefined;
+  if (replica.machine.featureVersion < requiredFeatureVersions.setting) return undefined;
   const token = generateJoinToken(caHash);
   await registerJoinToken(replica, token, { nowMs, ttlMs: defaultTokenTtlMs, description: "created by quorate init" });
   await propose({ kind: "setting", name: doneSetting, value: "true" });

@@ -66,7 +66,7 @@ function defaultRejoinFileOf(dataDir: string, environment: Environment): string 
   return isInside(dataDir, path) ? `${resolve(dataDir)}.rejoin.json` : path;
 }
 
-function isInside(dir: string, path: string): boolean {
+export function isInside(dir: string, path: string): boolean {
   const route = relative(dir, path);
   return route.split(sep)[0] !== ".." && !isAbsolute(route);
 }

@@ -5,13 +5,14 @@ import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { isIP, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import { join, relative, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { parseJoinToken } from "../../pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import { hostPort, parseListenUrl } from "../../transport/listen-url.ts";
 import { flagsByName } from "./flags-table.ts";
 import { clusterOf } from "./initial-cluster.ts";
+import { isInside } from "./resolve-join.ts";
 import type { Problem, Setting } from "./setting.ts";
 import { mergeSettings, type SettingsTable } from "./settings-table.ts";
 
@@ -111,9 +112,8 @@ function conflicts(table: SettingsTable, isInit: boolean, dataDir: string): Prob
   );
   const notForInit = ["join", "discovery-endpoints", "discovery-srv"].filter((name) => isInit && isSet(name));
   const dir = table.string("pki-dir");
-  const isInside = dir !== "" && !relative(dataDir, dir).startsWith("..");
   return [
-    ...(isInside ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
+    ...(dir !== "" && isInside(dataDir, dir) ? [remove("pki-dir", dir, "a path outside the data directory")] : []),
     ...ownPkiFlags
       .filter(isSet)
       .map((name) =>

@@ -265,6 +265,22 @@ test("a cluster created with init", async (t) => {
   });
 });
 
+test("init creates no CAs while members of an existing cluster dial it", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder } = await cluster.init();
+  const { port } = new URL(founder.peerUrl);
+  const peerUrl = `https://127.0.0.2:${port}`;
+  await asRoot(founder, "member", "add", "lost", "--learner", `--peer-urls=${peerUrl}`);
+  // A member that advertises only localhost does not listen first.
+  const advertised = `--initial-advertise-peer-urls=https://192.0.2.1:${port}`;
+  const lost = await cluster.define("init", `--listen-peer-urls=${peerUrl}`, advertised);
+  const rejection = new RegExp(`existing cluster \\(${founder.peerUrl}\\) have dialed this one`);
+  await assert.rejects(cluster.start(lost), rejection);
+  await cluster.stop(founder);
+  await assert.rejects(cluster.start(lost), rejection);
+  assert(!existsSync(caDirOf(lost.pki.path)));
+});
+
 test("managed certificates change the defaults of the URLs and reject conflicting flags", async () => {
   const token = formatJoinToken(generateJoinToken("0".repeat(64)));
   const image = { QUORATE_DEFAULT_LISTEN_CLIENT_URLS: "http://0.0.0.0:2379", QUORATE_DEFAULT_PKI_DIR: "/pki" };
