@@ -168,7 +168,6 @@ export const memberScenarios: readonly Scenario[] = [
   },
   {
     title: "a member advertises the wrong client URL",
-    isInCi: true,
     isForEtcd: true,
     async run(cluster) {
       const [port] = await freePorts(1);
@@ -234,7 +233,6 @@ export const memberScenarios: readonly Scenario[] = [
   },
   {
     title: "the quorum is lost, and the survivor was restarted",
-    isInCi: true,
     async run(cluster) {
       for (const member of cluster.members) await cluster.kill(member);
       cluster.start(cluster.member("m3"));

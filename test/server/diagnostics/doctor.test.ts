@@ -131,6 +131,22 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     ["member.unstarted", "quorum.bare", "quorum.even"],
     "quorate member remove a4",
   ],
+  [
+    "a running member whose client URL refuses connections",
+    {
+      members: [
+        member(1, { metrics: { peers: { known: ["a2", "a3"], active: ["a2", "a3"] } } }),
+        member(2),
+        member(3, dead),
+      ],
+    },
+    ["member.hidden"],
+  ],
+  [
+    "a link that fails in one direction",
+    { members: [member(1), member(2, { metrics: { peers: { known: ["a1", "a3"], active: ["a1"] } } }), member(3)] },
+    ["peer.oneWay"],
+  ],
   ["one member", { members: [member(1)] }, ["quorum.single"]],
   [
     "a member that is cut off",
