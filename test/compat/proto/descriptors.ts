@@ -32,6 +32,7 @@ interface FieldJson {
   readonly type: string;
   readonly typeName?: string;
   readonly oneofIndex?: number;
+  readonly proto3Optional?: boolean;
 }
 interface EnumJson {
   readonly name: string;
@@ -64,7 +65,9 @@ interface FileJson {
 const withoutDot = (name: string): string => (name.startsWith(".") ? name.slice(1) : name);
 
 function fieldShape(field: FieldJson, message: MessageJson): FieldShape {
-  const oneof = field.oneofIndex === undefined ? undefined : message.oneofDecl?.[field.oneofIndex]?.name;
+  // An `optional` field is described as the only member of a synthetic oneof.
+  const oneof =
+    field.oneofIndex === undefined || field.proto3Optional ? undefined : message.oneofDecl?.[field.oneofIndex]?.name;
   return {
     number: field.number,
     type: field.typeName === undefined ? field.type.replace("TYPE_", "").toLowerCase() : withoutDot(field.typeName),
