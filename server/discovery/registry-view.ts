@@ -33,6 +33,9 @@ export type ViewListener = (changed: ReadonlySet<string>) => void;
 /** Index values per store revision. Changes caused by timers get indexes between those of two revisions. */
 const stepsPerRevision = 1000;
 
+/** After a snapshot restore an index can exceed 2^53, where adding 1 has no effect. */
+const nextIndex = (index: number): number => Math.max(index + 1, index * (1 + Number.EPSILON));
+
 /** Maximum number of removed services whose index is retained. */
 const maxGoneServices = 10_000;
 
@@ -219,7 +222,7 @@ export class RegistryView {
     const names = new Set(this.#all.keys());
     this.#services.clear();
     this.#all.clear();
-    this.#lastIndex += 1;
+    this.#lastIndex = nextIndex(this.#lastIndex);
     for (const name of names) this.#indexes.set(indexName(name), this.#lastIndex);
     for (const listener of this.#listeners) listener(names);
   }
@@ -269,7 +272,7 @@ export class RegistryView {
     this.#setTimer(catalog, nowMs);
     const changed = new Set([...names, ...judged]);
     if (changed.size === 0 && this.#lastIndex > 0) return;
-    this.#lastIndex = Math.max(this.#lastIndex + 1, Number(catalog.revision) * stepsPerRevision);
+    this.#lastIndex = Math.max(nextIndex(this.#lastIndex), Number(catalog.revision) * stepsPerRevision);
     for (const name of changed) {
       const kept = this.#guard.keptOf(name);
       const keptIds = new Set(kept.map(({ id }) => id));

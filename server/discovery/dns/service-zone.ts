@@ -59,8 +59,8 @@ export class ServiceZone implements Zone {
   readonly #services = new Map<string, Set<string>>();
   /** Number of services under each DNS name; for example, `billing.shop` is under `shop`. */
   readonly #descendants = new Map<string, number>();
-  /** Incremented whenever the mapping from DNS names to services changes. */
-  #namings = 0;
+  /** The index of the view when the mapping from DNS names to services last changed. */
+  #mappingIndex = 0;
 
   constructor(view: RegistryView, options: ServiceZoneOptions) {
     this.#view = view;
@@ -106,7 +106,7 @@ export class ServiceZone implements Zone {
 
   /** Increases when one of the services changes, or when the name mapping changes. */
   #versionOf(services: readonly string[]): number {
-    return services.reduce((sum, service) => sum + this.#view.indexOf(service), this.#namings);
+    return services.reduce((max, service) => Math.max(max, this.#view.indexOf(service)), this.#mappingIndex);
   }
 
   #answer(records: readonly DnsRecord[] | undefined): ZoneResult {
@@ -123,7 +123,7 @@ export class ServiceZone implements Zone {
     const name = dnsNameOf(service);
     const services = this.#services.get(name) ?? new Set();
     if (!isDomainName(name) || this.#view.has(service) === services.has(service)) return;
-    this.#namings += 1;
+    this.#mappingIndex = this.#view.index;
     if (this.#view.has(service)) this.#services.set(name, services.add(service));
     else if (services.delete(service) && services.size === 0) this.#services.delete(name);
     for (let labels = name.split(".").slice(1); labels.length > 0; labels = labels.slice(1)) {

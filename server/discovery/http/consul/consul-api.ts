@@ -163,7 +163,7 @@ export class ConsulApi {
 
   /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
   async #untilChanged(subject: Subject, { query, signal }: HttpRequest): Promise<void> {
-    const seen = parseIndex(query.get("index"));
+    const seen = Number(parseIndex(query.get("index")));
     const endMs = this.#clock.nowMs() + parseWaitMs(query.get("wait"), this.#random.next());
     while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
       const restMs = endMs - this.#clock.nowMs();

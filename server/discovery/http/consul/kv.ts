@@ -29,8 +29,13 @@ interface Snapshot {
 }
 
 const maxKeys = 10_000;
-/** An index is a revision times this factor, plus the number of keys in the range at that revision. */
-const indexFactor = 100_000;
+/**
+ * An index is a revision times this factor, plus the number of keys in the range at that revision. After a snapshot
+ * restore it exceeds 2^53.
+ */
+const indexFactor = 100_000n;
+/** Added to the number of keys if the revision is the store's, as after a delete, and not that of the newest key. */
+const storeRevisionFlag = 50_000;
 const maxRememberedIndexes = 2_000;
 /** Covers a leader election. */
 const readTimeoutMs = 3_000;
@@ -43,7 +48,7 @@ const springWaitMs = 1_000;
 export class ConsulKv {
   readonly #options: ConsulKvOptions;
   /** The last index of recently read ranges, so that deleting the newest key does not lower it. */
-  readonly #lastIndexes = new Map<string, number>();
+  readonly #lastIndexes = new Map<string, bigint>();
 
   constructor(options: ConsulKvOptions) {
     this.#options = options;
@@ -71,7 +76,7 @@ export class ConsulKv {
     const { clock, random } = this.#options;
     const { query, signal } = request;
     const range = isPrefix ? { prefix: key } : key;
-    const seen = Math.min(parseIndex(query.get("index")), Number.MAX_SAFE_INTEGER);
+    const seen = parseIndex(query.get("index"));
     const isSpring = query.has("recurse") && query.get("wait") === "55s";
     const endMs = clock.nowMs() + (isSpring ? springWaitMs : parseWaitMs(query.get("wait"), random.next()));
     while (seen > 0) {
@@ -122,11 +127,11 @@ export class ConsulKv {
   }
 
   /** Returns the previous index while the range is unchanged, and a higher one after any change. */
-  #indexOf(range: string, snapshot: Snapshot, seen: number): number {
-    const previous = seen > 0 ? seen : (this.#lastIndexes.get(range) ?? 0);
+  #indexOf(range: string, snapshot: Snapshot, seen: bigint): bigint {
+    const previous = seen > 0 ? seen : (this.#lastIndexes.get(range) ?? 0n);
     const newest = toIndex(newestRevision(snapshot), snapshot.count);
     const hasNewKey = snapshot.count > 0 && revisionOf(newest) > revisionOf(previous);
-    const changed = hasNewKey ? newest : toIndex(snapshot.revision, snapshot.count);
+    const changed = hasNewKey ? newest : toIndex(snapshot.revision, snapshot.count + storeRevisionFlag);
     const index = previous > 0 && isUnchanged(snapshot, previous) ? previous : changed;
     if (this.#lastIndexes.size >= maxRememberedIndexes) this.#lastIndexes.clear();
     // A client's own index is not trusted for other clients.
@@ -135,27 +140,30 @@ export class ConsulKv {
   }
 }
 
-const toIndex = (revision: bigint, count: number): number => Number(revision) * indexFactor + count;
+const toIndex = (revision: bigint, count: number): bigint => revision * indexFactor + BigInt(count);
 
-const revisionOf = (index: number): bigint => BigInt(Math.floor(index / indexFactor));
+const revisionOf = (index: bigint): bigint => index / indexFactor;
 
 const newestRevision = ({ items }: Snapshot): bigint =>
   items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
 
 /**
  * If no key was written after the index's revision, keys can only have been deleted, which the count shows. Any server
- * can therefore evaluate any index, without history. An index from the future predates a snapshot restore.
+ * can therefore evaluate any index, without history. A snapshot restore makes the newest key older, or leaves the index
+ * in the future.
  */
-const isUnchanged = (snapshot: Snapshot, index: number): boolean =>
-  snapshot.count === index % indexFactor &&
-  newestRevision(snapshot) <= revisionOf(index) &&
-  revisionOf(index) <= snapshot.revision;
+function isUnchanged(snapshot: Snapshot, index: bigint): boolean {
+  const [revision, newest] = [revisionOf(index), newestRevision(snapshot)];
+  if (index === toIndex(newest, snapshot.count)) return true;
+  const isSameCount = index === toIndex(revision, snapshot.count + storeRevisionFlag);
+  return isSameCount && newest <= revision && revision <= snapshot.revision;
+}
 
 /** Returns only the revision, so that a blocked query retains no keys. */
 async function revisionIfUnchanged(
   client: Client,
   range: KeyOrRange,
-  index: number,
+  index: bigint,
   request: HttpRequest,
 ): Promise<bigint | undefined> {
   const snapshot = await read(client, range, request, true);
@@ -204,10 +212,11 @@ function responseOf({ items }: Snapshot, key: string, query: URLSearchParams): H
     Flags: 0,
     Value: value.length === 0 ? null : Buffer.from(value).toString("base64"),
     // Clients may use ModifyIndex as the index of a blocking query.
-    CreateIndex: toIndex(createRevision, 1),
-    ModifyIndex: toIndex(modRevision, 1),
+    CreateIndex: String(toIndex(createRevision, 1)),
+    ModifyIndex: String(toIndex(modRevision, 1)),
   }));
-  return json(formatJson(pairs, query));
+  // JSON.stringify cannot write a bigint. The pattern cannot match inside a key, whose quotes are escaped.
+  return json(formatJson(pairs, query).replace(/("(?:Create|Modify)Index": ?)"(\d+)"/g, "$1$2"));
 }
 
 const tooLarge = (key: string): HttpError =>
