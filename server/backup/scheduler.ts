@@ -51,15 +51,19 @@ export class BackupScheduler {
   /** Starts the schedule. */
   constructor(options: BackupSchedulerOptions) {
     this.#options = options;
-    this.#startedMs = options.clock.wallMs();
+    this.#startedMs = options.clock.nowMs();
     void this.#run();
   }
 
   /** The age of the last known backup, or the time since this member started. */
   get ageMs(): number {
     const { clock, recordedMs } = this.#options;
-    const lastMs = Math.max(recordedMs() ?? 0, this.#verifiedMs ?? 0) || this.#startedMs;
-    return Math.max(0, clock.wallMs() - lastMs);
+    // A time from a fast clock would keep the age at 0 while backups fail.
+    const times = [recordedMs() ?? 0, this.#verifiedMs ?? 0].filter(
+      (ms) => ms <= clock.wallMs() || this.#isCurrent(ms),
+    );
+    const lastMs = Math.max(0, ...times);
+    return lastMs === 0 ? clock.nowMs() - this.#startedMs : Math.max(0, clock.wallMs() - lastMs);
   }
 
   /** The number of attempts by this member that have failed since its last success. */
@@ -134,7 +138,8 @@ export class BackupScheduler {
     await record(backup).catch((error: unknown) => {
       if (!signal.aborted) logger.log("warn", "failed to record the backup in the cluster", { error: String(error) });
     });
-    const others = earlier.filter((other) => other !== existing);
+    // By revision, because backups with times from a fast clock would otherwise outlast all newer ones.
+    const others = earlier.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
     await this.#prune(others, backup, signal).catch((error: Error) => {
       if (signal.aborted) return;
       metrics.counter("quorate_backup_failures_total").add(1);

@@ -147,6 +147,31 @@ test("at feature version 2, a restart keeps the period's backup, and replaces a 
   assert.deepEqual([saved(cluster).length, readdirSync(dir).length], [2, 1]);
 });
 
+test("backups with times from a fast clock neither displace newer ones nor hide their age", async (t) => {
+  const dir = tempDir(t);
+  const intervalMs = 100 * 365 * dayMs;
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag, "--max-backups=2"]);
+  await using client = await connect({ endpoints: cluster.endpoints, requestTimeout: "60s" });
+  await settle(cluster);
+  const backUpAfter = async (periods: number): Promise<void> => {
+    await client.kv.put("k", "v");
+    cluster.clock.skipWall(periods * intervalMs);
+    await settle(cluster);
+  };
+  for (const periods of [10, -9, 1]) await backUpAfter(periods);
+  assert.deepEqual(
+    readdirSync(dir).map((name) => parseBackupName(name)?.revision),
+    [3, 4],
+  );
+
+  await backUpAfter(10);
+  rmSync(dir, { recursive: true });
+  writeFileSync(dir, "not a directory");
+  await backUpAfter(-10);
+  cluster.clock.skip(dayMs);
+  assert((await cluster.metric(0, "quorate_backup_age_seconds")) >= dayMs / 1000);
+});
+
 test("a failed backup is counted and retried, and never costs the last good one", async (t) => {
   const dir = join(tempDir(t), "backups");
   writeFileSync(dir, "not a directory");
