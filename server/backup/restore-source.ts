@@ -58,10 +58,19 @@ function latestOf(url: string, backups: readonly StoredBackup[]): StoredBackup {
   if (latest === undefined) throw new BackupLocationError(`failed to choose a backup: there is none in ${url}`);
   // After a disaster, members that were restarted without their data may have backed up an empty cluster.
   const ahead = backups.findLast(({ revision }) => revision > latest.revision);
-  if (ahead === undefined) return latest;
+  if (ahead !== undefined) {
+    throw new BackupLocationError(
+      `failed to choose a backup: the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
+        "so it is from another cluster, an exact restore or a wrong clock. Name the file to restore",
+    );
+  }
+  // A restored cluster begins after its predecessor has ended. Clusters that overlap only share the location.
+  const isOther = ({ clusterId }: StoredBackup): boolean => clusterId !== latest.clusterId;
+  const other = backups.slice(backups.findIndex((backup) => !isOther(backup))).findLast(isOther);
+  if (other === undefined) return latest;
   throw new BackupLocationError(
-    `failed to choose a backup: the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
-      "so it is from another cluster or an exact restore. Name the file to restore",
+    `failed to choose a backup: clusters ${other.clusterId.toString(16)} and ${latest.clusterId.toString(16)} both saved ` +
+      `backups in ${url} during the same period. Name the file to restore; \`quorate snapshot list\` shows them`,
   );
 }
 

@@ -101,12 +101,12 @@ describe("snapshot restore", { concurrency: true }, () => {
     }
   });
 
-  test("takes the latest backup of a directory, unless an older one is ahead of it", async (t) => {
+  test("takes the latest backup of a directory, unless another one may be the right one", async (t) => {
     const dir = tempDir(t);
     const backups = join(dir, "backups");
     mkdirSync(backups);
-    const add = (createdAtMs: number, revision: number): string => {
-      const path = join(backups, backupNameOf({ clusterId: 1n, createdAtMs, revision }));
+    const add = (createdAtMs: number, revision: number, clusterId = 1n): string => {
+      const path = join(backups, backupNameOf({ clusterId, createdAtMs, revision }));
       writeFileSync(path, emptySnapshot());
       return path;
     };
@@ -117,8 +117,12 @@ describe("snapshot restore", { concurrency: true }, () => {
     add(1000, 9);
     const latest = add(2000, 10);
     assert((await restore()).startsWith(`Restored ${latest} `));
+    const successor = add(2100, 20, 2n);
+    assert((await restore()).startsWith(`Restored ${successor} `));
+    add(1500, 5, 2n);
+    assert.match(await restore(), /clusters 1 and 2 both saved backups/);
     add(3000, 1);
-    assert.match(await restore(), /-r1\.db, has a lower revision than .*-r10\.db/);
+    assert.match(await restore(), /-r1\.db, has a lower revision than .*-r20\.db/);
   });
 
   test("the member does not start while the old cluster runs, and checks only until it has served", async (t) => {
