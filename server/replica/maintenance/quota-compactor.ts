@@ -35,8 +35,10 @@ type DelayedWrite = (error: ReplicaError | undefined) => void;
 const minTriggerRatio = 2 / 3;
 /** The store must grow by this fraction of the capacity between two compactions, unless it reaches the quota. */
 const minGrowthRatio = 0.02;
-/** Full compactions before the alarm is raised. Writes through other members can refill the store during each one. */
+/** Full compactions before the alarm is raised, not counting those during which the store was refilled. */
 const maxFullCompactions = 5;
+/** Members with the same quota stop writing near it. Beyond this fraction of it, only the alarm can stop them. */
+const maxRefillRatio = 1.5;
 /** Long enough for a busy member to compact a large store. A client with a shorter deadline gives up by itself. */
 const maxDelayMs = 30_000;
 
@@ -145,9 +147,13 @@ export class QuotaCompactor {
       // Half of the revisions may be far less than half of the bytes, but the last round's revision is measured in bytes.
       await this.#compactTo(Math.max(halfway, this.#lastRoundRevision));
     }
-    for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim(); count++) {
-      await this.#compactTo(mvcc.currentRevision);
+    for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim(); ) {
+      const revision = mvcc.currentRevision;
+      await this.#compactTo(revision);
       if (storeBytes() < quotaBytes) break;
+      // Faster members accept writes again before this one has freed its space, so its size includes new history.
+      const isRefilled = mvcc.currentRevision > revision && storeBytes() < quotaBytes * maxRefillRatio;
+      if (!isRefilled) count++;
     }
     this.#lastRoundRevision = startRevision;
     this.#floorBytes = Math.min(startBytes, storeBytes());
