@@ -39,6 +39,7 @@ import { describeDisks, describeMember, describeMemory } from "./member/metrics.
 import {
   adoptPeerUrls,
   joinOverNetwork,
+  memberListFetcher,
   openMembership,
   peerUrlChecker,
   randomId,
@@ -226,7 +227,7 @@ async function buildMember(
     ...config,
     ...env,
     ...dirs,
-    fetchMembers: async (peers) => (await ask(peers.flatMap(({ peerUrls }) => peerUrls)))?.members,
+    fetchMembers: memberListFetcher(config, identity, ask),
     catchUpEntries: config.snapshotCatchUpEntries,
     identity,
     store,

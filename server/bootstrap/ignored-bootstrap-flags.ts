@@ -10,14 +10,20 @@ const defaultPeerUrls = "http://localhost:2380";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other
- * machine can reach: that member must change its URL in order to grow, and no peer depends on the old one.
+ * machine can reach, or that has switched to managed certificates: that member must change its URL in order to grow,
+ * and no peer depends on the old one.
  */
 export function shouldAdoptPeerUrls(
-  { initialAdvertisePeerUrls: wanted }: Pick<MemberConfig, "initialAdvertisePeerUrls">,
+  { initialAdvertisePeerUrls: wanted, pki }: Pick<MemberConfig, "initialAdvertisePeerUrls" | "pki">,
   members: readonly Member[],
 ): boolean {
-  const isLocal = members.length === 1 && members.every(({ peerUrls }) => areLoopback(peerUrls));
-  return isLocal && !areLoopback(wanted) && wanted.every(isValidPeerUrl);
+  const [own, ...others] = members;
+  if (own === undefined || others.length > 0 || !wanted.every(isValidPeerUrl)) return false;
+  const current = [...own.peerUrls].sort().join();
+  if (current === [...wanted].sort().join()) return false;
+  if (pki !== undefined && !own.peerUrls.every((url) => url.startsWith("https:"))) return true;
+  // A loopback URL other than the default may come from `member update`, which an unchanged flag must not revert.
+  return current === defaultPeerUrls || (areLoopback(own.peerUrls) && !areLoopback(wanted));
 }
 
 /**
@@ -27,7 +33,7 @@ export function shouldAdoptPeerUrls(
  * @param members The stored member list.
  */
 export function ignoredBootstrapFlags(
-  config: Pick<MemberConfig, "name" | "initialCluster" | "initialAdvertisePeerUrls">,
+  config: Pick<MemberConfig, "name" | "initialCluster" | "initialAdvertisePeerUrls" | "pki">,
   own: Member | undefined,
   members: readonly Member[],
 ): readonly string[] {

@@ -56,9 +56,10 @@ export interface RegistrationOptions {
 /**
  * Resolves once this member may take part in Raft. Periodically logs which members it is waiting for.
  *
+ * @returns The other members, as last fetched.
  * @throws DataDirMismatchError
  */
-export async function waitForRegistration(options: RegistrationOptions): Promise<void> {
+export async function waitForRegistration(options: RegistrationOptions): Promise<readonly InitialPeer[]> {
   const { identity, peerVerifier, transport, fetchMembers, clock, logger } = options;
   let others = identity.initialPeers.filter(({ id }) => id !== identity.memberId);
   if (peerVerifier.missing.length > 0) transport.setPeers(others);
@@ -89,6 +90,7 @@ export async function waitForRegistration(options: RegistrationOptions): Promise
   if (identity.initialMembers.length === 0) refreshTimer = clock.setTimer(refreshMs, () => void refresh());
   try {
     await peerVerifier.registered;
+    return others;
   } finally {
     isOver = true;
     timer.cancel();

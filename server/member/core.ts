@@ -187,12 +187,13 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   );
   onOpened(() => watchDriver.close());
   const transport = options.createTransport(() => replica.peerHandler, peerVerifier);
+  const initialPeers = identity.initialPeers.map(({ id, peerUrls }) => ({ id, peerUrls }));
   const replica: Replica = new Replica({
     ...options,
     memory: memory?.replica,
     memberId: identity.memberId,
     confState,
-    initialPeers: identity.initialPeers,
+    initialPeers,
     machine,
     backend,
     wal,
@@ -215,12 +216,15 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   };
   watchReplay();
   const start = async (): Promise<void> => {
-    await waitForRegistration({
+    const current = await waitForRegistration({
       ...options,
       peerVerifier,
       transport,
       logger: logger.child("bootstrap/register-data-dir"),
     });
+    // `member update` may have corrected a peer URL since this member joined.
+    for (const peer of initialPeers)
+      peer.peerUrls = current.find(({ id }) => id === peer.id)?.peerUrls ?? peer.peerUrls;
     hasStarted = true;
     replica.start();
   };

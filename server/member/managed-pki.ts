@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import type { MemberConfig } from "../config.ts";
-import { type Identity, StartError } from "../datadir/identity.ts";
+import { type Identity, loadIdentity, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
@@ -27,11 +27,14 @@ import {
 } from "../pki/pki-dir.ts";
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
 import type { Replica } from "../replica/replica.ts";
+import type { Member } from "../state/cluster/member-codec.ts";
+import { MemberTable } from "../state/cluster/member-table.ts";
+import { BufferedBackend } from "../storage/buffered-backend.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
 
 export interface ManagedPkiOptions {
-  readonly env: Pick<Env, "clock" | "disk">;
+  readonly env: Pick<Env, "clock" | "disk" | "openStore">;
   readonly config: MemberConfig;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -54,8 +57,49 @@ export async function openManagedPki(options: ManagedPkiOptions, memberDir: stri
   const { config, env } = options;
   if (config.pki === undefined) return undefined;
   const pki = new ManagedPki(options, new PkiDir(config.pki.dir));
-  await pki.prepare(env.disk.list(memberDir).includes("identity.json"), hasDirectoryId(env.disk, memberDir));
+  const hasData = env.disk.list(memberDir).includes("identity.json");
+  const lacksCas = config.pki.isInit && !existsSync(caDirOf(config.pki.dir));
+  const hasRun = hasDirectoryId(env.disk, memberDir);
+  const isUpgrade = lacksCas && hasRun && hasData && (await isPlaintextSingleMember(options, memberDir));
+  await pki.prepare(hasData, lacksCas && (!hasRun || isUpgrade));
+  if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
   return pki;
+}
+
+const upgradeWarning =
+  "securing the existing data with mutual TLS and RBAC; existing clients need an https endpoint and a certificate " +
+  "from `quorate cert issue`";
+
+/**
+ * Whether new CAs are safe for a member that has run. One with an https peer URL may have peers and clients that trust
+ * its lost CAs, and managed certificates always imply such a URL.
+ *
+ * @throws StartError if the member has plaintext peers, which could no longer reach it.
+ */
+async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: string): Promise<boolean> {
+  const members = await readStoredMembers(options, memberDir);
+  const urls = members.flatMap(({ peerUrls }) => peerUrls);
+  if (members.length === 0 || urls.some((url) => url.startsWith("https:"))) return false;
+  if (members.length === 1) return true;
+  throw new StartError(
+    `failed to secure the member in ${options.config.dataDir}: it belongs to a plaintext cluster of ${members.length} ` +
+      "members. Start it without `init`, remove the others with `quorate member remove`, and run `init` again; then " +
+      "add them with empty data directories and the printed join command",
+  );
+}
+
+/** Reads the member list before the member is built, which already needs the certificates. */
+async function readStoredMembers(options: ManagedPkiOptions, memberDir: string): Promise<readonly Member[]> {
+  const { env, config, metrics, logger } = options;
+  // Rejects a data directory of a newer version before its store is opened.
+  await loadIdentity(env.disk, memberDir, config, async () => undefined);
+  const store = await env.openStore(memberDir, metrics, logger.child("storage"));
+  const backend = new BufferedBackend(store, env.clock);
+  try {
+    return new MemberTable(backend).list();
+  } finally {
+    await backend.close();
+  }
 }
 
 export class ManagedPki {
@@ -90,15 +134,14 @@ export class ManagedPki {
   /**
    * See {@link openManagedPki}.
    *
-   * @param hasRun False for an empty or a freshly restored data directory. A member that has run may have peers and clients
-   *   that trust its lost CAs, so it does not create new ones.
+   * @param createsCas Whether `init` has found no CAs, and the data directory shows no use of earlier ones.
    */
-  prepare(hasData: boolean, hasRun: boolean): Promise<void> {
+  prepare(hasData: boolean, createsCas: boolean): Promise<void> {
     const { config, env } = this.#options;
     const dir = this.#dir;
     const token = parseJoinToken(config.join?.token ?? "");
     return this.#explained(async () => {
-      if (config.pki?.isInit === true && !hasRun && !existsSync(caDirOf(dir.path))) {
+      if (createsCas) {
         if (!hasData) await this.#checkNoFormerPeers();
         await dir.createAuthorities(env.clock.wallMs());
         this.#hasNewCas = true;
@@ -144,8 +187,8 @@ export class ManagedPki {
     const { config, env } = this.#options;
     this.#replica = replica;
     await this.#renew();
-    await this.#recordEndpoints(replica);
-    this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints(replica));
+    await this.#recordEndpoints();
+    this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
     return config.pki?.isInit === true ? initializeCluster(replica, this.caHash(), env.clock.wallMs()) : undefined;
   }
 
@@ -209,6 +252,8 @@ export class ManagedPki {
     const leaves = [this.#dir.leaf("peer"), this.#dir.leaf("server")];
     if (error !== undefined && leaves.some((leaf) => leaf === undefined || expiryMsOf(leaf) <= nowMs)) throw error;
     this.#repeat(renewalCheckIntervalMs, () => this.#renew());
+    // Lets the CLI find a member that waits for a long time at its first start, as after a restore.
+    if (!existsSync(endpointsFileOf(this.#dir.path))) await this.#recordEndpoints();
   }
 
   /** The listeners notice the new files by themselves. Returns the error, which it has logged, if it fails. */
@@ -241,8 +286,9 @@ export class ManagedPki {
     };
   }
 
-  async #recordEndpoints({ machine, memberId }: Replica): Promise<void> {
-    const others = machine.members.list().filter(({ id }) => id !== memberId);
+  async #recordEndpoints(): Promise<void> {
+    const replica = this.#replica;
+    const others = replica?.machine.members.list().filter(({ id }) => id !== replica.memberId) ?? [];
     const urls = [this.#options.config.advertiseClientUrls, ...others.map(({ clientUrls }) => clientUrls)];
     const text = urls.flatMap((list) => list.find((url) => url.startsWith("https://")) ?? []).join("\n");
     if (text === this.#recordedEndpoints) return;

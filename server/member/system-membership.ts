@@ -5,7 +5,13 @@ import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
-import { type JoinedCluster, StartError } from "../datadir/identity.ts";
+import {
+  type Identity,
+  type InitialPeer,
+  type JoinedCluster,
+  type RunningCluster,
+  StartError,
+} from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { isLocalHost } from "../lib/system-hosts.ts";
@@ -117,6 +123,22 @@ async function checkOwnPeerUrls(config: MemberConfig): Promise<void> {
   // A proxy may forward the advertised URL to a loopback listener, but hardly to the default one.
   if (listenPeerUrls.join() === "http://localhost:2380" && !areLoopback(advertised))
     throw fail(`this member advertises ${advertised.join()}, but listens only on ${listenPeerUrls.join()}`);
+}
+
+/** Returns a function that fetches the current member list for a new member. It also tries the URLs in `--join`. */
+export function memberListFetcher(
+  { join }: MemberConfig,
+  { clusterId }: Identity,
+  fetch: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
+): (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined> {
+  let attempts = 0;
+  return async (peers) => {
+    const urls = [...new Set([...peers.flatMap(({ peerUrls }) => peerUrls), ...(join?.urls ?? [])])];
+    // The first response wins, and an outdated URL may now belong to another cluster, so the URLs take turns.
+    const first = attempts++ % urls.length;
+    const cluster = await fetch([...urls.slice(first), ...urls.slice(0, first)]);
+    return cluster?.clusterId === clusterId ? cluster.members : undefined;
+  };
 }
 
 /** Returns a function that finds out why a new member could not work with the given peer URLs. */

@@ -7,7 +7,7 @@ export const init: Command = {
   summary: "Creates a cluster with mutual TLS and RBAC, runs its first member and prints a join command",
   details:
     "Accepts the flags of `quorate serve`. Creates the CAs and certificates in --pki-dir, and the root user. " +
-    "Run the same command to restart the member.",
+    "A single member that has run in plaintext keeps its data. Run the same command to restart the member.",
   isStandalone: true,
   async run() {
     throw badArguments("init must be the first argument and cannot be abbreviated: quorate init [flags]");

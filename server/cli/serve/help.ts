@@ -16,10 +16,22 @@ export async function serveHelp(command: "serve" | "init" | undefined): Promise<
   );
   if (command === undefined) await addCommands(parser);
   for (const { title, flags } of flagGroups) {
-    addFlagHelp(parser, flags.filter(({ effect }) => effect.kind === "used").map(withChoices), `${title}:`);
+    const used = flags.filter(({ effect }) => effect.kind === "used").map(withChoices);
+    addFlagHelp(parser, command === "init" ? used.map(withInitDefault) : used, `${title}:`);
   }
   return `${await parser.epilog(epilog()).getHelp()}\n`;
 }
+
+/** The defaults that resolve-pki.ts derives from the advertised host. */
+const initDefaults: { readonly [flag: string]: string } = {
+  name: "the advertised host",
+  "listen-peer-urls": "https://0.0.0.0:2380, or the advertised host if it is loopback",
+  "listen-client-urls": "https://0.0.0.0:2379, or the advertised host if it is loopback",
+  "initial-advertise-peer-urls": "https://<advertised host>:2380",
+  "advertise-client-urls": "https://<advertised host>:2379",
+};
+
+const withInitDefault = (flag: Flag): Flag => ({ ...flag, default: initDefaults[flag.name] ?? flag.default });
 
 async function addCommands(parser: Argv): Promise<void> {
   parser.command("serve", "Runs a cluster member (the default command)");

@@ -83,10 +83,14 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   own.log("info", "starting a member", settingsOf(config.member));
 
   const report = (error: unknown, what: string): void => {
-    const { message, advice } = explain(error, config.member);
+    const { message, advice, isExpected } = explain(error, config.member);
     const words = `quorate: ${message}\n${advice === "" ? "" : `${advice}\n`}`;
     if (format === "friendly") write(words);
-    else own.log("fatal", `${what}: ${message}`, { ...(advice === "" ? {} : { advice }), error });
+    else
+      own.log("fatal", `${what}: ${message}`, {
+        ...(advice === "" ? {} : { advice }),
+        error: isExpected ? message : error,
+      });
     // Also report on stderr when the log goes elsewhere, so that the user sees the failure.
     if (!config.log.outputs.includes("stderr")) process.stderr.write(words);
   };

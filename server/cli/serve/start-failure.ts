@@ -13,6 +13,8 @@ export interface StartFailure {
   readonly message: string;
   /** The suggested remedy; empty if none is known. */
   readonly advice: string;
+  /** Set if the message says everything, so that a stack trace would only hide it. */
+  readonly isExpected?: true;
 }
 
 const restore =
@@ -23,9 +25,9 @@ export function explainFailure(error: unknown, config: MemberConfig): StartFailu
   const message = error instanceof Error ? error.message : String(error);
   const dataDir = config.dataDir;
   if (error instanceof DataDirLockedError) {
-    return { message, advice: "Stop that process, or choose another --data-dir." };
+    return { message, advice: "Stop that process, or choose another --data-dir.", isExpected: true };
   }
-  if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config) };
+  if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config), isExpected: true };
   if (error instanceof CorruptRecordError)
     return { message: `the data in ${dataDir} is corrupt: ${message}`, advice: restore };
   if (error instanceof WalError || error instanceof StorageError) {
