@@ -1,7 +1,7 @@
 // Service registration and discovery. The layout matches Go's naming/endpoints, so both sides see each other's
 // instances.
 
-import type { Client, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import { AuthError, type Client, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
@@ -82,7 +82,15 @@ export class Registry {
     );
     const { signal, timeout, ...rest } = options;
     const registration = new Registration(this.client, this.#sessions, rest);
-    await registration.start({ signal, timeout });
+    await registration.start({ signal, timeout }).catch((error: unknown) => {
+      if (!(error instanceof AuthError) || error.requiredPermissions === undefined) throw error;
+      // The denied request is only the first of several, and it is a read.
+      const prefix = JSON.stringify(`${registration.service}/`);
+      const scope = error.requiredPermissions.includes(prefix.slice(0, -1)) ? "" : " in the client's namespace";
+      const requiredPermissions = `readwrite permission on prefix ${prefix}${scope}`;
+      const message = error.message.replace(error.requiredPermissions, () => requiredPermissions);
+      throw new AuthError(error.code, message, { ...error, cause: error.cause, requiredPermissions });
+    });
     return registration;
   }
 

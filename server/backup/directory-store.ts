@@ -25,7 +25,7 @@ export class DirectoryStore implements ObjectStore {
         // The file was pruned after the directory was read.
         if (error.code !== "ENOENT") throw error;
       });
-      if (stats?.isFile()) yield { name, sizeBytes: stats.size };
+      if (stats?.isFile()) yield { name, sizeBytes: stats.size, modifiedAtMs: stats.mtimeMs };
     }
   }
 

@@ -4,7 +4,7 @@ import { createWriteStream } from "node:fs";
 import { basename, dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { DirectoryStore } from "./directory-store.ts";
-import type { Chunks, ObjectStore, S3Address, Verify } from "./object-store.ts";
+import type { Chunks, ObjectStore, S3Address, StoredFile, Verify } from "./object-store.ts";
 
 export interface BackupInfo {
   readonly clusterId: bigint;
@@ -19,6 +19,15 @@ export interface StoredBackup extends BackupInfo {
   readonly url: string;
   readonly sizeBytes: number;
 }
+
+/** A snapshot that is not named like a scheduled backup, such as one from `snapshot save`. */
+export interface ManualSnapshot extends StoredFile {
+  readonly url: string;
+}
+
+/** A snapshot consists of whole pages and a SHA-256 hash, which is also how etcd recognizes one. */
+const isSnapshotFile = ({ name, sizeBytes }: StoredFile): boolean =>
+  name.endsWith(".db") || (!name.endsWith(".part") && sizeBytes > 4096 && sizeBytes % 512 === 32);
 
 /** An operation on a backup location failed. The message names the location and the cause. */
 export class BackupLocationError extends Error {
@@ -105,6 +114,18 @@ export class BackupLocation {
         if (info !== undefined) backups.push({ ...info, name, url: this.#store.urlOf(name), sizeBytes });
       }
       return backups.sort((a, b) => a.createdAtMs - b.createdAtMs || a.revision - b.revision);
+    });
+  }
+
+  /** Returns the snapshots that {@link list} ignores, oldest first. They are never pruned. */
+  listManual(signal: AbortSignal): Promise<ManualSnapshot[]> {
+    return this.#attempt(`list the snapshots in ${this.url}`, signal, async () => {
+      const snapshots: ManualSnapshot[] = [];
+      for await (const file of this.#store.list("", signal)) {
+        if (isSnapshotFile(file) && parseBackupName(file.name) === undefined)
+          snapshots.push({ ...file, url: this.#store.urlOf(file.name) });
+      }
+      return snapshots.sort((a, b) => a.modifiedAtMs - b.modifiedAtMs);
     });
   }
 

@@ -5,11 +5,18 @@ export type Chunks = AsyncIterable<Uint8Array>;
 /** Receives a file as it was read back from storage, and rejects if the file must not be kept. */
 export type Verify = (stored: Chunks) => Promise<void>;
 
+export interface StoredFile {
+  readonly name: string;
+  readonly sizeBytes: number;
+  /** Unix time of the last write, in milliseconds. */
+  readonly modifiedAtMs: number;
+}
+
 export interface ObjectStore {
   /** Returns the path or URL of a file. */
   urlOf(name: string): string;
   /** Yields the files whose names start with `prefix`. Subdirectories are not searched. */
-  list(prefix: string, signal: AbortSignal): AsyncIterable<{ readonly name: string; readonly sizeBytes: number }>;
+  list(prefix: string, signal: AbortSignal): AsyncIterable<StoredFile>;
   read(name: string, signal: AbortSignal): Chunks;
   /**
    * Writes a file durably and verifies it. A partial file is never listed, and one that fails verification is deleted.

@@ -33,12 +33,12 @@ export async function openRestoreSource(
   const local = (path: string): RestoreSource => ({ url: path, path, [Symbol.dispose]: () => undefined });
   if (parseLocation(url) === undefined) {
     if (!isDirectory(url)) return local(url);
-    return local(latestOf(url, await withLocation(url, (location) => location.list(signal))).url);
+    return local((await choose(url, await withLocation(url, (location) => location.list(signal)), signal)).url);
   }
   const name = /^s3:\/\/[^/?]+\//.test(url) ? splitBackupUrl(url).name : "";
   // Reading a named snapshot must not require permission to list the bucket.
   const backups = name.endsWith(".db") ? [] : await withLocation(url, (location) => location.list(signal));
-  const latest = backups.length === 0 && name.includes(".") ? undefined : latestOf(url, backups);
+  const latest = backups.length === 0 && name.includes(".") ? undefined : await choose(url, backups, signal);
   const object = splitBackupUrl(latest?.url ?? url);
   return withLocation(latest === undefined ? object.location : url, async (location) => {
     const dir = createDownloadDir();
@@ -51,6 +51,19 @@ export async function openRestoreSource(
       throw error;
     }
   });
+}
+
+/** A newer manual snapshot may be from any cluster or revision, so it is neither chosen nor ignored. */
+async function choose(url: string, backups: readonly StoredBackup[], signal: AbortSignal): Promise<StoredBackup> {
+  const manual = (await withLocation(url, (location) => location.listManual(signal))).at(-1);
+  const latest = backups.at(-1);
+  if (manual === undefined || (latest !== undefined && manual.modifiedAtMs < latest.createdAtMs))
+    return latestOf(url, backups);
+  const cause =
+    latest === undefined
+      ? `${url} has no scheduled backup, but it has ${manual.url}`
+      : `${manual.url} was written after the latest scheduled backup, ${latest.url}`;
+  throw new BackupLocationError(`failed to choose a backup: ${cause}. Name the file to restore`);
 }
 
 function latestOf(url: string, backups: readonly StoredBackup[]): StoredBackup {

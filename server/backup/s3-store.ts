@@ -53,8 +53,8 @@ export class S3Store implements ObjectStore {
     const { bucket, prefix } = this.#address;
     const request = { Bucket: bucket, Prefix: prefix + namePrefix, Delimiter: "/" };
     for await (const page of paginateListObjectsV2({ client: this.#client }, request, { abortSignal }))
-      for (const { Key = "", Size = 0 } of page.Contents ?? [])
-        yield { name: Key.slice(prefix.length), sizeBytes: Size };
+      for (const { Key = "", Size = 0, LastModified } of page.Contents ?? [])
+        yield { name: Key.slice(prefix.length), sizeBytes: Size, modifiedAtMs: LastModified?.getTime() ?? Date.now() };
   }
 
   async *read(name: string, abortSignal: AbortSignal): Chunks {

@@ -97,7 +97,7 @@ export const messagesZh = {
   "member.replace":
     "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
   "member.rejoin":
-    "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动一个成员。",
+    "如果 {member} 只是丢失了数据，用原来的命令启动即可重新加入。仅当这样做失败或其主机已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动一个成员。",
   "member.hidden":
     "{member} 正在运行并已连接其他成员，但从本机无法使用其客户端 URL {endpoint}：{reason}。请更正其 --advertise-client-urls 或 --listen-client-urls 并重启，或放通防火墙。",
   "member.unresponsive":
@@ -174,6 +174,7 @@ export const messagesZh = {
     "{member} 上的定时备份失败。请确保其 --backup-location 可写；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
   "backup.stale":
     "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
+  "backup.partial": "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---

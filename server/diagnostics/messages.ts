@@ -102,7 +102,7 @@ export const texts = {
   "member.replace":
     "Only if {member} or its data is lost permanently: run this command, then start the member with an empty data directory and the variables that the command prints.",
   "member.rejoin":
-    "Only if {member} or its data is lost permanently: run this command, then start a member with an empty data directory and the --join and --token flags that the command prints.",
+    "If {member} has only lost its data, start it with its usual command, and it rejoins. Only if that fails or its host is lost permanently: run this command, then start a member with an empty data directory and the --join and --token flags that the command prints.",
   "member.hidden":
     "{member} is running and connected to its peers, but its client URL {endpoint} fails from this host: {reason}. Correct its --advertise-client-urls or --listen-client-urls and restart it, or open the firewall.",
   "member.unresponsive":
@@ -192,6 +192,8 @@ export const texts = {
     "Scheduled backups are failing on {member}. Make its --backup-location writable; the log line 'failed to save backup' gives the cause. Until then, this command saves a backup here.",
   "backup.stale":
     "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader takes the backups, so set --backup-location on every member. Until then, this command saves a backup here.",
+  "backup.partial":
+    "{member} has no --backup-location, although other members do. Backups stop while it is the leader, so restart it with that flag.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---

@@ -117,6 +117,10 @@ eachTarget((world) => {
     const guest = await world.connect({ credentials: { username: "guest", password: "guest" } });
     const error = await rejection(new Registry(guest).resolve("s"));
     assert(error instanceof AuthError && error.code === "PERMISSION_DENIED", String(error));
+    await assert.rejects(new Registry(guest).register({ service: "s", address: "127.0.0.1:1" }), {
+      code: "PERMISSION_DENIED",
+      message: /needs readwrite permission on prefix "s\/"$/,
+    });
     const schema = z.object({ port: z.number() });
     const sources = [cluster(guest, { prefix: "config/" })];
     const refusal = await rejection(loadConfig({ schema, sources }));

@@ -1,11 +1,14 @@
 // `snapshot status`, `snapshot restore` and `hashkv`: offline operations on a snapshot file.
 
 import { statSync } from "node:fs";
+import { resolve } from "node:path";
 import { BboltReader, CorruptFileError } from "../../bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
+import { caDirOf } from "../../pki/pki-paths.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -50,7 +53,8 @@ const restore: Command = {
   usage: "<file|directory|s3://...>",
   summary: "Creates the data directory of a new member from a Quorate or etcd snapshot",
   details:
-    "A directory or an S3 prefix stands for its latest backup. Stop the old cluster, restore one member, start it, and " +
+    "A directory or an S3 prefix stands for its latest scheduled backup; the command fails if it holds a newer snapshot. " +
+    "Stop the old cluster, restore one member, start it, and " +
     "start the others with --join. The revision is bumped above all earlier ones and marked compacted, sessions are " +
     "revoked with their keys, and the first start waits until the old sessions have expired.",
   flags: [
@@ -152,12 +156,38 @@ async function printNextSteps(
     const running = await findListening(record.oldPeerUrls, systemClock);
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
-  const dirFlags = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
-  const peerUrls = member.initialAdvertisePeerUrls.join(",");
-  context.warn(
-    `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${dirFlags}`,
-  );
-  context.warn(`Its peer URLs are ${peerUrls}; --initial-advertise-peer-urls at startup does not change them.`);
+  for (const line of startInstructions(member, record?.oldPeerUrls ?? [])) context.warn(line);
+}
+
+/** A snapshot does not record whether its cluster managed its certificates, but https peer URLs suggest it. */
+function startInstructions(member: RestoreOptions["member"], oldPeerUrls: readonly string[]): string[] {
+  const { name, dataDir, walDir, initialAdvertisePeerUrls: peerUrls } = member;
+  const command = (words: string, urlFlags: { readonly [flag: string]: string }): string =>
+    Object.entries({ name, "data-dir": dataDir, ...(walDir && { "wal-dir": walDir }), ...urlFlags }).reduce(
+      (text, [flagName, value]) => `${text} --${flagName} ${shellQuote(value)}`,
+      `  ${programName()}${words}`,
+    );
+  const isHttps = (url: string): boolean => url.startsWith("https:");
+  const advertised = { "initial-advertise-peer-urls": peerUrls.join() };
+  if ([...peerUrls, ...oldPeerUrls].some(isHttps)) {
+    return [
+      `Start the member with \`init\` if the cluster was created with it. First copy the backup of its CAs to ` +
+        `${caDirOf(`${resolve(dataDir)}.pki`)}; otherwise every client needs a new certificate:`,
+      command(" init", peerUrls.every(isHttps) ? advertised : {}),
+      "With your own certificates, leave out `init` and add the member's usual TLS, listen and advertise flags.",
+    ];
+  }
+  const [, host, port] = /^http:\/\/(.+):(\d+)$/.exec(peerUrls[0] ?? "") ?? [];
+  // A listen URL needs an IP address or localhost.
+  const listenHost = host !== undefined && /^(localhost|[\d.]+|\[.*\])$/.test(host) ? host : "0.0.0.0";
+  const urlFlags = {
+    "listen-peer-urls": `http://${listenHost}:${port}`,
+    ...advertised,
+    "listen-client-urls": `http://${listenHost}:2379`,
+    "advertise-client-urls": `http://${host}:2379`,
+  };
+  const isDefault = host === undefined || peerUrls.join() === "http://localhost:2380";
+  return ["Start the member with its usual flags, for example:", command("", isDefault ? {} : urlFlags)];
 }
 
 /** Resolves the member flags with the server's own validation and defaults. */

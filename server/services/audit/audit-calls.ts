@@ -48,8 +48,9 @@ export function auditCalls(
       const details = requestFieldsOf(call.request);
       // Listing alarms and a read-only txn are reads.
       if (!isDenied && (details["action"] === "GET" || details["writeCount"] === 0)) return;
-      // Clients probe a new connection this way before they log in.
-      if (action === "Maintenance/Status" && status.details === "etcdserver: user name is empty") return;
+      // Clients probe a new connection this way before they log in, possibly with a certificate that names no user.
+      const isProbe = status.details === "etcdserver: user name is empty" || status.code === Status.PERMISSION_DENIED;
+      if (action === "Maintenance/Status" && isProbe) return;
       // Some clients try to log in regardless of whether auth is enabled.
       if (action === "Auth/Authenticate" && status.code === Status.FAILED_PRECONDITION) return;
       record({

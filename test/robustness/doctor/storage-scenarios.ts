@@ -146,6 +146,8 @@ export const staleBackupScenario: Scenario = {
     const stale = (await cluster.diagnose(["backup.stale"]))("backup.stale");
     await cluster.run(stale);
     assert.match(stale.text, /set --backup-location on every member/);
-    for (const member of [other, leader]) await cluster.restart(member, ...flags);
+    await cluster.restart(follower, ...backupFlags(cluster, "1h"));
+    await cluster.diagnose(["backup.partial", "backup.partial"]);
+    for (const member of [other, leader]) await cluster.restart(member, ...backupFlags(cluster, "1h"));
   },
 };

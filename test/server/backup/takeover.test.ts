@@ -1,7 +1,7 @@
 // What a default restore enforces: one bump, revoked sessions, a stopped old cluster, and clients that follow only restores.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, utimesSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
@@ -117,12 +117,34 @@ describe("snapshot restore", { concurrency: true }, () => {
     add(1000, 9);
     const latest = add(2000, 10);
     assert((await restore()).startsWith(`Restored ${latest} `));
+    writeFileSync(join(backups, "README.txt"), "not a snapshot");
+    for (const name of ["manual.db", "before-upgrade"]) {
+      writeFileSync(join(backups, name), emptySnapshot());
+      assert.match(await restore(), new RegExp(`/${name} was written after the latest scheduled backup`));
+      assert((await runInProcess(["snapshot", "list", backups])).stderr.includes(name));
+      utimesSync(join(backups, name), 1, 1);
+    }
     const successor = add(2100, 20, 2n);
     assert((await restore()).startsWith(`Restored ${successor} `));
     add(1500, 5, 2n);
     assert.match(await restore(), /clusters 1 and 2 both saved backups/);
     add(3000, 1);
     assert.match(await restore(), /-r1\.db, has a lower revision than .*-r20\.db/);
+  });
+
+  test("prints a start command with the member's URLs, and with init for https", async (t) => {
+    const dir = tempDir(t);
+    const file = join(dir, "snapshot.db");
+    writeFileSync(file, emptySnapshot());
+    const restore = async (name: string, url: string): Promise<string> => {
+      const flags = [`--name=${name}`, `--data-dir=${join(dir, name)}`, `--initial-advertise-peer-urls=${url}`];
+      return (await runInProcess(["snapshot", "restore", file, "--exact", ...flags])).stderr;
+    };
+    assert.match(
+      await restore("a", "http://10.0.0.1:2380"),
+      / --name a .* --listen-peer-urls http:\/\/10.0.0.1:2380 .* --advertise-client-urls http:\/\/10.0.0.1:2379/,
+    );
+    assert.match(await restore("b", "https://10.0.0.1:2380"), /b\.pki\/ca.* init --name b .*https:\/\/10/s);
   });
 
   test("the member does not start while the old cluster runs, and checks only until it has served", async (t) => {
