@@ -174,7 +174,8 @@ export const messagesZh = {
     "{member} 上的定时备份失败。请确保其 --backup-location 可写；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
   "backup.stale":
     "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
-  "backup.partial": "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
+  "backup.partial":
+    "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---

@@ -4,11 +4,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import type { MemberConfig } from "../config.ts";
-import { type Identity, loadIdentity, StartError } from "../datadir/identity.ts";
+import { type Identity, type InitialPeer, loadIdentity, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
-import { hasDirectoryId } from "../peers/known-directories.ts";
+import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { type EnrollmentOptions, enroll, fetchCaKeys } from "../pki/enrollment-client.ts";
 import { enrollmentProtocol } from "../pki/enrollment-protocol.ts";
@@ -27,7 +27,6 @@ import {
 } from "../pki/pki-dir.ts";
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
 import type { Replica } from "../replica/replica.ts";
-import type { Member } from "../state/cluster/member-codec.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
@@ -79,7 +78,7 @@ const upgradeWarning =
 async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: string): Promise<boolean> {
   const members = await readStoredMembers(options, memberDir);
   const urls = members.flatMap(({ peerUrls }) => peerUrls);
-  if (members.length === 0 || urls.some((url) => url.startsWith("https:"))) return false;
+  if (urls.some((url) => url.startsWith("https:"))) return false;
   if (members.length === 1) return true;
   throw new StartError(
     `failed to secure the member in ${options.config.dataDir}: it belongs to a plaintext cluster of ${members.length} ` +
@@ -88,15 +87,25 @@ async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: st
   );
 }
 
-/** Reads the member list before the member is built, which already needs the certificates. */
-async function readStoredMembers(options: ManagedPkiOptions, memberDir: string): Promise<readonly Member[]> {
+/**
+ * Reads the member list before the member is built, which already needs the certificates. After a crash the store lags
+ * behind the WAL, so the files that are written synchronously complete it.
+ */
+async function readStoredMembers(
+  options: ManagedPkiOptions,
+  memberDir: string,
+): Promise<Pick<InitialPeer, "id" | "peerUrls">[]> {
   const { env, config, metrics, logger } = options;
   // Rejects a data directory of a newer version before its store is opened.
-  await loadIdentity(env.disk, memberDir, config, async () => undefined);
+  const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
   const store = await env.openStore(memberDir, metrics, logger.child("storage"));
   const backend = new BufferedBackend(store, env.clock);
   try {
-    return new MemberTable(backend).list();
+    const table = new MemberTable(backend);
+    const listed = table.list().length > 0 ? table.list() : initialPeers;
+    const isUnlisted = (id: bigint): boolean => !table.wasRemoved(id) && !listed.some((member) => member.id === id);
+    const unlisted = knownMemberIds(env.disk, memberDir).filter(isUnlisted);
+    return [...listed, ...unlisted.map((id) => ({ id, peerUrls: [] }))];
   } finally {
     await backend.close();
   }

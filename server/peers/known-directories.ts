@@ -123,6 +123,9 @@ export class KnownDirectories {
 /** Whether an earlier start got as far as assigning the directory ID, which happens after the store is created. */
 export const hasDirectoryId = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
 
+/** Returns the IDs of all members that have ever registered with this one. Requires {@link hasDirectoryId}. */
+export const knownMemberIds = (disk: Disk, dir: string): bigint[] => [...read(disk, join(dir, fileName)).known.keys()];
+
 function read(disk: Disk, path: string): Content {
   const parsed = readCheckedJson(disk, path) as DirectoriesFile;
   if (parsed.format !== 1) throw new Error(`it was written by a newer version (format ${parsed.format})`);

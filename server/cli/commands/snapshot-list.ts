@@ -1,5 +1,10 @@
 // `snapshot list`: lists the scheduled backups in a directory or an S3 prefix, without contacting a cluster.
-import { BackupLocationError, type ManualSnapshot, openBackupLocation, type StoredBackup } from "../../backup/location.ts";
+import {
+  BackupLocationError,
+  type ManualSnapshot,
+  openBackupLocation,
+  type StoredBackup,
+} from "../../backup/location.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import { onStop } from "../client/until-signal.ts";
@@ -26,7 +31,9 @@ export const listCommand: Command = {
     await print(context, backups, () => table(["Created", "Revision", "Cluster ID", "Size", "Location"], rows));
     if (backups.length === 0) context.warn(`There are no backups in ${url}.`);
     for (const file of manual)
-      context.warn(`Not a scheduled backup: ${file.url}, written ${shortTime(new Date(file.modifiedAtMs).toISOString())}.`);
+      context.warn(
+        `Not a scheduled backup: ${file.url}, written ${shortTime(new Date(file.modifiedAtMs).toISOString())}.`,
+      );
   },
 };
 

@@ -146,6 +146,7 @@ export function checkBackups({ report }: CheckContext): readonly Finding[] {
   if (ageSeconds > 2 * intervalSeconds)
     return [finding("problem", "backup.stale", { ageSeconds, intervalSeconds }, advice)];
   const lacking = report.members.filter(({ metrics }) => metrics !== undefined && metrics.backups === undefined);
-  if (lacking.length > 0) return lacking.map((member) => finding("warning", "backup.partial", { member: nameOf(member) }));
+  if (lacking.length > 0)
+    return lacking.map((member) => finding("warning", "backup.partial", { member: nameOf(member) }));
   return [finding("good", "backup.good", { intervalSeconds })];
 }

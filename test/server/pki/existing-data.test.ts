@@ -1,6 +1,7 @@
 // `quorate init` on a member that has run in plaintext.
 import assert from "node:assert/strict";
-import { existsSync, rmSync } from "node:fs";
+import { cpSync, existsSync, rmSync } from "node:fs";
+import { basename } from "node:path";
 import { test } from "node:test";
 import { readEndpoints } from "../../../server/cli/client/local-credentials.ts";
 import { caDirOf } from "../../../server/pki/pki-paths.ts";
@@ -24,7 +25,16 @@ test("init secures a plaintext single member, keeps its data and lets others joi
   // It advertises the default peer URL, http://localhost:2380.
   founder.member = (await cluster.start(plain(founder))).member;
   await mustRunCli(endpoint, "put", "a", "1");
+  // The copy is what a crash leaves: the member list is not in the store yet.
+  const crashed = await cluster.define("init");
+  cpSync(founder.dataDir, crashed.dataDir, { recursive: true, filter: (path) => !/lock/.test(basename(path)) });
   await cluster.stop(founder);
+  assert.equal(await asRoot(await cluster.start(crashed), "get", "a"), "a\n1\n");
+  await cluster.stop(crashed);
+  // Now that clients may trust its CAs, they are not replaced.
+  rmSync(crashed.pki.path, { recursive: true });
+  await assert.rejects(cluster.start(crashed), { name: "StartError", message: /does not contain the CA keys/ });
+  assert(!existsSync(caDirOf(crashed.pki.path)));
 
   const { replica, joinToken } = (await cluster.start(founder)).member!;
   assert.deepEqual(replica.machine.members.list()[0]?.peerUrls, [founder.peerUrl]);
@@ -43,15 +53,6 @@ test("init secures a plaintext single member, keeps its data and lets others joi
   } finally {
     await Promise.all([starting, cluster.start(second)]);
   }
-});
-
-test("init creates no CAs for a single member that has used TLS", async () => {
-  await using cluster = new ManagedCluster();
-  const { founder } = await cluster.init();
-  await cluster.stop(founder);
-  rmSync(founder.pki.path, { recursive: true });
-  await assert.rejects(cluster.start(founder), { name: "StartError", message: /does not contain the CA keys/ });
-  assert(!existsSync(caDirOf(founder.pki.path)));
 });
 
 test("a joining member follows a corrected peer URL, and init rejects a plaintext member that has peers", async () => {
