@@ -1,6 +1,7 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
-import { setTimeout as sleep } from "node:timers/promises";
+
 import { type Client, readTls } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkCertificates } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
@@ -60,7 +61,8 @@ export async function examine(client: Client, options: ReportOptions = {}): Prom
   };
   const findings = await sample();
   if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;
-  await sleep(confirmAfterMs, undefined, { signal: options.signal }).catch(() => options.signal?.throwIfAborted());
+  await sleep(confirmAfterMs, options.signal);
+  options.signal?.throwIfAborted();
   return sample();
 }
 
