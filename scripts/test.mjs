@@ -67,8 +67,8 @@ const result = spawnSync(
     // Source maps slow down the start of every test file, so whole suites report positions in dist/.
     ...(words.length > 0 ? ["--enable-source-maps"] : []),
     "--test",
-    // More files than the two cores of a small CI machine, because many tests wait for timers.
-    "--test-concurrency=3",
+    // More files than the two cores of a small CI machine, because most tests wait for timers more than half of the time.
+    `--test-concurrency=${flags.stress || flags.long || flags.browser || env.QUORATE_ETCD_ONLY ? 3 : 4}`,
     `--test-timeout=${flags.long ? 14_400_000 : 600_000}`,
     "--test-reporter=spec",
     ...files,
