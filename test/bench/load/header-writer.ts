@@ -13,11 +13,13 @@ const staticNames = new Map([
   ["user-agent", 58],
 ]);
 const staticCount = 61;
+/** Further paths are not indexed, so that the table stays below 4096 bytes and nothing is evicted. */
+const maxTableEntries = 32;
 
 export class HeaderWriter {
   readonly #authority: string;
   readonly #token: string | undefined;
-  /** The dynamic table, newest first. It never grows enough to cause an eviction at 4096 bytes. */
+  /** The dynamic table, newest first. */
   readonly #table: string[] = [];
   readonly #blocks = new Map<string, Buffer>();
 
@@ -60,12 +62,13 @@ export class HeaderWriter {
       parts.push(0x80 | (fixed ?? staticCount + 1 + kept));
       return false;
     }
-    // Literal with incremental indexing; every index and length here fits its prefix.
+    // A literal, with or without incremental indexing; every index and length here fits its prefix.
+    const isIndexed = name !== ":path" || this.#table.length < maxTableEntries;
     const nameIndex = staticNames.get(name);
-    parts.push(0x40 | (nameIndex ?? 0));
+    parts.push((isIndexed ? 0x40 : 0) | (nameIndex ?? 0));
     if (nameIndex === undefined) parts.push(name.length, ...Buffer.from(name, "latin1"));
     parts.push(value.length, ...Buffer.from(value, "latin1"));
-    this.#table.unshift(field);
-    return true;
+    if (isIndexed) this.#table.unshift(field);
+    return isIndexed;
   }
 }

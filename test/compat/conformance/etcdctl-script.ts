@@ -119,7 +119,7 @@ export const script: readonly Command[] = [
   { args: ["get", "a", "--rev=9"], status: 1 },
   get("a", "--rev=10"),
   { args: ["watch", "a", "--rev=3"], status: 5 },
-  { args: ["watch", "a", "--rev=10"], lines: 6 },
+  { args: ["watch", "a", "--rev=10"], lines: 9 },
 
   ...inFormats(["endpoint", "status"]),
   ...inFormats(["endpoint", "health"]),

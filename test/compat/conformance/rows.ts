@@ -37,7 +37,7 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   M7: { file: "test/server/backup/snapshots.test.ts", test: "a snapshot under writes holds whole transactions" },
   M4: {
     file: "test/server/services/maintenance.test.ts",
-    test: "Hash covers the snapshot's contents except the Raft position",
+    test: "Hash covers the snapshot's contents except its origin and the Raft position",
   },
   A5: {
     file: "test/server/services/auth/secrets.test.ts",

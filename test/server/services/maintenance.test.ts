@@ -80,7 +80,7 @@ test("a downgrade is reported, also after a restart, until it is cancelled", asy
   assert.equal(await shown(), own);
 });
 
-test("Hash covers the snapshot's contents except the Raft position", async (t) => {
+test("Hash covers the snapshot's contents except its origin and the Raft position", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   const url = member.clientUrls[0] as string;
   const { client, close } = openMaintenance(url);
@@ -107,7 +107,7 @@ test("Hash covers the snapshot's contents except the Raft position", async (t) =
     read: (offset, length) => bytes.subarray(offset, offset + length),
   });
   const summed: Buffer[] = [];
-  for (const bucket of file.bucketNames) {
+  for (const bucket of file.bucketNames.filter((name) => name !== "quorate")) {
     summed.push(Buffer.from(bucket));
     for (const { key, value } of file.rows(bucket)) {
       const isPosition = bucket === "meta" && ["consistent_index", "term"].includes(String(key));
