@@ -183,16 +183,22 @@ export class JoinScenario {
       // From here on, the member must heal with its rejoin credential alone.
       if (this.#hasCredential(host)) this.#tokens.delete(name);
       const dismissed = [...this.#dismissed].find(([id, url]) => url === host.url && members?.wasRemoved(id))?.[0];
-      if (dismissed !== undefined) {
+      // A machine that has never joined knows only its --join URLs, so it needs others if they have all died.
+      const isStranded =
+        member === undefined &&
+        host.rejoinRecord === undefined &&
+        host.config.join?.urls.every((url) => this.#hosts.find((each) => each.url === url)?.isDead) === true;
+      const needsNewFlags = isStranded || dismissed !== undefined;
+      if (needsNewFlags) {
         // Removal revokes the credential, so a member that was taken for dead needs a new token.
-        this.#dismissed.delete(dismissed);
+        if (dismissed !== undefined) this.#dismissed.delete(dismissed);
         this.#tokens.add(name);
         host.config = { ...host.config, join: { urls: this.#urls(), token: this.#isSecured ? name : undefined } };
       }
       const isRemoved = member !== undefined && members?.wasRemoved(member.id) === true;
       if (isRemoved) host.wipe();
-      else if (dismissed !== undefined) host.crash();
-      if (isRemoved || dismissed !== undefined || !this.#world.isFaultPhase()) host.start();
+      else if (needsNewFlags) host.crash();
+      if (isRemoved || needsNewFlags || !this.#world.isFaultPhase()) host.start();
     }
   }
 
