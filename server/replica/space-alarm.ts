@@ -49,7 +49,11 @@ export class SpaceAlarm {
     const { alarms, logger, proposeAlarm } = this.#options;
     if (alarms.has(this.alarm)) return;
     if (!this.#mayBeRaised) logger.log("error", `raising the NOSPACE alarm for the whole cluster: ${this.#cause.text}`);
-    await Promise.all([this.mark(), proposeAlarm(this.alarm, true)]);
+    const marking = this.mark();
+    // After a crash, an alarm without its marker would never be cleared. That of the quota is proposed at once, because
+    // clients expect it after their rejected write; it is marked again at startup (maintenance/quota-alarm.ts).
+    if (this.#cause === causes.disk) await marking;
+    await Promise.all([marking, proposeAlarm(this.alarm, true)]);
   }
 
   /** Records that the alarm has this cause, so that {@link SpaceAlarm.clear} clears it. Never rejects. */

@@ -1,0 +1,25 @@
+// The marker file that lets a member clear its own NOSPACE alarm after a restart.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { systemDisk } from "../../../server/lib/system-disk.ts";
+import { SpaceAlarm } from "../../../server/replica/space-alarm.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+
+test("the alarm for a full disk is proposed only after its marker is durable", async (t) => {
+  const steps: string[] = [];
+  const syncDir = async (dir: string): Promise<void> => {
+    await systemDisk.syncDir(dir);
+    steps.push("fsync");
+  };
+  const alarm = new SpaceAlarm({
+    memberId: 1n,
+    alarms: { has: () => false },
+    disk: { ...systemDisk, syncDir },
+    dir: tempDir(t),
+    logger: silentLogger,
+    proposeAlarm: async () => steps.push("propose"),
+  });
+  await alarm.raise();
+  assert.deepEqual(steps, ["fsync", "propose"]);
+});
