@@ -32,7 +32,7 @@ export async function watchQuorums(world: World, isOver: () => boolean): Promise
 
 function leadsAlone(world: World, member: SimMember): boolean {
   const { core, life } = member;
-  if (core?.replica.roleState.role !== "leader" || life?.process.isPaused !== false) return false;
+  if (core?.replica.roleState.role !== "leader" || life?.process.isPaused !== false || life.isClosing) return false;
   const { voters } = core.replica.raftStatus().confState;
   const heard = voters.filter((id) => id === member.id || isHeard(world, member.id, id));
   return heard.length * 2 <= voters.length;

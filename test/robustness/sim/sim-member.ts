@@ -73,6 +73,8 @@ export interface Life {
   endpoint: Endpoint | undefined;
   /** Whether it has caught up and serves clients. */
   isServing: boolean;
+  /** A graceful shutdown has begun to close the member. Its last flush may be slow. */
+  isClosing?: true;
   /** The number of client requests in flight. */
   underWay: number;
   /** Resolves when the process exits for any reason. */
@@ -463,6 +465,7 @@ export class SimMember {
     await replica.leaderTransfer.transferToBest();
     for (let left = 100; left > 0 && life.underWay > 0; left--)
       await new Promise<void>((resolve) => life.process.clock.setTimer(20, resolve));
+    life.isClosing = true;
     for (const close of this.#closers.splice(0).reverse()) await close();
     if (this.#life !== life) return;
     this.#endLife(life);
