@@ -75,6 +75,8 @@ test("a simulated year saves one backup per period and prunes only the cluster's
   let revision = 0n;
   for (let period = 1; period <= periods; period++) {
     ({ revision } = await client.kv.put("period", String(period)));
+    // The test counts log lines, and a member delays those that repeat too often within a minute.
+    if (period % 10 === 0) cluster.clock.skip(60_000);
     cluster.clock.skipWall(intervalMs - (cluster.clock.wallMs() % intervalMs) + 1000);
     await checkUntil(cluster, "the next backup is saved", () => saved(cluster).length >= before + period);
     await settle(cluster);
