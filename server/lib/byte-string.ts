@@ -15,9 +15,14 @@ export function byteStringFrom(bytes: Uint8Array, start = 0, end: number = bytes
   return latin1.latin1Slice.call(bytes, start, end);
 }
 
+/** Up to this length, a loop is faster than the native call. */
+const maxInlineLength = 24;
+
 /** Writes `text` at `offset` and returns the end offset. `target` must be large enough. */
 export function writeByteString(target: Uint8Array, text: ByteString, offset: number): number {
-  return offset + latin1.latin1Write.call(target, text, offset, text.length);
+  if (text.length > maxInlineLength) return offset + latin1.latin1Write.call(target, text, offset, text.length);
+  for (let at = 0; at < text.length; at++) target[offset + at] = text.charCodeAt(at);
+  return offset + text.length;
 }
 
 /** Copies `text` into a new buffer. */

@@ -7,7 +7,13 @@ import type { RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
-import { canCreateRevision, encodeInternalCommand, encodeWireCommand, stampBytesOf } from "../state/command-codec.ts";
+import {
+  canCreateRevision,
+  createStamp,
+  encodeInternalCommand,
+  encodeWireCommand,
+  stampBytesOf,
+} from "../state/command-codec.ts";
 import { stampFeatureVersion } from "../state/feature-version.ts";
 import { addsToStore } from "../state/guards.ts";
 import type { ProposalStamp } from "../state/mvcc/revision-log.ts";
@@ -411,6 +417,7 @@ export class Replica {
     const stamp = this.#stamp(command, address);
     const data = encodeWireCommand(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
     this.#propose(id, command, data, waiter);
+    this.#proposals.keepStamp(id, stamp);
   }
 
   /**
@@ -433,7 +440,7 @@ export class Replica {
 
   #stamp(command: Command, address: string): ProposalStamp | undefined {
     if (this.machine.featureVersion < stampFeatureVersion || !canCreateRevision(command)) return undefined;
-    return { timeMs: this.wallMs(), address };
+    return createStamp(this.wallMs(), address);
   }
 
   #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {

@@ -100,6 +100,12 @@ const alarmNumbers: { readonly [T in AlarmType]: number } = { "no-space": 1, cor
 
 type WireCommandKind = "put" | "delete-range" | "txn" | "compact";
 
+/** Returns a stamp that encoding leaves unchanged, so that the proposer may apply it without decoding the entry. */
+export const createStamp = (timeMs: number, address: string): ProposalStamp => ({
+  timeMs: Math.floor(timeMs),
+  address: address.slice(0, maxAddressBytes),
+});
+
 /** Encodes a log entry for a KV request, whose wire bytes are used unchanged. */
 export function encodeWireCommand(
   id: ProposalId,
