@@ -1,5 +1,6 @@
 // Reads revision metadata: when a key was changed, by whom, and why. Only Quorate 0.3 and later record it.
 import { HistoryDefinition, RevisionMetadata_Cause } from "../../proto/gen/quoratepb/history.ts";
+import { method } from "../../sdk/call/methods.ts";
 import { type Client, ClientError, type Key } from "../../sdk/index.ts";
 import { type Finding, finding } from "./finding.ts";
 
@@ -13,8 +14,7 @@ export interface Attribution {
   readonly cause: "request" | "lease-expired" | "lease-revoked";
 }
 
-const { name, requestType: request, responseType: response } = HistoryDefinition.methods.attribute;
-const attribute = { path: `/${HistoryDefinition.fullName}/${name}`, kind: "read", request, response } as const;
+const attribute = method(HistoryDefinition, HistoryDefinition.methods.attribute, "read");
 /** The server's limit. */
 const maxChangesPerCall = 100;
 /** Keeps a request below the default maximum size, unless a single key exceeds it. */
