@@ -1,4 +1,4 @@
-// Exports when the certificates and CAs of the listeners expire, whoever issued them.
+// Exports the expiry times of the listeners' certificates and CAs, both managed and user-provided.
 import type { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { TlsConfig } from "../config.ts";

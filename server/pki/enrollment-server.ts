@@ -144,7 +144,7 @@ export class EnrollmentServer {
     if (!this.#options.checksAddresses) return true;
     if (isLoopback(host)) return isLoopback(remoteAddress);
     const names = isIP(host) === 0 ? { dnsNames: [host], ipAddresses: [] } : { dnsNames: [], ipAddresses: [host] };
-    // No reverse lookup: whoever controls an address also controls its PTR record, and could claim any name.
+    // No reverse lookup: the owner of an address also controls its PTR record, and could claim any name.
     return (
       (await verifyAddress({ remoteAddress }, names, { ...systemResolver, reverse: async () => [] })) === undefined
     );

@@ -163,7 +163,7 @@ export class JoinScenario {
     const isLost = (id: bigint): boolean => id === host.member?.id || members.get(id)?.isGone === true;
     const intact = voters.filter((id) => !isLost(id));
     const lost = [...voters, ...learners].filter(isLost).length;
-    // With automatic removal, an intact voter may be on its way out too.
+    // With automatic removal, the removal of an intact voter may be pending too.
     if (intact.length <= lost || (lost > 1 && this.#autoRemoveAfterMs > 0)) return false;
     return intact.every((id) => members.get(id)?.core?.replica.raftStatus().confState.voters.join() === voters.join());
   }
