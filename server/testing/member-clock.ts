@@ -91,7 +91,7 @@ export class MemberClock implements Clock {
     for (let leftMs = byMs; leftMs > 0; ) {
       this.#fireDue();
       const untilNextMs = (this.#timers.peek()?.rank ?? Number.POSITIVE_INFINITY) - this.nowMs();
-      const stepMs = Math.min(leftMs, Math.max(stepMsMin, untilNextMs));
+      const stepMs = Math.min(leftMs, Math.max(stepMsMin, Math.ceil(untilNextMs)));
       this.#nowMs += stepMs;
       leftMs -= stepMs;
       this.#fireDue();
@@ -99,9 +99,9 @@ export class MemberClock implements Clock {
     }
   }
 
-  /** Freezes the clock. */
+  /** Freezes the clock at a whole millisecond, so that `advance` adds its steps without rounding errors. */
   stop(): void {
-    this.nowMs();
+    this.#nowMs = Math.ceil(this.nowMs());
     this.#isStopped = true;
     this.#clearWake();
   }

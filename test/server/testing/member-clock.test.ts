@@ -100,3 +100,16 @@ test("a timer callback that throws does not prevent other timers from firing", a
   await system.advance(1);
   assert.deepEqual(fired, ["a"]);
 });
+
+test("a stopped clock advances by exactly the requested time", async () => {
+  // Fractional times, as in production. Adding to them rounds when the sum crosses a power of two.
+  for (let startMs = 1000.1; startMs < 1010; startMs += 0.7) {
+    const system = new VirtualClock(startMs);
+    const { clock, note } = watched(system);
+    for (const delayMs of [100.3, 400.7, 900.9]) note("", delayMs);
+    clock.stop();
+    const stoppedMs = clock.nowMs();
+    await advance(system, clock, 1250);
+    assert.equal(clock.nowMs() - stoppedMs, 1250);
+  }
+});
