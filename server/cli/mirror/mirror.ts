@@ -3,7 +3,7 @@
 import { bytes, type Client, ClientError, methods, prefixEnd, type WatchEvent, type wire } from "../../../sdk/index.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
-import { type RetryOptions, retry } from "./retry.ts";
+import { type RetryOptions, retry } from "../client/retry.ts";
 
 export interface MirrorOptions {
   readonly source: Client;

@@ -3,7 +3,7 @@ import { bytes, type Client, ClientError, compare, type KeyValue, op } from "../
 import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
-import { type RetryOptions, retry } from "../mirror/retry.ts";
+import { type RetryOptions, retry } from "../client/retry.ts";
 
 export interface UndoRange {
   /** Empty for all keys. */

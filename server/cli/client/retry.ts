@@ -1,11 +1,11 @@
-// Retries the mirror's calls with backoff while a cluster is unavailable, and logs each outage once.
+// Retries the calls of a long-running command with backoff while a cluster is unavailable, and logs each outage once.
 
 import { ClientError } from "../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import { sleep } from "../../../sdk/internal/sleep.ts";
 
 export interface RetryOptions {
-  /** `source` or `destination`, for log messages. */
+  /** The cluster's name in log messages, such as `source`. */
   readonly name: string;
   readonly signal: AbortSignal;
   readonly log: (text: string) => void;
@@ -13,7 +13,7 @@ export interface RetryOptions {
 
 const backoff: Backoff = { initialMs: 100, maxMs: 5_000 };
 
-/** Writes with an unknown outcome are retryable too, because the mirror's puts and deletes are idempotent. */
+/** Writes with an unknown outcome are retryable too, because callers pass only calls that are safe to repeat. */
 const isRetryable = (error: unknown): boolean =>
   error instanceof ClientError &&
   (error.retryable ||
