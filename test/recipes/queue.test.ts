@@ -164,7 +164,9 @@ eachTarget((world) => {
     const consumers = queues.map((queue) => queue.consume((item) => done.push(item.value), { concurrency: 3 }));
     const expected = Array.from({ length: 120 }, (_, index) => String(index));
     await Promise.all(expected.map((value, index) => queues[index % queues.length]!.add(value)));
-    await waitFor("all are done", () => done.length >= expected.length);
+    // The timeout applies to each item, because the total time depends on the load of the machine.
+    for (let count = 1; count <= expected.length; count++)
+      await waitFor(`${count} items are done`, () => done.length >= count);
     await Promise.all(consumers.map((consumer) => consumer.close()));
     assert.deepEqual([...done].sort(), [...expected].sort());
     assert.deepEqual(await queues[0]!.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
