@@ -152,7 +152,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);
     this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
-    this.raw = new Raw(this.#invoker, settings.deadlineMs);
+    this.raw = new Raw(this.#invoker);
   }
 
   /** The connection status. Changes are emitted as `status` events. */

@@ -11,14 +11,14 @@ import {
   type ResponseWithHeader,
   watchMethod,
 } from "../call/methods.ts";
-import { isTransient, isUnprocessed, toClientError } from "../call/server-errors.ts";
-import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
+import { isTransient, isUnprocessed } from "../call/server-errors.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StreamCall, StreamHandlers } from "../connection/stream-call.ts";
 import { checkCallOptions } from "../internal/options.ts";
-import { renewOnce } from "../lease/keep-alive.ts";
+import { renewOnce } from "../lease/renew-once.ts";
 import type { CallOptions } from "../options.ts";
 
 /** Limits of a forwarded call: the number of attempts, and the time to wait for a connection. */
@@ -42,12 +42,10 @@ export const methods = {
  */
 export class Raw {
   readonly #invoker: UnaryInvoker;
-  readonly #deadlineMs: number;
 
   /** @internal */
-  constructor(invoker: UnaryInvoker, defaultDeadlineMs: number) {
+  constructor(invoker: UnaryInvoker) {
     this.#invoker = invoker;
-    this.#deadlineMs = defaultDeadlineMs;
   }
 
   /**
@@ -64,15 +62,7 @@ export class Raw {
   /** Sends one keepalive. The response has TTL 0 if the lease does not exist. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseKeepAliveResponse> {
     checkCallOptions(options, []);
-    const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
-    try {
-      const { response } = await this.#invoker.processRef.during(
-        renewOnce(this.#invoker, id, timeoutMs, options.signal),
-      );
-      return response;
-    } catch (error) {
-      throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
-    }
+    return (await renewOnce(this.#invoker, id, options)).response;
   }
 
   /**

@@ -3,7 +3,7 @@
 // backoff, within the retry budget. A write whose response was lost is never retried. A rate-limited request is
 // retried after the delay that the member asks for.
 
-import type { Connection, Metadata } from "../connection/connection.ts";
+import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
@@ -70,6 +70,8 @@ export interface UnaryPolicy {
   readonly isBackground?: boolean;
   /** Overrides the method's kind, so that a read-only txn is retried like a read. */
   readonly kind?: CallKind;
+  /** Sends one attempt instead of {@link Connection.unary}, for a single request on a streaming RPC. */
+  readonly send?: (connection: Connection, message: Uint8Array, options: UnaryOptions) => Promise<Uint8Array>;
 }
 
 export class UnaryInvoker {
@@ -234,11 +236,9 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       const { generation } = guard;
       const revisionMin = this.#policy.isLinearizable ? guard.revision : 0n;
       const metadata = withToken(token);
-      const bytes = await ready.connection.unary(this.#method.path, this.#message, {
-        metadata,
-        timeoutMs: Math.max(1, this.#endMs - monotonicMs()),
-        signal,
-      });
+      const attempt = { metadata, timeoutMs: Math.max(1, this.#endMs - monotonicMs()), signal };
+      const bytes = await (this.#policy.send?.(ready.connection, this.#message, attempt) ??
+        ready.connection.unary(this.#method.path, this.#message, attempt));
       const outcome = this.#kind === "write" ? "applied" : "notApplied";
       guard.checkGeneration(generation, outcome);
       const response = this.#decode(bytes, outcome);

@@ -14,7 +14,7 @@ import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.
 import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
-import { monotonicMs, onAbort } from "../internal/abort.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { maxTimerMs, sleep } from "../internal/sleep.ts";
 import type { Logger } from "../logger.ts";
@@ -354,50 +354,6 @@ export class KeepAlive {
 
 /** Short enough that another member can still respond before the deadline. */
 const responseTimeoutMs = (lease: LeaseHandle): number => Math.min(2000, Math.max(300, lease.ttlMs / 6));
-
-/**
- * Sends one keepalive on its own stream. Returns the response (TTL 0 if the lease does not exist) and the send time.
- */
-export async function renewOnce(
-  invoker: UnaryInvoker,
-  id: bigint,
-  timeoutMs: number,
-  signal: AbortSignal | undefined,
-): Promise<{ readonly response: LeaseKeepAliveResponse; readonly sentMs: number }> {
-  const ready = invoker.pool.ready ?? (await invoker.pool.acquire(timeoutMs, signal));
-  const { metadata, token } = await invoker.metadata({ signal });
-  const waiting = new AbortController();
-  const stopListening = onAbort(signal, () => waiting.abort());
-  let call: StreamCall | undefined;
-  try {
-    return await new Promise((resolve, reject) => {
-      let sentMs = 0;
-      call = ready.connection.stream(leaseMethods.keepAlive.path, metadata, {
-        onMessage: (message) => {
-          const response = LeaseKeepAliveResponse.decode(message);
-          try {
-            invoker.guard.check(response.header, ready.endpoint.address.url, "notApplied");
-            resolve({ response, sentMs });
-          } catch (error) {
-            reject(error);
-          }
-        },
-        onEnd: (failure) => reject(failure ?? streamEnded()),
-      });
-      sentMs = monotonicMs();
-      call.write(LeaseKeepAliveRequest.encode({ ID: id }).finish());
-      void sleep(timeoutMs, waiting.signal, { ref: false }).then(() => {
-        if (!waiting.signal.aborted) invoker.reportTimeout(token);
-        const status = signal?.aborted ? grpcStatus.canceled : grpcStatus.deadlineExceeded;
-        reject(new CallFailure(status, "keepalive timed out or was aborted", "sent"));
-      });
-    });
-  } finally {
-    stopListening();
-    waiting.abort();
-    call?.cancel();
-  }
-}
 
 /** The largest fraction of the interval by which jitter and rounding together may advance a keepalive. */
 const maxEarlyShare = 0.2;

@@ -2,9 +2,8 @@
 
 import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
-import { abortError, toClientError } from "../call/server-errors.ts";
+import { abortError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
-import { CallFailure } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
@@ -17,8 +16,9 @@ import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions } from "../options.ts";
-import { KeepAlive, renewOnce } from "./keep-alive.ts";
+import { KeepAlive } from "./keep-alive.ts";
 import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.ts";
+import { renewOnce } from "./renew-once.ts";
 
 const grantBackoff = { initialMs: 10, maxMs: 1000 } as const;
 
@@ -205,16 +205,10 @@ export class Leases {
   }
 
   async #renew(id: bigint, options: CallOptions): Promise<LeaseTimes> {
-    const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
     if (BigInt.asIntN(64, id) !== id)
       throw new InvalidArgumentError(`invalid lease ID: expected a signed 64-bit integer, got ${id}`);
-    try {
-      const renewal = renewOnce(this.#invoker, id, timeoutMs, options.signal);
-      const { response, sentMs } = await this.#invoker.processRef.during(renewal);
-      if (response.TTL > 0n) return { ttlMs: Number(response.TTL) * 1000, sentMs };
-    } catch (error) {
-      throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
-    }
+    const { response, sentMs } = await renewOnce(this.#invoker, id, options);
+    if (response.TTL > 0n) return { ttlMs: Number(response.TTL) * 1000, sentMs };
     throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} does not exist`);
   }
 

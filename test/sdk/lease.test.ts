@@ -334,6 +334,30 @@ function clocks(): void {
     lease.detach();
   });
 
+  test("single keepalives are retried while a member is unavailable", async () => {
+    await using server = await ScriptedServer.start();
+    await using client = await connect({ endpoints: server.endpoint, ...fastClient });
+    server.on("/etcdserverpb.Lease/LeaseGrant", (call, request) => {
+      const { ID } = LeaseGrantRequest.decode(request);
+      // Slow enough that `open` renews the lease.
+      setTimeout(
+        () => call.answer(LeaseGrantResponse.encode({ header: server.header, ID, TTL: 4n, error: "" }).finish()),
+        500,
+      );
+    });
+    let count = 0;
+    server.on("/etcdserverpb.Lease/LeaseKeepAlive", (call, request) => {
+      const { ID } = LeaseKeepAliveRequest.decode(request);
+      if (++count % 2 === 1) call.end(14, "etcdserver: no leader");
+      else call.send(LeaseKeepAliveResponse.encode({ header: server.header, ID, TTL: 60n }).finish());
+    });
+    (await client.lease.open({ ttl: "4s" })).detach();
+    (await client.lease.adopt(1n)).detach();
+    assert.deepEqual(await client.lease.keepAliveOnce(1n), { ttlMs: 60_000 });
+    assert.equal((await client.raw.keepAliveOnce(1n)).TTL, 60n);
+    assert.equal(count, 8);
+  });
+
   test("keepalives come at a third of the TTL at the latest, one at a time", () =>
     scripted(
       12,
