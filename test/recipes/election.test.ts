@@ -13,7 +13,15 @@ import {
 import { formatLeaseId, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes } from "./support.ts";
+import {
+  connectThroughProxy,
+  connectTwoWays,
+  eachTarget,
+  isSettled,
+  keysBelow,
+  lenientLiveness,
+  passes,
+} from "./support.ts";
 
 eachTarget((world) => {
   test("an election uses etcd's key layout, with the create revision as epoch", async () => {
@@ -142,7 +150,7 @@ eachTarget((world) => {
   });
 
   test("proclaim() resolves a lost response before returning", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}election`;
     const leadership = await new Election(cut.client, name).campaign("0");

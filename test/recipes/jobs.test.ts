@@ -17,7 +17,7 @@ import {
 import { type Client, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget } from "./support.ts";
+import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
 const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
   new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
@@ -92,7 +92,7 @@ eachTarget((world) => {
   });
 
   test("once: a failed task is retried, and finish() commits atomically with the marker", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const { client } = cut;
     const prefix = world.prefix();
     const name = `${prefix}migration`;

@@ -19,7 +19,7 @@ eachTarget((world) => {
   test("after a lost response, acquire() adopts its key instead of creating another", async () => {
     const direct = await world.connect();
     for (let round = 0; round < 3; round++) {
-      await using cut = await connectThroughProxy(world);
+      await using cut = await connectThroughProxy(world, lenientLiveness);
       const name = `${world.prefix()}lock`;
       const session = await openSession(cut.client, { ttl: "60s" });
       cut.proxy.cutNext("toClient");
@@ -115,7 +115,7 @@ eachTarget((world) => {
   });
 
   test("a release whose response is lost counts as released", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const lock = await new Mutex(cut.client, name).acquire();

@@ -12,7 +12,7 @@ import {
 import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
+import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, lenientLiveness, passes } from "./support.ts";
 
 interface Stored {
   readonly Op: number;
@@ -283,7 +283,7 @@ eachTarget((world) => {
   });
 
   test("a lost response causes no duplicate key and undoes no newer write", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
     const session = await openSession(cut.client, { ttl: "60s" });

@@ -18,7 +18,7 @@ import {
 import { AbortError, type Client, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
 /** Begins to wait, and returns once its key is in the queue. */
 async function begin(client: Client, lock: Lockable, prefix: string): Promise<{ readonly lock: Promise<HeldLock> }> {
@@ -139,7 +139,7 @@ eachTarget((world) => {
   });
 
   test("a lost response does not create a second semaphore key", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const direct = await world.connect();
     const name = `${world.prefix()}exports`;
     const semaphore = new Semaphore(cut.client, name, { permits: 3, session: { ttl: "60s" } });

@@ -6,7 +6,7 @@ import { Counter, SharedValue } from "../../recipes/index.ts";
 import { CodecError, json } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
+import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, lenientLiveness, passes } from "./support.ts";
 
 const schema = z.object({ megabytes: z.number() });
 
@@ -32,7 +32,7 @@ eachTarget((world) => {
   });
 
   test("an addition whose response is lost is applied once", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     const counter = new Counter(cut.client, `${world.prefix()}orders`, { session: { ttl: "60s" } });
     await counter.add();
     for (let expected = 2n; expected <= 4n; expected++) {

@@ -15,6 +15,9 @@ export const fastClient = { electionTimeout: 100 } as const;
 /** Long timeouts, for busy machines. Liveness tests set their own. */
 export const lenientLiveness = { connectTimeout: "20s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
 
+/** Tests share one event loop. With more of them, a round trip on a busy machine can exceed the SDK's fixed timeouts. */
+const maxConcurrentTests = 5;
+
 export interface World {
   readonly target: Target;
   readonly server: ServerUnderTest;
@@ -33,7 +36,7 @@ export function eachTarget(
   { isConcurrent = false, ...options }: StartOptions & { readonly isConcurrent?: boolean } = {},
 ): void {
   for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOnly)) {
-    describe(`against ${target.name}`, { concurrency: isConcurrent }, () => {
+    describe(`against ${target.name}`, { concurrency: isConcurrent ? maxConcurrentTests : 1 }, () => {
       let server: ServerUnderTest | undefined;
       const clients: Client[] = [];
       let prefixes = 0;
