@@ -35,7 +35,7 @@ type DelayedWrite = (error: ReplicaError | undefined) => void;
 const minTriggerRatio = 2 / 3;
 /** The store must grow by this fraction of the capacity between two compactions, unless it reaches the quota. */
 const minGrowthRatio = 0.02;
-/** Full compactions before the alarm is raised, not counting those during which the store was refilled. */
+/** Consecutive full compactions before the alarm is raised. One during which the store was refilled resets the count. */
 const maxFullCompactions = 5;
 /** Members with the same quota stop writing near it. Beyond this fraction of it, only the alarm can stop them. */
 const maxRefillRatio = 1.5;
@@ -48,6 +48,8 @@ export class QuotaCompactor {
   #floorBytes = 0;
   /** The revision at the start of the last round. */
   #lastRoundRevision = 0;
+  /** The compact revision whose effect the store's size is known to include. */
+  #measuredRevision = 0;
   #isRunning = false;
   #isDelaying = false;
   readonly #delayed: DelayedWrite[] = [];
@@ -71,11 +73,11 @@ export class QuotaCompactor {
   check(): void {
     const sizeBytes = this.#options.storeBytes();
     this.#floorBytes = Math.min(this.#floorBytes, sizeBytes);
-    if (!this.#isRunning && (sizeBytes >= this.#triggerBytes() || this.#isCritical()) && this.#canReclaim())
+    if (!this.#isRunning && (sizeBytes >= this.#triggerBytes() || this.#isCritical()) && this.#hasHistory())
       this.#start();
   }
 
-  /** Call when a write finds the quota exceeded. Returns false if there is no history to discard. */
+  /** Call when a write finds the quota exceeded. Returns false if compaction cannot make the store smaller. */
   reclaim(): boolean {
     if (!this.#isRunning && !this.#canReclaim()) return false;
     this.#isDelaying = true;
@@ -108,8 +110,13 @@ export class QuotaCompactor {
     return (this.#isDelaying || hasAlarm()) && storeBytes() >= quotaBytes * clearRatio;
   }
 
-  /** Each live key has one event; all other events are superseded versions or tombstones. */
+  /** Removed rows leave the row counts at once, but the store's size only with the next flush. */
   #canReclaim(): boolean {
+    return this.#hasHistory() || (!this.#isClosed && this.#options.mvcc.compactRevision > this.#measuredRevision);
+  }
+
+  /** Each live key has one event; all other events are superseded versions or tombstones. */
+  #hasHistory(): boolean {
     const { backend, mvcc } = this.#options;
     if (this.#isClosed || mvcc.position.sweptRevision >= mvcc.currentRevision) return false;
     return backend.rowCount("events") > backend.rowCount("current") + backend.rowCount("longCurrent");
@@ -136,13 +143,13 @@ export class QuotaCompactor {
 
   /** Resolves with the error for the delayed writes, if the store is full. */
   async #runRound(): Promise<ReplicaError | undefined> {
-    const { mvcc, storeBytes, quotaBytes, waitForFreedSpace, raiseAlarm } = this.#options;
+    const { mvcc, storeBytes, quotaBytes, raiseAlarm } = this.#options;
     const [startBytes, startRevision] = [storeBytes(), mvcc.currentRevision];
     const triggerBytes = Math.min(this.#triggerBytes(), quotaBytes);
     // Chosen first, so that a compaction that another member proposes meanwhile is not halved again.
     const halfway = Math.floor((mvcc.compactRevision + startRevision) / 2);
     // Another member may have compacted already.
-    await waitForFreedSpace();
+    await this.#waitForFreedSpace();
     if (storeBytes() >= triggerBytes) {
       // Half of the revisions may be far less than half of the bytes, but the last round's revision is measured in bytes.
       await this.#compactTo(Math.max(halfway, this.#lastRoundRevision));
@@ -153,7 +160,7 @@ export class QuotaCompactor {
       if (storeBytes() < quotaBytes) break;
       // Faster members accept writes again before this one has freed its space, so its size includes new history.
       const isRefilled = mvcc.currentRevision > revision && storeBytes() < quotaBytes * maxRefillRatio;
-      if (!isRefilled) count++;
+      count = isRefilled ? 0 : count + 1;
     }
     this.#lastRoundRevision = startRevision;
     this.#floorBytes = Math.min(startBytes, storeBytes());
@@ -163,9 +170,16 @@ export class QuotaCompactor {
   }
 
   async #compactTo(revision: number): Promise<void> {
-    const { mvcc, compact, waitForFreedSpace } = this.#options;
-    if (revision > mvcc.compactRevision) await compact(revision);
+    const { mvcc, compact } = this.#options;
+    if (revision > mvcc.compactRevision && this.#hasHistory()) await compact(revision);
+    await this.#waitForFreedSpace();
+  }
+
+  async #waitForFreedSpace(): Promise<void> {
+    const { mvcc, waitForFreedSpace } = this.#options;
+    const revision = mvcc.compactRevision;
     await waitForFreedSpace();
+    this.#measuredRevision = revision;
   }
 
   close(): void {

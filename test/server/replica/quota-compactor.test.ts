@@ -39,3 +39,41 @@ test("NOSPACE is raised if the store keeps growing, or if compaction has no effe
   assert.deepEqual(await writeToFullStore((count) => 100 + count), ["no-space", true]);
   assert.deepEqual(await writeToFullStore(() => 101, false), ["no-space", true]);
 });
+
+test("a slow member's occasional peaks do not add up to NOSPACE", async () => {
+  const sizeAfter = (count: number) => (count < 20 ? 101 + 100 * (count % 2) : 85);
+  assert.deepEqual(await writeToFullStore(sizeAfter), [undefined, false]);
+});
+
+/** A full store without history. Each flush returns the next of `sizes`; all but the last miss another compaction. */
+async function writeAfterOtherCompactions(sizes: number[]) {
+  const position = { currentRevision: 10, compactRevision: 10, sweptRevision: 10, sweptSub: 0 };
+  let [sizeBytes, hasAlarm] = [110, false];
+  const compactor = new QuotaCompactor({
+    mvcc: Object.assign(position, { position }),
+    backend: { rowCount: () => 0 },
+    clock: new VirtualClock(),
+    logger: silentLogger,
+    quotaBytes: 100,
+    capacityBytes: () => 100,
+    storeBytes: () => sizeBytes,
+    hasAlarm: () => hasAlarm,
+    compact: async () => assert.fail("there is no history to compact"),
+    waitForFreedSpace: async () => {
+      sizeBytes = sizes.shift() ?? sizeBytes;
+      if (sizes.length > 0) position.sweptRevision = position.compactRevision = ++position.currentRevision;
+    },
+    raiseAlarm: async () => (hasAlarm = true),
+    onFailed: (error) => assert.fail(error as Error),
+  });
+  assert(compactor.reclaim());
+  const code = await new Promise((resolve) => compactor.delay((error) => resolve(error?.code)));
+  assert(!compactor.reclaim());
+  return [code, hasAlarm];
+}
+
+test("NOSPACE is raised only once the size reflects the compactions of other members", async () => {
+  assert.deepEqual(await writeAfterOtherCompactions([50]), [undefined, false]);
+  assert.deepEqual(await writeAfterOtherCompactions([110, 110, 50]), [undefined, false]);
+  assert.deepEqual(await writeAfterOtherCompactions([110, 105]), ["no-space", true]);
+});
