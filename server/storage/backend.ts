@@ -25,6 +25,8 @@ export interface TableReader {
    * write.
    */
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row>;
+  /** Zero-copy variant of {@link TableReader.scan}. The cursor must be closed before the next write. */
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor;
   /** Returns the first row in [from, to). */
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined;
   /**
@@ -42,6 +44,20 @@ export interface RowSpace {
 /** The location of a value: `length` bytes at offset `at`. Valid only until the next call to the backend. */
 export interface RowSpan extends RowSpace {
   readonly length: number;
+}
+
+/**
+ * A position in a range of rows, initially before the first. Like any span, the current value is valid only until the
+ * next call to the backend; the cursor itself stays valid across other reads.
+ */
+export interface RowCursor extends RowSpan {
+  readonly key: ByteString;
+  /** Moves to the next row. Returns false at the end. */
+  next(): boolean;
+  /** Returns the current value as bytes that the caller may keep. Call it while the span is valid. */
+  value(): Uint8Array;
+  /** Idempotent. An unclosed cursor keeps its read transaction open, which prevents LMDB from reusing pages. */
+  close(): void;
 }
 
 /**

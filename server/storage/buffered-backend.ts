@@ -14,16 +14,17 @@ import {
   type Backend,
   type Row,
   type RowCount,
+  type RowCursor,
   type RowSpace,
   type RowSpan,
   StorageError,
-  type TableReader,
   type TableStore,
   type WaitForCommandBoundary,
 } from "./backend.ts";
 import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
-import { DeletedRanges, deletedRangeRowsMin } from "./deleted-ranges.ts";
-import { type MemoryMeter, Memtable, type MemtableCursor } from "./memtable.ts";
+import { MergeCursor, SkippingCursor, scanRows } from "./cursors.ts";
+import { DeletedRanges } from "./deleted-ranges.ts";
+import { type MemoryMeter, Memtable } from "./memtable.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** Maximum rows to examine, in the store or in memory, when checking whether a run of deletes left a range empty. */
@@ -191,24 +192,22 @@ export class BufferedBackend implements Backend {
   }
 
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    const { hasNone } = this.#deletedRanges[table];
-    return hasNone ? this.#scanThrough(table, from, to) : this.#scanAround(table, from, to);
+    return scanRows(this, table, from, to);
   }
 
-  #scanThrough(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    const layers = this.#layersWith(table, from, to);
-    if (layers.length === 0) return this.#store.scan(table, from, to);
-    return mergeScan(layers, this.#store, table, from, to, this.#deletedRanges[table]);
-  }
-
-  /** Scans [from, to), skipping the ranges that are known to be empty. */
-  *#scanAround(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
     const ranges = this.#deletedRanges[table];
-    for (let start = ranges.begin(from, to); start !== undefined; ) {
-      const end = ranges.end(start, to);
-      yield* this.#scanThrough(table, start, end);
-      start = end === to || end === undefined ? undefined : ranges.begin(end, to);
-    }
+    if (ranges.hasNone) return this.#mergedCursor(table, from, to);
+    return new SkippingCursor(ranges, from, to, (start, end) => this.#mergedCursor(table, start, end));
+  }
+
+  #mergedCursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
+    const layers = this.#layersWith(table, from, to).map((rows) => rows.walk(from, to));
+    const stored = this.#store.cursor(table, from, to);
+    if (layers.length === 0) return stored;
+    return new MergeCursor(layers, stored, (last, next) => {
+      this.#deletedRanges[table].note(last === undefined ? from : `${last}\0`, next ?? to);
+    });
   }
 
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined {
@@ -370,60 +369,6 @@ function rowsAddedBy(rows: Memtable, row: number): number {
 
 function fill({ bytes, at }: RowSpace, value: Uint8Array): void {
   putBytes(bytes, at, value);
-}
-
-/** Merges memtables (newest first) with the store. For each key, the newest change wins. */
-function* mergeScan(
-  layers: readonly Memtable[],
-  store: TableReader,
-  table: TableName,
-  from: ByteString,
-  to: ByteString | undefined,
-  ranges: DeletedRanges,
-): IterableIterator<Row> {
-  const walks = layers.map((rows) => rows.walk(from, to));
-  const below = store.scan(table, from, to);
-  try {
-    yield* mergeRows(walks, below, (last, next) => {
-      ranges.note(last === undefined ? from : `${last}\0`, next ?? to);
-    });
-  } finally {
-    // An unclosed cursor keeps its read transaction open, which prevents LMDB from reusing pages.
-    below.return?.();
-  }
-}
-
-/** @param onGap Called after a long run of tombstones, with the keys of the live rows before and after it. */
-function* mergeRows(
-  walks: readonly MemtableCursor[],
-  below: IterableIterator<Row>,
-  onGap: (last: ByteString | undefined, next: ByteString | undefined) => void,
-): IterableIterator<Row> {
-  let stored = below.next();
-  let last: ByteString | undefined;
-  let removed = 0;
-  for (;;) {
-    let smallest: ByteString | undefined = stored.done === true ? undefined : stored.value.key;
-    let newest: MemtableCursor | undefined;
-    for (const walk of walks) {
-      const { key } = walk;
-      if (key === undefined || (smallest !== undefined && key > smallest)) continue;
-      if (key === smallest && newest !== undefined) continue;
-      smallest = key;
-      newest = walk;
-    }
-    const value = newest?.table.valueOf(newest.row);
-    if (smallest !== undefined && newest !== undefined && value === undefined) removed++;
-    else {
-      if (removed >= deletedRangeRowsMin) onGap(last, smallest);
-      if (smallest === undefined) return;
-      yield value === undefined ? (stored.value as Row) : { key: smallest, value };
-      last = smallest;
-      removed = 0;
-    }
-    for (const walk of walks) if (walk.key === smallest) walk.next();
-    if (stored.done !== true && stored.value.key === smallest) stored = below.next();
-  }
 }
 
 // A dump of the store together with buffered rows that could not be flushed, so that a backup works on a full disk.

@@ -8,10 +8,20 @@ import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import type { Histogram, Metrics } from "../lib/metrics.ts";
-import { type Row, type RowCount, type RowSpan, StorageError, type TableDump, type TableStore } from "./backend.ts";
+import {
+  type Row,
+  type RowCount,
+  type RowCursor,
+  type RowSpan,
+  StorageError,
+  type TableDump,
+  type TableStore,
+} from "./backend.ts";
 import { BatchEncoder } from "./batch-codec.ts";
+import { scanRows } from "./cursors.ts";
 import { createGeneration, currentGeneration } from "./generations.ts";
 import { copyStore } from "./lmdb-copy.ts";
+import { LmdbCursor, type LmdbRange, spanOf } from "./lmdb-cursor.ts";
 import {
   closeLmdbEnvironment,
   type LmdbEnvironment,
@@ -58,8 +68,6 @@ export class LmdbStore implements TableStore {
    * iteration. It is managed explicitly here, so that it advances exactly when the sealed layer is dropped.
    */
   #view: { readonly transaction: LmdbView };
-  /** The library's shared read buffer, and a regular Buffer over the same memory. */
-  #lookedUp: { readonly given: Buffer; readonly bytes: Buffer } | undefined;
   #lastDumpId = 0;
   #isClosed = false;
   readonly #logger: Logger;
@@ -92,16 +100,15 @@ export class LmdbStore implements TableStore {
 
   locate(table: TableName, key: ByteString): RowSpan | undefined {
     const given = this.#environment.tables[table].getBinaryFast(key, this.#view);
-    if (given === undefined) return undefined;
-    if (this.#lookedUp?.given !== given) {
-      // The library overrides the buffer's `length` property, which native Buffer methods ignore. Use a regular view.
-      this.#lookedUp = { given, bytes: Buffer.from(given.buffer, given.byteOffset, given.byteLength) };
-    }
-    return { bytes: this.#lookedUp.bytes, at: 0, length: given.length };
+    return given === undefined ? undefined : spanOf(given);
   }
 
-  *scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    yield* this.#environment.tables[table].getRange(this.#rangeOf(from, to)) as Iterable<Row>;
+  scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
+    return scanRows(this, table, from, to);
+  }
+
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
+    return new LmdbCursor(this.#environment.tables[table], this.#rangeOf(from, to));
   }
 
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined {
@@ -119,7 +126,7 @@ export class LmdbStore implements TableStore {
     return { rows: database.getCount(range), next: undefined };
   }
 
-  #rangeOf(from: ByteString, to: ByteString | undefined): { start: string; end?: string; transaction: LmdbView } {
+  #rangeOf(from: ByteString, to: ByteString | undefined): LmdbRange {
     const { transaction } = this.#view;
     return to === undefined ? { start: from, transaction } : { start: from, end: to, transaction };
   }
@@ -216,7 +223,6 @@ export class LmdbStore implements TableStore {
     }
     this.#writer = new LmdbWriter(this.#generationDir);
     this.#view = this.#newestView();
-    this.#lookedUp = undefined;
     const dumps = [...this.#dumps];
     const retire = async (): Promise<void> => {
       // Let open dumps of the old generation finish first.

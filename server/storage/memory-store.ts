@@ -1,11 +1,12 @@
 // An in-memory TableStore for tests and the simulator. A batch commits asynchronously and becomes visible and "durable"
 // at the same moment, unless an injected fault fails it.
-import type { ByteString } from "../lib/byte-string.ts";
+import { asBuffer, type ByteString } from "../lib/byte-string.ts";
 import { queueMicrotask } from "../lib/microtask.ts";
 import { OrderedMap } from "../lib/ordered-map.ts";
 import {
   type Row,
   type RowCount,
+  type RowCursor,
   type RowSpan,
   StorageError,
   type StorageErrorCode,
@@ -14,6 +15,7 @@ import {
   type TableStore,
 } from "./backend.ts";
 import { BatchEncoder, decodeChanges } from "./batch-codec.ts";
+import { BaseCursor, scanRows } from "./cursors.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 const dumpChunkRows = 500;
@@ -32,6 +34,32 @@ export interface MemoryStoreOptions {
 
 export function createMemoryImage(): MemoryImage {
   return Object.fromEntries(tableNames.map((name) => [name, new OrderedMap<Uint8Array>()])) as MemoryImage;
+}
+
+class MemoryCursor extends BaseCursor {
+  readonly #rows: OrderedMap<Uint8Array>;
+  readonly #keys: Iterator<ByteString>;
+
+  constructor(rows: OrderedMap<Uint8Array>, from: ByteString, to: ByteString | undefined) {
+    super();
+    this.#rows = rows;
+    this.#keys = rows.keys(from, to)[Symbol.iterator]();
+  }
+
+  next(): boolean {
+    const { done, value: key } = this.#keys.next();
+    if (done === true) return false;
+    const bytes = asBuffer(this.#rows.get(key) as Uint8Array);
+    return this.moveTo(key, { bytes, at: 0, length: bytes.length });
+  }
+
+  override value(): Uint8Array {
+    return this.bytes;
+  }
+
+  close(): void {
+    this.#keys.return?.();
+  }
 }
 
 export class MemoryStore implements TableStore {
@@ -58,9 +86,12 @@ export class MemoryStore implements TableStore {
     return { bytes, at: 0, length: bytes.length };
   }
 
-  *scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    const rows = this.image[table];
-    for (const key of rows.keys(from, to)) yield { key, value: rows.get(key) as Uint8Array };
+  scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
+    return scanRows(this, table, from, to);
+  }
+
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
+    return new MemoryCursor(this.image[table], from, to);
   }
 
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined {

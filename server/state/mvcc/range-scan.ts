@@ -7,7 +7,7 @@ import type { KeyInterval } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import { escapedKeyEnd } from "./key-escape.ts";
 import { type KeySpace, type KeySpan, segmentBytes } from "./key-space.ts";
-import { decodeVersionRow, type KeyVersion } from "./record.ts";
+import { decodeVersionAt, decodeVersionRow, type KeyVersion } from "./record.ts";
 
 /** An incremental delete in progress. Its keys are deleted as of `revision`, although some rows still exist. */
 export interface PendingDeletion {
@@ -148,15 +148,20 @@ export class RangeScan {
 
   #stepCurrent(span: KeySpan, budget: number): number {
     let rows = 0;
-    for (const row of this.#source.reader.scan(span.currentTable, span.currentFrom, span.currentTo)) {
-      const key = span.keyOfCurrent(row.key);
-      this.#collect(decodeVersionRow(key, row.value));
-      rows++;
-      // Once the limit is reached, switch to native counting, unless an incremental delete requires checking each key.
-      if (rows < budget && (!this.#isFull() || (this.#source.deletion !== undefined && this.#options.isCounted)))
-        continue;
-      this.#span = after(span, key);
-      return rows;
+    const row = this.#source.reader.cursor(span.currentTable, span.currentFrom, span.currentTo);
+    try {
+      while (row.next()) {
+        const key = span.keyOfCurrent(row.key);
+        this.#collect(decodeVersionAt(key, row));
+        rows++;
+        // Once the limit is reached, switch to native counting, unless an incremental delete requires checking each key.
+        if (rows < budget && (!this.#isFull() || (this.#source.deletion !== undefined && this.#options.isCounted)))
+          continue;
+        this.#span = after(span, key);
+        return rows;
+      }
+    } finally {
+      row.close();
     }
     this.#nextSpan();
     return rows + 1;
@@ -242,11 +247,16 @@ function collectCurrent(reader: TableReader, span: KeySpan, revision: number, ma
   const versions: KeyVersion[] = [];
   const superseded: ByteString[] = [];
   let rowsSeen = 0;
-  for (const row of reader.scan(span.currentTable, span.currentFrom, span.currentTo)) {
-    const version = decodeVersionRow(span.keyOfCurrent(row.key), row.value);
-    if (version.modRevision <= revision) versions.push(version);
-    else if (version.createRevision <= revision) superseded.push(version.key);
-    if (++rowsSeen >= maxRows) return { versions, superseded, decidedTo: version.key, rowsSeen };
+  const row = reader.cursor(span.currentTable, span.currentFrom, span.currentTo);
+  try {
+    while (row.next()) {
+      const version = decodeVersionAt(span.keyOfCurrent(row.key), row);
+      if (version.modRevision <= revision) versions.push(version);
+      else if (version.createRevision <= revision) superseded.push(version.key);
+      if (++rowsSeen >= maxRows) return { versions, superseded, decidedTo: version.key, rowsSeen };
+    }
+  } finally {
+    row.close();
   }
   return { versions, superseded, decidedTo: undefined, rowsSeen };
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StateMachine } from "../../../server/state/state-machine.ts";
-import type { Row } from "../../../server/storage/backend.ts";
+import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { putOf } from "../../bench/micro/store.ts";
@@ -10,9 +10,9 @@ import { putOf } from "../../bench/micro/store.ts";
 class CountingBackend extends BufferedBackend {
   scans = 0;
 
-  override scan(...range: Parameters<BufferedBackend["scan"]>): IterableIterator<Row> {
+  override cursor(...range: Parameters<BufferedBackend["cursor"]>): RowCursor {
     this.scans++;
-    return super.scan(...range);
+    return super.cursor(...range);
   }
 }
 

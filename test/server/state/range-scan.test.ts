@@ -8,6 +8,7 @@ import { RangeScan } from "../../../server/state/mvcc/range-scan.ts";
 import type { Row, TableReader } from "../../../server/storage/backend.ts";
 import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { counted } from "../storage/counted-cursor.ts";
 import { readAll } from "./finish.ts";
 
 const keyOf = (number: number): string => `key ${String(number).padStart(6, "0")}`;
@@ -67,6 +68,10 @@ class CountingReader implements TableReader {
       this.rows++;
       yield row;
     }
+  }
+
+  cursor(...args: Parameters<TableReader["cursor"]>): ReturnType<TableReader["cursor"]> {
+    return counted(this.#reader.cursor(...args), () => this.rows++);
   }
 
   first(...args: Parameters<TableReader["first"]>): Row | undefined {

@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import { type Backend, type Row, type RowCount, StorageError } from "../../../server/storage/backend.ts";
+import { type Backend, type RowCount, type RowCursor, StorageError } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { sleep } from "../../support/wait.ts";
+import { counted } from "./counted-cursor.ts";
 import { NaiveTables, textOf } from "./naive-tables.ts";
 import { type StoreKind, type StoreLocation, storeKinds } from "./stores.ts";
 
@@ -111,6 +112,8 @@ class Checker {
       assert.equal(key, expected[at]?.key);
       assertSameValue(value, expected[at]?.value);
       this.#keep(value);
+      // A lookup overwrites LMDB's read buffer, which may hold the row that a merge has read ahead.
+      this.#backend.locate(table, expected.at(-1)?.key ?? key);
       at++;
       if (at >= maxRows) return;
     }
@@ -425,17 +428,14 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
 class CountingStore extends MemoryStore {
   looked = 0;
 
-  override *scan(...range: Parameters<MemoryStore["scan"]>): IterableIterator<Row> {
-    for (const row of super.scan(...range)) {
-      this.looked++;
-      yield row;
-    }
+  override cursor(...range: Parameters<MemoryStore["cursor"]>): RowCursor {
+    return counted(super.cursor(...range), () => this.looked++);
   }
 
   override count(...range: Parameters<MemoryStore["count"]>): RowCount {
-    const counted = super.count(...range);
-    this.looked += counted.rows;
-    return counted;
+    const count = super.count(...range);
+    this.looked += count.rows;
+    return count;
   }
 }
 

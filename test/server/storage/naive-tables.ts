@@ -3,7 +3,7 @@ import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Row, TableReader } from "../../../server/storage/backend.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
 
-export class NaiveTables implements TableReader {
+export class NaiveTables implements Omit<TableReader, "cursor"> {
   readonly tables = new Map<TableName, Map<ByteString, Uint8Array>>(tableNames.map((name) => [name, new Map()]));
 
   table(name: TableName): Map<ByteString, Uint8Array> {
@@ -35,7 +35,7 @@ export class NaiveTables implements TableReader {
 }
 
 /** Returns the contents of a store as strings, for comparisons. */
-export function textOf(reader: TableReader): string[] {
+export function textOf(reader: Pick<TableReader, "scan">): string[] {
   return tableNames.flatMap((table) =>
     [...reader.scan(table, "", undefined)].map(
       ({ key, value }) =>
