@@ -34,6 +34,11 @@ export function putChangeHead(
   return writeByteString(bytes, key, at + changeHeadBytes);
 }
 
+/** Whether the change at offset `at` is a put, as opposed to a delete. */
+export function isPutAt(bytes: Uint8Array, at: number): boolean {
+  return ((bytes[at + 1] as number) & putKind) !== 0;
+}
+
 /** Returns the key length of the change at offset `at`. */
 export function keyLengthAt(bytes: Uint8Array, at: number): number {
   return (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
@@ -105,7 +110,7 @@ export function decodeBatch(
   while (at < bytes.length) {
     const tableNumber = bytes[at] as number;
     assert(tableNumber < tableNames.length, `unknown table ${tableNumber} in a batch`);
-    const isPut = ((bytes[at + 1] as number) & putKind) !== 0;
+    const isPut = isPutAt(bytes, at);
     const keyAt = at + changeHeadBytes;
     const keyEnd = keyAt + keyLengthAt(bytes, at);
     const valueEnd = keyEnd + valueLengthAt(bytes, at);

@@ -63,7 +63,7 @@ function* copyRows(source: LmdbEnvironment, target: LmdbEnvironment): Generator<
       table.putSync(key, value, append);
       yield key.length + value.length;
     }
-    // The library reports neither a failed append nor every cursor error, and the source is about to be deleted.
+    // A rejected append does not throw, nor does every cursor error, and the source is about to be deleted.
     const [expected, copied] = [rowCountOf(source.tables[name]), rowCountOf(table)];
     if (copied !== expected) {
       throw new StorageError("corrupt", `table ${name} has ${expected} rows, but ${copied} could be copied`);

@@ -13,14 +13,17 @@ import {
   type Transaction,
 } from "lmdb";
 import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
-import { StorageError, type StorageErrorCode } from "./backend.ts";
+import { type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** A read transaction: a snapshot of the store that is valid until `done` is called. */
 export type LmdbView = Transaction;
 
 /** The library's type declarations omit the `transaction` option of these methods. */
-export type LmdbTable = Omit<Database<Buffer, string>, "getBinary" | "getBinaryFast"> & {
+export type LmdbTable = Omit<Database<Buffer, string>, "getBinary" | "getBinaryFast" | "putSync" | "removeSync"> & {
+  /** Returns false if an append was rejected. */
+  putSync(key: string | RowSpan, value: Buffer, options?: { readonly append: boolean }): boolean;
+  removeSync(key: string | RowSpan): boolean;
   getBinary(key: string, options?: { readonly transaction: LmdbView }): Buffer | undefined;
   /**
    * Returns a shared buffer that the next lookup overwrites. The value's size is its `length`, not its `byteLength`.
@@ -37,7 +40,12 @@ export interface LmdbEnvironment {
 const mapSizeBytes = 64 * 2 ** 30;
 
 const keyEncoder = {
-  writeKey: (key: string, target: Buffer, start: number): number => writeByteString(target, key, start),
+  writeKey(key: string | RowSpan, target: Buffer, start: number): number {
+    if (typeof key === "string") return writeByteString(target, key, start);
+    const { bytes, at, length } = key;
+    for (let i = 0; i < length; i++) target[start + i] = bytes[at + i] as number;
+    return start + length;
+  },
   readKey: (target: Buffer, start: number, end: number): string => byteStringFrom(target, start, end),
 };
 
@@ -127,7 +135,7 @@ interface TableStats {
 const ownPages = 3;
 
 /** Returns the number of rows in constant time. */
-export const rowCountOf = (table: LmdbTable): number => (table.getStats() as TableStats).entryCount;
+export const rowCountOf = (table: Pick<LmdbTable, "getStats">): number => (table.getStats() as TableStats).entryCount;
 
 /** The size of the file and the part of it that is not free pages, in bytes. */
 export function sizeOf({ root, tables }: LmdbEnvironment): { readonly total: number; readonly inUse: number } {

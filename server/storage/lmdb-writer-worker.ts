@@ -6,12 +6,12 @@ import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
-import { byteStringFrom } from "../lib/byte-string.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import type { StorageErrorCode } from "./backend.ts";
-import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
+import { BatchEncoder } from "./batch-codec.ts";
+import { applyChanges } from "./lmdb-apply.ts";
 import { type LmdbTable, openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -64,15 +64,6 @@ if (port !== null) {
   const byNumber = tableNames.map((name): LmdbTable => tables[name]);
   const dumps = new Map<number, Dump>();
   let writing: Writing | undefined;
-
-  const applyChanges = (buffer: ArrayBuffer, length: number): void => {
-    decodeBatch(Buffer.from(buffer, 0, length), (tableNumber, key, value) => {
-      const table = byNumber[tableNumber] as LmdbTable;
-      const text = byteStringFrom(key);
-      if (value === undefined) table.removeSync(text);
-      else table.putSync(text, value);
-    });
-  };
 
   const readChunk = (dump: Dump, buffer: ArrayBuffer): BatchEncoder => {
     const encoder = new BatchEncoder(buffer);
@@ -142,7 +133,7 @@ if (port !== null) {
       case "write-chunk":
         // Outside a transaction, every row would be committed separately.
         assert(writing !== undefined, "received a chunk without an open write batch");
-        applyChanges(request.buffer, request.length);
+        applyChanges({ root, tables }, request.buffer, request.length);
         return undefined;
       case "write-end":
         await endWrite(request.isComplete);

@@ -138,3 +138,27 @@ test("a failed batch leaves the store unchanged, and the next one succeeds", asy
   await write(store, rowsOf(20, Buffer.from("second")), () => undefined);
   assert.equal(store.count("events", "", undefined, 1e9).rows, 20);
 });
+
+test("rows written in key order fill their pages", async (t) => {
+  const store = openStore(t);
+  const rows = [...rowsOf(900, Buffer.alloc(1100, 7))];
+  for (let from = 0; from < rows.length; from += 300) await write(store, rows.slice(from, from + 300), () => undefined);
+  // Three rows fit in 4 KiB. Without appends, a page holds two.
+  const bytesPerRow = store.sizeBytes().inUse / rows.length;
+  assert(bytesPerRow < 1500, `${bytesPerRow} bytes per row`);
+});
+
+test("a put that cannot be appended is still written", async (t) => {
+  const store = openStore(t);
+  const put = (key: string, value: string): TableChange => ({ table: "events", key, value: Buffer.from(value) });
+  const batches = [
+    [put("b", "old"), put("d", "old")],
+    [put("d", "replaced"), put("e", "")],
+    [put("f", "appended"), put("a", "first"), put("c", "between"), put("g", "last")],
+  ];
+  for (const batch of batches) await write(store, batch, () => undefined);
+  assert.deepEqual(
+    [...store.scan("events", "", undefined)].map(({ key, value }) => `${key}=${Buffer.from(value)}`),
+    ["a=first", "b=old", "c=between", "d=replaced", "e=", "f=appended", "g=last"],
+  );
+});

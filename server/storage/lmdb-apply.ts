@@ -1,0 +1,40 @@
+// Applies changes in batch format (batch-codec.ts) to the open write transaction of an LMDB environment. It runs for
+// every row of every flush, so it passes keys and values as offsets and allocates nothing per row.
+import { assert } from "../lib/assert.ts";
+import { changeHeadBytes, isPutAt, keyLengthAt, valueLengthAt } from "./batch-codec.ts";
+import type { LmdbEnvironment } from "./lmdb-environment.ts";
+import { tableNames } from "./tables.ts";
+
+/**
+ * An append fills each page completely. A regular put splits a full page even at the end of the table, which leaves two
+ * 1 KiB rows in a page that holds three. An append is rejected if its key is not the greatest.
+ */
+const append = { append: true };
+
+/** The library reads only [start, end) of a value that has these properties. `start` counts from the ArrayBuffer. */
+const sliceOf = (buffer: ArrayBuffer) => Object.assign(Buffer.from(buffer), { start: 0, end: 0 });
+
+/** Applies the changes in the first `length` bytes of `buffer`. */
+export function applyChanges({ tables }: LmdbEnvironment, buffer: ArrayBuffer, length: number): void {
+  const byNumber = tableNames.map((name) => tables[name]);
+  // Changes arrive in key order, so one rejected append predicts that the next ones are rejected too.
+  const isAppending = tableNames.map(() => true);
+  const value = sliceOf(buffer);
+  const bytes = Buffer.from(buffer, 0, length);
+  const key = { bytes, at: 0, length: 0 };
+  for (let at = 0; at < length; at = value.end) {
+    const number = bytes[at] as number;
+    const table = byNumber[number];
+    key.at = at + changeHeadBytes;
+    key.length = keyLengthAt(bytes, at);
+    value.start = key.at + key.length;
+    value.end = value.start + valueLengthAt(bytes, at);
+    // The library does not check the bounds.
+    assert(table !== undefined && value.end <= length, "malformed change in a batch");
+    if (!isPutAt(bytes, at)) table.removeSync(key);
+    else if (!(isAppending[number] && table.putSync(key, value, append))) {
+      isAppending[number] = false;
+      table.putSync(key, value);
+    }
+  }
+}
