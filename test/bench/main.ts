@@ -1,5 +1,5 @@
 // `npm run bench`. By default it runs the in-process benchmarks. --etcd compares with etcd over the network, and
-// --profile profiles one row. `neighbours`, `leases`, `locks`, `discovery` and `growth` are subcommands.
+// --profile profiles one row. `realistic`, `neighbours` and the others in `usages` are subcommands.
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
@@ -18,12 +18,15 @@ import { runNeighbours } from "./noisy-neighbor/neighbours.ts";
 import { neighboursUsage } from "./noisy-neighbor/options.ts";
 import { type BenchOptions, type InProcessPart, parseOptions, UsageError, usage } from "./options.ts";
 import { profileRow } from "./profile/profile-row.ts";
+import { realisticUsage } from "./realistic/options.ts";
+import { runRealistic } from "./realistic/realistic.ts";
 import { releasesUsage, runReleases } from "./releases/releases.ts";
 import type { Row } from "./rows.ts";
 import { type BenchTarget, etcdTarget, quorateTarget } from "./target.ts";
 
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "neighbours") return runNeighbours(args.slice(1));
+  if (args[0] === "realistic") return runRealistic(args.slice(1));
   if (args[0] === "leases") return runLeases(args.slice(1));
   if (args[0] === "fetch") return runFetch(args.slice(1));
   if (args[0] === "locks") return runLocks(args.slice(1));
@@ -130,6 +133,7 @@ async function runComparison(options: BenchOptions, machine: MachineFacts): Prom
 
 const usages: { readonly [bench: string]: string } = {
   neighbours: neighboursUsage,
+  realistic: realisticUsage,
   leases: leasesUsage,
   fetch: fetchUsage,
   locks: locksUsage,

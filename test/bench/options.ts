@@ -43,6 +43,7 @@ export const inProcessParts = ["puts", "open", "start"] as const;
 export type InProcessPart = (typeof inProcessParts)[number];
 
 export const usage = `Usage: npm run bench -- [options]
+       npm run bench -- realistic [options]     against etcd through its Go client, on data that no cache can answer
        npm run bench -- neighbours [options]    effect of a large request on other clients
        npm run bench -- leases [options]        client cost of keeping many leases alive
        npm run bench -- fetch [options]         fetch by service name against the global fetch

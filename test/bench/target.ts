@@ -48,9 +48,9 @@ function firstLine(program: string, args: readonly string[]): string {
 }
 
 /** Both servers get a quota that is large enough for a long run of puts. */
-const commonArgs = ["--quota-backend-bytes", String(8 * 2 ** 30)];
+export const commonArgs = ["--quota-backend-bytes", String(8 * 2 ** 30)];
 /** A new member is ready only after it has caught up, which is slow with a million keys. */
-const joinWithinMs = 180_000;
+export const joinWithinMs = 180_000;
 
 export interface ContenderOptions {
   readonly members: number;

@@ -1,0 +1,50 @@
+// The measurements of the realistic benchmark, in a form that can be merged across invocations.
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+
+/** `secure` has TLS for clients and peers, and auth. */
+export const modes = ["plain", "secure"] as const;
+export type Mode = (typeof modes)[number];
+
+/** One measurement of one row. `value` is in the row's unit; the other names include theirs. */
+export type Figures = { readonly [figure: string]: number };
+
+export interface Results {
+  machine: string;
+  /** The version of each server, by name. */
+  readonly servers: { [name: string]: string };
+  /** One sample per run, by `mode/row/server/figure`. */
+  readonly samples: { [series: string]: readonly number[] };
+}
+
+export interface Cell {
+  readonly mode: Mode;
+  readonly row: string;
+  readonly server: string;
+}
+
+const seriesOf = ({ mode, row, server }: Cell, figure: string): string => `${mode}/${row}/${server}/${figure}`;
+
+export const samplesOf = (results: Results, cell: Cell, figure: string): readonly number[] =>
+  results.samples[seriesOf(cell, figure)] ?? [];
+
+export function addFigures(results: Results, cell: Cell, figures: Figures): void {
+  for (const [figure, value] of Object.entries(figures))
+    results.samples[seriesOf(cell, figure)] = [...samplesOf(results, cell, figure), Number(value.toPrecision(4))];
+}
+
+/** A series in `newer` replaces the whole series in `older`, so that samples of two builds are never mixed. */
+export const mergeResults = (older: Results, newer: Results): Results => ({
+  machine: newer.machine,
+  servers: { ...older.servers, ...newer.servers },
+  samples: { ...older.samples, ...newer.samples },
+});
+
+export const readResults = (path: string): Results =>
+  existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as Results) : { machine: "", servers: {}, samples: {} };
+
+/** Writes one series per line, sorted, which keeps diffs readable. */
+export function writeResults(path: string, { machine, servers, samples }: Results): void {
+  const sorted = Object.fromEntries(Object.entries(samples).sort(([a], [b]) => (a < b ? -1 : 1)));
+  const text = JSON.stringify({ machine, servers, samples: sorted }, undefined, 2);
+  writeFileSync(path, `${text.replace(/\[[^\]"]*\]/g, (list) => list.replace(/\s/g, ""))}\n`);
+}

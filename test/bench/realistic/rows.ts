@@ -1,0 +1,74 @@
+// The rows of the realistic benchmark, and their targets.
+
+/** The rows of one scenario share their servers within a run. */
+export type Scenario = "loaded" | "replicated" | "join" | "size" | "startup";
+
+export interface Row {
+  readonly name: string;
+  readonly title: string;
+  readonly scenario: Scenario;
+  /** The unit of the figure `value`, of which less is better. `ms/op` is shown as operations per second. */
+  readonly unit: "ms" | "ms/op" | "MiB";
+  readonly target?: Target;
+  /** Whether the latency of other clients is measured, in a repetition of its own. */
+  readonly hasProbe?: true;
+}
+
+export interface Target {
+  /** The other server's `value` divided by Quorate's must be at least this. */
+  readonly minRatio: number;
+  /** The name of the other server. Default: etcd. */
+  readonly against?: string;
+  /** The same for CPU time and for p99 latency. */
+  readonly minCpuRatio?: number;
+  readonly minP99Ratio?: number;
+}
+
+export const maxOthersP99Ms = 25;
+
+const small = { scenario: "loaded", unit: "ms/op" } as const;
+const large = { scenario: "loaded", unit: "ms", hasProbe: true } as const;
+const replicated = { scenario: "replicated", unit: "ms" } as const;
+const startup = { scenario: "startup", unit: "ms" } as const;
+
+/** In the order of the report. */
+export const rows: readonly Row[] = [
+  { name: "put", title: "put, 200 concurrent", ...small, target: { minRatio: 2.2, minCpuRatio: 3 } },
+  { name: "get", title: "get of random keys, 100 concurrent", ...small, target: { minRatio: 2, minCpuRatio: 3 } },
+  { name: "cas", title: "get then compare-and-put, 50 concurrent", ...small, target: { minRatio: 2 } },
+  { name: "put-lone", title: "put, one at a time", scenario: "loaded", unit: "ms", target: { minRatio: 1.3 } },
+  {
+    name: "put-lone-3",
+    title: "put, one at a time, three members",
+    ...replicated,
+    target: { minRatio: 1.2, minP99Ratio: 1 },
+  },
+  { name: "list-prefix", title: "list each prefix of 1,000 keys once", ...large, target: { minRatio: 1.5 } },
+  { name: "list-all", title: "list all", ...large, target: { minRatio: 1.5 } },
+  { name: "list-keys", title: "list all, keys only", ...large, target: { minRatio: 1.2 } },
+  { name: "list-paged", title: "list all in pages of 500, writes between", ...large, target: { minRatio: 8 } },
+  { name: "snapshot", title: "snapshot save", ...large, target: { minRatio: 1 } },
+  { name: "hash", title: "HashKV", ...large, target: { minRatio: 0.5 } },
+  { name: "delete-prefix", title: "delete 50 prefixes of 1,000 keys", ...large, target: { minRatio: 1.2 } },
+  { name: "delete-wide", title: "delete one prefix of 100,000 keys", ...large, target: { minRatio: 1.2 } },
+  { name: "join", title: "a member joins, 1,000,000 keys", ...large, scenario: "join", target: { minRatio: 1 } },
+  {
+    name: "size",
+    title: "store size, ten keys overwritten",
+    scenario: "size",
+    unit: "MiB",
+    target: { minRatio: 1 / 1.1 },
+  },
+  { name: "failover", title: "leader killed, Go client", ...replicated, target: { minRatio: 5 } },
+  { name: "failover-sdk", title: "leader killed, Quorate SDK", ...replicated, target: { minRatio: 5 } },
+  { name: "silent", title: "leader suspended, Go client", ...replicated },
+  { name: "silent-sdk", title: "leader suspended, Quorate SDK", ...replicated },
+  { name: "startup", title: "startup to first response", ...startup, target: { minRatio: 2, against: "541d338" } },
+  {
+    name: "cli-get",
+    title: "quorate get, against etcdctl get",
+    ...startup,
+    target: { minRatio: 1, against: "ec16dd1" },
+  },
+  { name: "restart", title: "restart to first response, 200,000 keys", scenario: "loaded", unit: "ms" },
+];

@@ -1,0 +1,128 @@
+// One run of each scenario against one server.
+import { dirname, join } from "node:path";
+import { mustRun } from "../../support/process.ts";
+import { peakMemoryBytes, totalCpuSeconds } from "../lib/process-usage.ts";
+import { median } from "../lib/statistics.ts";
+import { Cluster, copyDurably, credentials, type Setup } from "./cluster.ts";
+import { type DataSet, directoryOf, flagsOf, joinDataSet, mainDataSet } from "./data-sets.ts";
+import { monotonicMs } from "./driver.ts";
+import { failLeader } from "./failover.ts";
+import type { Figures } from "./results.ts";
+import type { Scenario } from "./rows.ts";
+
+export interface Run extends Setup {
+  readonly dataRoot: string;
+  /** The selected rows of the scenario. */
+  readonly rows: ReadonlySet<string>;
+  readonly driverFlags: readonly string[];
+  readonly kills: number;
+  /** Ignores rows that are not selected. */
+  record(row: string, figures: Figures): void;
+}
+
+export const scenarios: { readonly [name in Scenario]: { run(run: Run): Promise<void>; dataSet?: DataSet } } = {
+  loaded: { run: runLoaded, dataSet: mainDataSet },
+  replicated: { run: runReplicated },
+  join: { run: runJoin, dataSet: joinDataSet },
+  size: { run: runSize },
+  startup: { run: runStartup },
+};
+
+/** Reads come first, so that they see the store as it was loaded. Deletions come before the inserts, whose number varies. */
+const loadedSteps = [
+  ...["get", "list-prefix", "list-all", "list-keys", "snapshot", "hash", "list-paged"],
+  ...["cas", "delete-prefix", "delete-wide", "put-lone", "put"],
+];
+
+/** Starts the only member, and measures the time to its first response. */
+async function startTimed(cluster: Cluster): Promise<Figures> {
+  const member = cluster.members[0]!;
+  await using driver = cluster.drive(["first-response"]);
+  await driver.ready();
+  const startMs = monotonicMs();
+  await member.start();
+  const atMs = (await driver.finish()).get("first-response")!["atMs"]!;
+  const pid = member.pid!;
+  return { value: atMs - startMs, cpuMs: totalCpuSeconds([pid]) * 1000, rssMib: peakMemoryBytes(pid) / 2 ** 20 };
+}
+
+async function runLoaded(run: Run): Promise<void> {
+  await using cluster = await Cluster.plan(run, 1);
+  copyDurably(directoryOf(run.dataRoot, run.target, mainDataSet), cluster.members[0]!.dataDir);
+  run.record("restart", await startTimed(cluster));
+  const steps = loadedSteps.filter((step) => run.rows.has(step));
+  if (steps.length === 0) return;
+  await cluster.secure();
+  await using driver = cluster.drive([...run.driverFlags, ...flagsOf(mainDataSet), ...steps]);
+  driver.onReport = run.record;
+  await driver.finish();
+}
+
+async function runReplicated(run: Run): Promise<void> {
+  await using cluster = await Cluster.plan(run, 3);
+  await Promise.all(cluster.members.map((member) => member.start()));
+  await cluster.secure();
+  if (run.rows.has("put-lone-3")) {
+    const flags = [...run.driverFlags, "-value-bytes=256"];
+    run.record("put-lone-3", await cluster.step("put-lone", flags, [await cluster.leader()]));
+  }
+  for (const [row, how, count] of [
+    ["failover", "kill", run.kills],
+    ["silent", "pause", 1],
+  ] as const) {
+    if (!run.rows.has(row) && !run.rows.has(`${row}-sdk`)) continue;
+    for (let i = 0; i < count; i++) {
+      const { goMs, sdkMs } = await failLeader(cluster, how);
+      run.record(row, { value: goMs });
+      run.record(`${row}-sdk`, { value: sdkMs });
+    }
+  }
+}
+
+async function runJoin(run: Run): Promise<void> {
+  await using cluster = await Cluster.plan(run, 1, 1);
+  const [existing, joining] = [cluster.members[0]!, cluster.members[1]!];
+  copyDurably(directoryOf(run.dataRoot, run.target, joinDataSet), existing.dataDir);
+  await existing.start();
+  await cluster.secure();
+  const peerUrls = `-peer-urls=${existing.peerUrl},${joining.peerUrl}`;
+  await using driver = cluster.drive([...run.driverFlags, ...flagsOf(joinDataSet), peerUrls, "join"]);
+  await driver.ready();
+  await joining.start();
+  run.record("join", (await driver.finish()).get("join")!);
+}
+
+async function runSize(run: Run): Promise<void> {
+  await using cluster = await Cluster.plan(run, 1);
+  const member = cluster.members[0]!;
+  await member.start();
+  await cluster.secure();
+  await cluster.step("overwrite");
+  // A graceful stop flushes everything.
+  await member.restart();
+  run.record("size", { value: (await cluster.step("status"))["storeMib"]! });
+}
+
+const cliRepetitions = 3;
+
+async function runStartup(run: Run): Promise<void> {
+  await using cluster = await Cluster.plan(run, 1);
+  run.record("startup", await startTimed(cluster));
+  if (!run.rows.has("cli-get")) return;
+  await cluster.secure();
+  const { kind, program, programArgs } = run.target;
+  const cli = kind === "etcd" ? join(dirname(program), "etcdctl") : program;
+  const flags = [`--endpoints=${cluster.members[0]!.endpoint}`];
+  if (cluster.caFile !== undefined)
+    flags.push(`--cacert=${cluster.caFile}`, `--user=${credentials.username}:${credentials.password}`);
+  // The put also fills the compile cache, if there is one.
+  await mustRun(cli, [...programArgs, "put", "/bench/key", "value", ...flags]);
+  const timesMs: number[] = [];
+  for (let i = 0; i < cliRepetitions; i++) {
+    const startMs = monotonicMs();
+    const { stdout } = await mustRun(cli, [...programArgs, "get", "/bench/key", ...flags]);
+    timesMs.push(monotonicMs() - startMs);
+    if (stdout !== "/bench/key\nvalue\n") throw new Error(`get printed ${JSON.stringify(stdout)}`);
+  }
+  run.record("cli-get", { value: median(timesMs) });
+}
