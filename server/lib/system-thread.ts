@@ -18,7 +18,8 @@ export function startThread(from: string, name: string, options: WorkerOptions):
  * the priority belongs to the whole process.
  */
 export function lowerThreadPriority(): void {
-  const niceness = constants.priority.PRIORITY_BELOW_NORMAL;
-  // An unprivileged process that was started with a higher niceness is not allowed to reduce it.
-  if (process.platform === "linux" && getPriority() < niceness) setPriority(niceness);
+  if (process.platform !== "linux") return;
+  // Relative to the process, whose own niceness ranks the whole member against other programs.
+  const { PRIORITY_BELOW_NORMAL, PRIORITY_LOW } = constants.priority;
+  setPriority(Math.min(PRIORITY_LOW, getPriority() + PRIORITY_BELOW_NORMAL));
 }
