@@ -249,6 +249,7 @@ async function buildMember(
         peerVerifier,
         versions,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
+        onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
         onRemoved: () => peerHandler().onRemoved(),
       });

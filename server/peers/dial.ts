@@ -56,6 +56,14 @@ export async function exchangeLines(
   }
 }
 
+/** Whether a dial failed because nothing listens at the address, or a firewall rejects connections to it. */
+export function isConnectionRefused(error: unknown): boolean {
+  const { cause } = error as Error;
+  // A host name with several addresses fails only after all have been tried.
+  const causes: readonly unknown[] = cause instanceof AggregateError ? cause.errors : [cause];
+  return causes.some((each) => (each as NodeJS.ErrnoException | undefined)?.code === "ECONNREFUSED");
+}
+
 function open(url: string, tlsOptions: PeerClientTls | undefined): Socket {
   const { isTls, target } = parseListenUrl(url);
   const address = target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };

@@ -11,7 +11,7 @@ import { ReplicaError } from "../replica/errors.ts";
 import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
 import type { SnapshotFile } from "../wal/snapshot-store.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
-import { type Dialled, type DialOptions, dial } from "./dial.ts";
+import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";
 import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
@@ -39,11 +39,17 @@ export interface PeerLinkOptions extends PeerLinkContext, DialOptions {
   readonly peerId: bigint;
   readonly peerUrls: readonly string[];
   readonly onUnreachable: () => void;
+  /** Called for the first refused redials of the URL whose connection was just lost. */
+  readonly onRefused: () => void;
   /** Called when a connection is established, before anything is sent on it. */
   readonly onConnected: () => void;
 }
 
 const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
+/** Only a connection that lasted this long is redialed immediately, which prevents a busy loop. */
+const stableMs = 100;
+/** Refusals are reported for this many failures after a connection was lost, about a second. Later ones are no news. */
+const maxRefusalsReported = 7;
 const pingMs = 1000;
 /** The connection is closed after this long without a frame, because the peer may have died without closing it. */
 const silenceMaxMs = 5000;
@@ -72,6 +78,10 @@ export class PeerLink {
   #state: LinkState = { kind: "connecting" };
   #urlIndex = 0;
   #failedAttempts = 0;
+  /** The URL of the most recently lost connection. */
+  #lostUrl: string | undefined;
+  /** Whether the last dial was refused and the next has not started. */
+  #isRefused = false;
   /** Failures logged since the last successful connection, so that each is logged only once. */
   readonly #reported = new Set<string>();
   #timer: Timer | undefined;
@@ -166,6 +176,13 @@ export class PeerLink {
     if (this.#state.kind === "connected") this.#state.socket.close(reason);
   }
 
+  /** Call when the peer is known to be listening again. Skips the backoff, so that an election can reach the peer. */
+  redialIfRefused(): void {
+    if (!this.#isRefused || this.#state.kind !== "connecting") return;
+    this.#timer?.cancel();
+    this.#connect();
+  }
+
   /** Sends a snapshot over a separate connection, so that it does not delay heartbeats. */
   async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
     try {
@@ -221,10 +238,24 @@ export class PeerLink {
 
   #connect(): void {
     const url = this.#url;
+    this.#isRefused = false;
     this.#dial("stream", url).then(
       (dialled) => this.#onDialled(url, dialled),
-      (error: unknown) => this.#onFailed(url, String((error as Error).message)),
+      (error: unknown) => {
+        this.#onFailed(url, String((error as Error).message));
+        if (isConnectionRefused(error)) this.#onRefused(url);
+      },
     );
+  }
+
+  /**
+   * Only a refusal suggests that the peer's process has exited. A live peer also closes connections, before or after
+   * the handshake: at its connection limit, or when certificates change. It may never have listened on its other URLs.
+   */
+  #onRefused(url: string): void {
+    if (this.#state.kind === "closed") return;
+    this.#isRefused = true;
+    if (url === this.#lostUrl && this.#failedAttempts <= maxRefusalsReported) this.#options.onRefused();
   }
 
   #onDialled(url: string, { socket, response: answer, rest }: Dialled): void {
@@ -299,9 +330,13 @@ export class PeerLink {
 
   #onClosed(socket: FramedSocket, url: string, reason: Error | undefined): void {
     if (this.#state.kind !== "connected" || this.#state.socket !== socket) return;
+    const nowMs = this.#options.clock.nowMs();
+    // After a silence, the next URL is more promising than the same one.
+    const redialsNow = nowMs - this.#state.sinceMs >= stableMs && nowMs - this.#lastHeardMs <= silenceMaxMs;
     this.#state = { kind: "connecting" };
+    this.#lostUrl = url;
     this.#failRequests();
-    this.#onFailed(url, reason?.message ?? "connection closed");
+    this.#onFailed(url, reason?.message ?? "connection closed", redialsNow);
   }
 
   #failRequests(): void {
@@ -311,7 +346,8 @@ export class PeerLink {
     this.#requests.clear();
   }
 
-  #onFailed(url: string, reason: string): void {
+  /** @param redialsNow Whether to dial the same URL again immediately, instead of the next one after a backoff. */
+  #onFailed(url: string, reason: string, redialsNow = false): void {
     if (this.#state.kind === "closed") return;
     const { clock, logger, random, peerId } = this.#options;
     const report = `${url} ${reason}`;
@@ -321,11 +357,15 @@ export class PeerLink {
     }
     this.#isActive.set(0);
     this.#failures.add(1);
-    this.#urlIndex++;
     this.#options.onUnreachable();
+    this.#timer?.cancel();
+    if (redialsNow) {
+      this.#connect();
+      return;
+    }
+    this.#urlIndex++;
     // The jitter keeps members that lost the same peer from reconnecting in lockstep.
     const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, () => random.next());
-    this.#timer?.cancel();
     this.#timer = clock.setTimer(delayMs, () => this.#connect());
   }
 

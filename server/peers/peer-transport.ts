@@ -9,6 +9,7 @@ import { PeerLink } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
   readonly onUnreachable: (id: bigint) => void;
+  readonly onRefused: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
 }
 
@@ -46,9 +47,11 @@ export class PeerTransport implements Transport {
 
   /**
    * Adds a link to a peer that has connected to this member. A peer that was added while this member lagged is not in
-   * its member list yet, but may be the leader. Without responses, it could never bring this member up to date.
+   * its member list yet, but may be the leader. Without responses, it could never bring this member up to date. An
+   * existing link stops waiting for the peer to come back.
    */
   meet({ id, peerUrls }: PeerAddress): void {
+    this.#links.get(id)?.redialIfRefused();
     if (this.#isClosed || id === this.#options.ownId || this.#links.has(id) || peerUrls.length === 0) return;
     for (const oldest of this.#unlisted) {
       if (this.#unlisted.size < maxUnlisted) break;
@@ -61,7 +64,7 @@ export class PeerTransport implements Transport {
   }
 
   #createLink(peerId: bigint, peerUrls: readonly string[]): PeerLink {
-    const { onUnreachable, onConnected, random } = this.#options;
+    const { onUnreachable, onRefused, onConnected, random } = this.#options;
     return new PeerLink({
       ...this.#options,
       peerId,
@@ -69,6 +72,7 @@ export class PeerTransport implements Transport {
       random: random.fork(`link ${peerId}`),
       timeoutMs: dialTimeoutMs,
       onUnreachable: () => onUnreachable(peerId),
+      onRefused: () => onRefused(peerId),
       onConnected: () => onConnected(peerId),
     });
   }

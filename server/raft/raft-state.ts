@@ -31,6 +31,14 @@ export type Leadership = {
   removedAt: number | undefined;
 };
 
+/** A follower's state while it suspects that its leader has exited. See early-election.ts. */
+export type Suspicion = {
+  /** The tick from which this member requests pre-votes. */
+  readonly askAtTicks: number;
+  /** Whether it has requested them. The tracker then holds the granted ones. */
+  isAsking: boolean;
+};
+
 export class RaftState {
   readonly id: MemberId;
   readonly options: RaftOptions;
@@ -43,6 +51,7 @@ export class RaftState {
   role: Role = "follower";
   leader: MemberId | undefined;
   leadership: Leadership | undefined;
+  suspicion: Suspicion | undefined;
 
   /** Messages to send with the next `Ready`. */
   outbox: Message[] = [];
@@ -96,9 +105,13 @@ export class RaftState {
     return this.tracker.members.length === 1 && this.tracker.isVoter(this.id);
   }
 
-  /** Whether this member is leader or has heard from one within the election timeout (dissertation §6.2, §4.2.3). */
+  /**
+   * Whether this member is leader, or has heard from one within the election timeout and does not suspect it
+   * (dissertation §6.2, §4.2.3).
+   */
   get leaderIsAlive(): boolean {
     if (this.role === "leader") return true;
+    if (this.suspicion !== undefined) return false;
     return this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
   }
 
@@ -196,6 +209,7 @@ export class RaftState {
     this.role = role;
     this.leader = leader;
     this.leadership = undefined;
+    this.suspicion = undefined;
   }
 
   /** Records a message from the leader of the current term. */
@@ -207,6 +221,7 @@ export class RaftState {
     );
     this.leader = leader;
     this.electionElapsed = 0;
+    this.suspicion = undefined;
   }
 
   /**

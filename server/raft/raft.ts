@@ -1,6 +1,7 @@
 // Entry points for messages and ticks. Terms are compared here for every message (Raft §5.1), and vote requests are
 // handled here for every role. Everything else is dispatched to the step file of the current role.
 
+import { precedesRival, tickSuspicion, yieldToRival } from "./early-election.ts";
 import { checkAcknowledged } from "./lost-entries.ts";
 import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
 import type { Message, PreVoteRequestMessage, VoteRequestMessage } from "./message.ts";
@@ -19,7 +20,9 @@ export function tick(raft: RaftState): void {
     return;
   }
   if (raft.nowTicks % raft.options.heartbeatTicks === 0) raft.localReads.retryUnanswered();
-  if (++raft.electionElapsed < raft.electionTimeoutTicks) return;
+  raft.electionElapsed++;
+  tickSuspicion(raft);
+  if (raft.electionElapsed < raft.electionTimeoutTicks) return;
   raft.restartElectionTimer();
   // A member that cannot campaign still forgets the old leader, and waits for a new one.
   if (campaign(raft, false) !== undefined) raft.becomeFollower(raft.term, undefined);
@@ -112,7 +115,7 @@ function rejection(raft: RaftState, request: VoteRequestMessage | PreVoteRequest
 function handleVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
   const { from: to, last } = message;
   const isPreVote = message.type === "pre-vote-request";
-  const isFree = isPreVote ? message.term > raft.term : isVoteFree(raft, to);
+  const isFree = isPreVote ? message.term > raft.term && !precedesRival(raft, message) : isVoteFree(raft, to);
   if (!isFree || !raft.log.isUpToDate(last)) {
     raft.send(rejection(raft, message));
     return;
@@ -120,6 +123,7 @@ function handleVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVot
   const answer = { from: raft.id, to, term: message.term, granted: true, committed: raft.log.committedId } as const;
   if (isPreVote) {
     raft.send({ type: "pre-vote-response", ...answer });
+    yieldToRival(raft);
     return;
   }
   raft.vote = to;

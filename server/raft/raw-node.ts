@@ -4,6 +4,7 @@ import { assertSafeInteger } from "../lib/assert.ts";
 import type { ConfChange } from "./conf-change.ts";
 import { encodeConfChange } from "./conf-change-codec.ts";
 import type { RaftConfig } from "./config.ts";
+import { suspectLeader } from "./early-election.ts";
 import { Inflights } from "./inflights.ts";
 import { applyConfChange } from "./membership.ts";
 import type { Message, Proposal, ProposalRejection } from "./message.ts";
@@ -161,6 +162,15 @@ export class RawNode {
     const progress = this.#raft.tracker.progress(id);
     if (progress?.state === "replicate") progress.becomeProbe();
     this.#raft.appendsDue = true;
+  }
+
+  /**
+   * Hints that a member's process has exited. If it is the leader and a majority of the voters gets the hint, they
+   * elect another without waiting for the election timeout. The hint may be false, and should be repeated, because any
+   * message from the leader cancels it. Returns whether this member has started to suspect its leader.
+   */
+  reportExited(id: MemberId): boolean {
+    return suspectLeader(this.#raft, id);
   }
 
   /**

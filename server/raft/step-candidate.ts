@@ -11,24 +11,37 @@ export type CampaignRejection = "already-leader" | "not-promotable" | "conf-chan
  * respond even though they have a live leader.
  */
 export function campaign(raft: RaftState, transfer: boolean): CampaignRejection | undefined {
-  if (raft.role === "leader") return "already-leader";
-  if (!raft.promotable) return "not-promotable";
-  // Votes would be counted under a configuration that is known to be outdated.
-  if (raft.log.hasUnappliedConfChange) return "conf-change-pending";
+  const rejection = campaignRejection(raft);
+  if (rejection !== undefined) return rejection;
   if (raft.options.preVote && !transfer && !raft.alone) startPreVote(raft);
   else startElection(raft, transfer);
   return undefined;
 }
 
+/** Returns the reason why this member must not campaign now, or undefined if it may. */
+export function campaignRejection(raft: RaftState): CampaignRejection | undefined {
+  if (raft.role === "leader") return "already-leader";
+  if (!raft.promotable) return "not-promotable";
+  // Votes would be counted under a configuration that is known to be outdated.
+  if (raft.log.hasUnappliedConfChange) return "conf-change-pending";
+  return undefined;
+}
+
 function startPreVote(raft: RaftState): void {
   raft.becomePreCandidate();
-  raft.tracker.recordVote(raft.id, true);
-  for (const id of votersToAsk(raft))
-    raft.send({ type: "pre-vote-request", from: raft.id, to: id, term: raft.term + 1, last: raft.log.lastId });
+  requestPreVotes(raft);
   countPreVotes(raft);
 }
 
-function startElection(raft: RaftState, transfer: boolean): void {
+/** Records this member's own pre-vote and requests those of the other voters. */
+export function requestPreVotes(raft: RaftState): void {
+  raft.tracker.recordVote(raft.id, true);
+  for (const id of votersToAsk(raft))
+    raft.send({ type: "pre-vote-request", from: raft.id, to: id, term: raft.term + 1, last: raft.log.lastId });
+}
+
+/** Starts the next term and requests votes. */
+export function startElection(raft: RaftState, transfer: boolean): void {
   raft.becomeCandidate();
   // A single member need not wait for the save: nothing observes the term until its first entries, and the vote, are
   // durable.

@@ -1,6 +1,7 @@
 // Message handling on a follower: appends, heartbeats, snapshots and `timeout-now`.
 
 import { membersOf } from "./conf-change.ts";
+import { countEarlyPreVote } from "./early-election.ts";
 import type { AppendMessage, HeartbeatMessage, Message, SnapshotMessage } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import { campaign } from "./step-candidate.ts";
@@ -10,6 +11,9 @@ export function stepFollower(raft: RaftState, message: Message): void {
   switch (message.type) {
     case "timeout-now":
       if (message.from === raft.leader) campaign(raft, true);
+      return;
+    case "pre-vote-response":
+      countEarlyPreVote(raft, message);
       return;
     case "propose-rejected":
       raft.forwards.rejected(message);

@@ -292,6 +292,8 @@ export class Replica {
 
   /** If Raft throws, its state may be half updated. That fails the replica, never just the connection. */
   #createPeerHandler(): PeerHandler {
+    const { logger, metrics } = this.#options;
+    const suspicions = metrics.counter("quorate_leader_suspicions_total");
     return {
       onMessage: (message) => {
         if (this.#isClosed) return;
@@ -317,6 +319,12 @@ export class Replica {
       },
       onUnreachable: (id) => {
         if (!this.#isClosed) this.#node.reportUnreachable(id);
+      },
+      onRefused: (id) => {
+        if (this.#isClosed || !this.#node.reportExited(id)) return;
+        suspicions.add(1);
+        logger.log("warn", "leader refused a connection; allowing an early election", { leader: id.toString(16) });
+        this.#readyLoop.schedule();
       },
       onConnected: (id) => this.#route.onConnected(id),
       onRemoved: this.#options.onRemoved,

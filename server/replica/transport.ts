@@ -81,6 +81,11 @@ export interface PeerHandler {
   /** Called when messages to a peer cannot be delivered. */
   onUnreachable(id: bigint): void;
   /**
+   * Called when the connection to a peer has closed and a redial is refused, which suggests that its process has
+   * exited. This is only a hint: a firewall can cause it too.
+   */
+  onRefused(id: bigint): void;
+  /**
    * Called on each new connection to a peer. Earlier messages may have been lost; those sent now are delivered first.
    */
   onConnected(id: bigint): void;

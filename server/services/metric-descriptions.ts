@@ -76,6 +76,10 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "counter",
     help: "Total number of leader changes seen by this member.",
   },
+  quorate_leader_suspicions_total: {
+    kind: "counter",
+    help: "Total number of times that the leader refused a redial, which allows an election before the timeout.",
+  },
   etcd_server_proposals_committed_total: { kind: "gauge", help: "Raft index of the last committed entry." },
   etcd_server_proposals_applied_total: { kind: "gauge", help: "Raft index of the last applied entry." },
   etcd_server_proposals_pending: { kind: "gauge", help: "Current number of pending proposals." },

@@ -102,6 +102,57 @@ export const raftMutants: readonly Mutant[] = [
     broken: "",
   },
   {
+    name: "raft/hint-ignored",
+    description: "A follower waits for the election timeout although its leader has exited.",
+    file: "server/raft/raw-node.ts",
+    line: "return suspectLeader(this.#raft, id);",
+    broken: "return false;",
+  },
+  {
+    name: "raft/hint-skips-pre-vote",
+    description: "A follower that suspects its leader starts the next term on its own.",
+    file: "server/raft/early-election.ts",
+    line: "  requestPreVotes(raft);",
+    broken: "  startElection(raft, false);",
+  },
+  {
+    name: "raft/suspicion-outlives-heartbeat",
+    description: "A follower keeps suspecting a leader that it hears from.",
+    file: "server/raft/raft-state.ts",
+    line: "this.electionElapsed = 0;\n    this.suspicion = undefined;",
+    broken: "this.electionElapsed = 0;",
+  },
+  {
+    name: "raft/early-pre-votes-kept",
+    description: "Pre-votes that were granted during an earlier suspicion count again.",
+    file: "server/raft/early-election.ts",
+    line: "if (!suspicion.isAsking) raft.tracker.clearVotes();",
+    broken: "",
+  },
+  {
+    name: "raft/rivals-not-ordered",
+    description: "Members that request early pre-votes at the same time all give way.",
+    file: "server/raft/raft.ts",
+    line: " && !precedesRival(raft, message)",
+    broken: "",
+  },
+  {
+    name: "raft/rival-not-yielded-to",
+    description: "A member that grants an early pre-vote keeps collecting its own.",
+    file: "server/raft/raft.ts",
+    line: "    yieldToRival(raft);",
+    broken: "",
+  },
+  {
+    name: "raft/read-by-lease",
+    description:
+      "A leader confirms reads by recent contact with a quorum, assuming that no election precedes the timeout.",
+    file: "server/raft/replication.ts",
+    line: "progress.id === raft.id ? raft.reads.round : progress.roundAcked",
+    broken:
+      "progress.id === raft.id || raft.nowTicks - progress.contactTicks < raft.options.electionTicks / 2 ? raft.reads.round : progress.roundAcked",
+  },
+  {
     name: "raft/pre-vote-raises-term",
     description: "Starting a pre-vote increments the candidate's term.",
     file: "server/raft/raft-state.ts",

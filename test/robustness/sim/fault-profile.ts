@@ -37,6 +37,9 @@ export const faultKinds = [
   "stall-before-snapshot",
   "stall-in-flush",
   "wake-apart",
+  "reset-connections",
+  "reject-connections",
+  "false-hints",
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
@@ -125,6 +128,9 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
   "stall-before-snapshot": 2,
   "stall-in-flush": 5,
   "wake-apart": 3,
+  "reset-connections": 3,
+  "reject-connections": 3,
+  "false-hints": 2,
 };
 
 /** @param favourite The kind of fault to make frequent. Default: random. */

@@ -6,6 +6,7 @@ import type { Message } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
 import { StateError } from "../../../server/state/errors.ts";
+import { giveFalseHints, rejectConnections, resetConnections } from "./connection-faults.ts";
 import { corruptWal } from "./corrupt-wal.ts";
 import { emptyDisk } from "./empty-disk.ts";
 import { type FaultKind, faultKinds } from "./fault-profile.ts";
@@ -267,9 +268,14 @@ export class Nemesis {
       });
       return true;
     },
-    "lag-behind-snapshot": () => {
-      return this.#cutOff() !== undefined;
+    "lag-behind-snapshot": () => this.#cutOff() !== undefined,
+    "reset-connections": () => resetConnections(this.#world, this.#random),
+    "reject-connections": () => {
+      if (!rejectConnections(this.#world, this.#random)) return false;
+      this.#healLater();
+      return true;
     },
+    "false-hints": () => giveFalseHints(this.#world, this.#random),
   };
 
   /** Picks a member, preferring the leader. */

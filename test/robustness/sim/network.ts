@@ -11,6 +11,8 @@ export class Network {
   readonly #cut = new Set<string>();
   /** When each link was last interrupted. */
   readonly #brokenMs = new Map<string, number>();
+  /** The number of resets of each direction's connection. */
+  readonly #resets = new Map<string, number>();
   /** Added to the latency of every message. */
   extraDelayMs = 0;
   #isCalm = false;
@@ -34,6 +36,17 @@ export class Network {
   cut(from: bigint, to: bigint): void {
     this.#cut.add(`${from}>${to}`);
     this.#break(from, to);
+  }
+
+  /** Resets the connection that carries the messages from one member to another. */
+  reset(from: bigint, to: bigint): void {
+    this.#resets.set(`${from}>${to}`, this.connectionOf(from, to) + 1);
+    this.#break(from, to);
+  }
+
+  /** Identifies the current connection. A message arrives only if that is still the one that it was sent on. */
+  connectionOf(from: bigint, to: bigint): number {
+    return this.#resets.get(`${from}>${to}`) ?? 0;
   }
 
   healAll(): void {

@@ -31,11 +31,22 @@ export async function watchQuorums(world: World, isOver: () => boolean): Promise
 }
 
 function leadsAlone(world: World, member: SimMember): boolean {
-  const { core, life } = member;
-  if (core?.replica.roleState.role !== "leader" || life?.process.isPaused !== false || life.isClosing) return false;
-  const { voters } = core.replica.raftStatus().confState;
+  return isActiveLeader(member) && !reachesQuorum(world, member);
+}
+
+/** Whether the member is a running leader with working links to a quorum. An election against it is needless. */
+export function isHealthyLeader(world: World, member: SimMember): boolean {
+  return isActiveLeader(member) && reachesQuorum(world, member);
+}
+
+function isActiveLeader({ core, life }: SimMember): boolean {
+  return core?.replica.roleState.role === "leader" && life?.process.isPaused === false && life.isClosing !== true;
+}
+
+function reachesQuorum(world: World, member: SimMember): boolean {
+  const voters = member.core?.replica.raftStatus().confState.voters ?? [];
   const heard = voters.filter((id) => id === member.id || isHeard(world, member.id, id));
-  return heard.length * 2 <= voters.length;
+  return heard.length * 2 > voters.length;
 }
 
 function isHeard({ network, members }: World, by: bigint, id: bigint): boolean {

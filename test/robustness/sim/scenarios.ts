@@ -1,11 +1,21 @@
 // Scripted faults with a known outcome, run without other faults. A follower with a full or one-way partition must not
 // depose the leader (pre-vote). A partitioned leader must step down and be replaced. A leadership transfer to an
-// unreachable member must be aborted.
+// unreachable member must be aborted. Hints must replace a killed leader early, and must not depose a healthy one.
 import type { Random } from "../../../server/lib/random.ts";
+import { announceExit, refuseRedials, resetConnections } from "./connection-faults.ts";
 import type { SimMember } from "./sim-member.ts";
-import { leaderOf, pick, type World } from "./world.ts";
+import { leaderOf, pick, running, type World } from "./world.ts";
 
-const drills = ["follower-cut-off", "follower-deaf", "follower-without-leader", "leader-cut-off", "transfer"] as const;
+const drills = [
+  "follower-cut-off",
+  "follower-deaf",
+  "follower-without-leader",
+  "follower-rejected",
+  "hints-in-turn",
+  "leader-cut-off",
+  "leader-killed",
+  "transfer",
+] as const;
 
 /** Rejects if the cluster does not behave as expected. */
 export async function runScenario(world: World, random: Random): Promise<void> {
@@ -19,22 +29,55 @@ export async function runScenario(world: World, random: Random): Promise<void> {
   );
   if (kind === "leader-cut-off") await cutLeader(world, leader);
   else if (kind === "transfer") await transferToNobody(world, leader, follower);
-  else if (world.profile.preVote) await disturb(world, leader, follower, kind);
+  else if (!world.profile.preVote) return;
+  else if (kind === "leader-killed") await killLeader(world, random, leader);
+  else if (kind === "hints-in-turn") await hintInTurn(world, random, leader);
+  else await disturb(world, random, leader, follower, kind);
+}
+
+/** Checks that a killed leader is replaced before any follower's election timeout can have expired. */
+async function killLeader(world: World, random: Random, leader: SimMember): Promise<void> {
+  const { profile, scheduler } = world;
+  leader.crash("kill");
+  announceExit(world, random, leader);
+  // Sometimes the process is back during the election, which must continue.
+  if (random.below(2) === 0) scheduler.after(profile.heartbeatIntervalMs, () => leader.start());
+  await scheduler.sleep(profile.electionTimeoutMs * 0.7);
+  if (leaderOf(world) === undefined) throw new Error(`killed leader ${leader.name} was not replaced early`);
+  leader.start();
+  await scheduler.sleep(profile.electionTimeoutMs * 3);
+}
+
+/** Checks that neither resets nor false hints on one follower after another depose the leader. */
+async function hintInTurn(world: World, random: Random, leader: SimMember): Promise<void> {
+  const { profile, scheduler } = world;
+  const term = leader.core?.replica.roleState.term;
+  for (const member of running(world)) {
+    member.core?.peerHandler.onRefused(leader.id);
+    await scheduler.sleep(profile.heartbeatIntervalMs * 1.5);
+    resetConnections(world, random);
+  }
+  await scheduler.sleep(profile.electionTimeoutMs);
+  if (leaderOf(world)?.core?.replica.roleState.term !== term) throw new Error(`false hints deposed ${leader.name}`);
 }
 
 async function disturb(
   world: World,
+  random: Random,
   leader: SimMember,
   follower: bigint,
   kind: (typeof drills)[number],
 ): Promise<void> {
   const { profile, scheduler, network } = world;
   const term = leader.core?.replica.roleState.term;
-  for (const { id } of kind === "follower-without-leader" ? [leader] : world.members.values()) {
+  const isOneLink = kind === "follower-without-leader" || kind === "follower-rejected";
+  for (const { id } of isOneLink ? [leader] : world.members.values()) {
     if (id === follower) continue;
-    network.cut(id, follower);
+    if (kind !== "follower-rejected") network.cut(id, follower);
     if (kind !== "follower-deaf") network.cut(follower, id);
   }
+  if (kind === "follower-rejected" || random.below(2) === 0)
+    refuseRedials(world, random, world.members.get(follower) as SimMember, leader.id, () => true);
   const check = (when: string): void => {
     const now = leaderOf(world);
     const state = now?.core?.replica.roleState;

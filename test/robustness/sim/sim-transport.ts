@@ -147,9 +147,12 @@ export class SimTransport implements Transport {
     // Delivery resumes over either a new connection or the old, slow one.
     if (arrivals.length > 0 && this.#silent.delete(to) && random.below(4) === 0)
       this.#options.process.input(reconnectMs, () => handler().onConnected(to));
+    const connection = network.connectionOf(from, to);
     for (const delayMs of arrivals) {
       const copy = this.#options.isEncoded ? recode(message) : message;
-      receiver.process.input(delayMs, () => this.#deliver(receiver, copy));
+      receiver.process.input(delayMs, () => {
+        if (network.connectionOf(from, to) === connection) this.#deliver(receiver, copy);
+      });
     }
   }
 

@@ -7,6 +7,7 @@ import type { Operation } from "../linearizability/operation.ts";
 import { runAdministrator, userOfClient } from "./auth-workload.ts";
 import { ClientConnection } from "./client-connection.ts";
 import { createCommon, LeaseHolder, runKvClient } from "./clients.ts";
+import { announceExit } from "./connection-faults.ts";
 import { Convergence } from "./convergence.ts";
 import { drawFaultProfile, type FaultProfile, type Favourite } from "./fault-profile.ts";
 import { JoinScenario } from "./join-scenario.ts";
@@ -97,6 +98,11 @@ export class Simulation {
       note: (probe) => this.#trace.note(probe),
       onViolation: fail,
     });
+    const exits = this.#random.fork("exits");
+    const onExit = (member: SimMember): void => {
+      // The other exits are silent, as when the whole machine fails.
+      if (exits.below(3) > 0) announceExit(this.#world, exits, member);
+    };
     this.#world = {
       scheduler,
       profile: this.#profile,
@@ -105,7 +111,7 @@ export class Simulation {
       door,
       members,
       isFaultPhase: () => this.#phase === "storm",
-      hooks: { onVote: undefined },
+      hooks: { onVote: undefined, onExit },
       note: (probe) => this.#trace.note(probe),
     };
     this.#trace = new Trace(this.#world, fail, options.onLine);

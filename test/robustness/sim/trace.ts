@@ -9,6 +9,7 @@ import { eventsOf } from "../../server/state/finish.ts";
 import type { Operation } from "../linearizability/operation.ts";
 import { observeApplies } from "./observe-applies.ts";
 import { type Probe, ProbeCounts } from "./probes.ts";
+import { isHealthyLeader } from "./quorum-watch.ts";
 import type { MemberObserver, SimMember } from "./sim-member.ts";
 import { leaderOf, running, type World } from "./world.ts";
 
@@ -23,6 +24,7 @@ const logProbes: readonly (readonly [beginning: string, probe: Probe])[] = [
   ["failed to install snapshot: the disk is full", "disk was full"],
   ["failed to preallocate the next WAL segment", "disk was full"],
   ["WAL write blocked", "disk was full"],
+  ["leader refused a connection", "leader suspected"],
   ["process was paused", "process stalled"],
   ["membership changed", "membership changed"],
 ];
@@ -40,6 +42,8 @@ export class Trace implements MemberObserver {
   readonly #forwarded = new Set<string>();
   /** The candidate of each term. */
   readonly #candidates = new Map<number, bigint>();
+  /** The members whose latest pre-vote request was sent as a follower. */
+  readonly #askedEarly = new Set<bigint>();
   /** The leader under which each lease was granted. */
   readonly #grantedBy = new Map<bigint, bigint | undefined>();
   /** The member incarnation that led each term. */
@@ -73,6 +77,7 @@ export class Trace implements MemberObserver {
     const { appliedIndex } = machine;
     this.#mix(1, Number(member.id), appliedIndex);
     this.line(`${member.name} starts at entry ${appliedIndex}`);
+    void member.life?.ended.then(() => this.#world.hooks.onExit(member));
     if (member.hasReleasedLog) this.note("log released");
     this.#world.truth.watch(machine, member.name);
     observeApplies(
@@ -166,11 +171,25 @@ export class Trace implements MemberObserver {
     if (this.#onLine !== undefined) this.line(`${member.name} sends ${drawMessage(message)}`);
     if (message.type === "propose") this.#lookAtProposals(message);
     if (message.type === "vote-response" && message.granted) this.#world.hooks.onVote?.(member);
+    if (message.type === "pre-vote-request") {
+      if (member.core?.replica.roleState.role === "follower") this.#askedEarly.add(member.id);
+      else this.#askedEarly.delete(member.id);
+    }
     if (message.type !== "vote-request") return;
     const other = this.#candidates.get(message.term);
+    if (other === undefined && !message.transfer) this.#onElection(member, message.term);
     if (other !== undefined && other !== member.id) this.note("vote split");
     this.#candidates.set(message.term, member.id);
     if (message.transfer) this.note("leadership transferred");
+  }
+
+  #onElection(candidate: SimMember, term: number): void {
+    const leader = leaderOf(this.#world);
+    const isAgainstLeader = leader?.core?.replica.roleState.term === term - 1;
+    if (isAgainstLeader && isHealthyLeader(this.#world, leader)) this.note("needless election");
+    if (!this.#askedEarly.delete(candidate.id)) return;
+    this.note("early election");
+    if (isAgainstLeader) this.note("early election against a live leader");
   }
 
   #lookAtProposals({ proposals }: ProposeMessage): void {
@@ -186,6 +205,8 @@ export class Trace implements MemberObserver {
   onLog(member: SimMember, level: LogLevel, message: string, fields: LogFields | undefined): void {
     const probe = logProbes.find(([beginning]) => message.startsWith(beginning))?.[1];
     if (probe !== undefined) this.note(probe);
+    if (probe === "leader suspected" && leaderOf(this.#world)?.id.toString(16) === fields?.leader)
+      this.note("live leader suspected");
     if (probe === "membership changed" && this.#snapshotsInFlight > 0)
       this.note("membership changed while a snapshot travelled");
     if (probe === "installed snapshot" && (member.core?.hub.counts.watchers ?? 0) > 0)

@@ -17,8 +17,12 @@ export interface World {
   readonly members: Map<bigint, SimMember>;
   /** True during the fault phase, while clients run and faults are injected. */
   readonly isFaultPhase: () => boolean;
-  /** `onVote` is called synchronously when a member sends a vote. */
-  readonly hooks: { onVote: ((voter: SimMember) => void) | undefined };
+  readonly hooks: {
+    /** Called synchronously when a member sends a vote. */
+    onVote: ((voter: SimMember) => void) | undefined;
+    /** Called when a member's process has exited. */
+    readonly onExit: (member: SimMember) => void;
+  };
   /** Set in the join scenario, where the cluster must heal without membership commands. */
   joinScenario?: { supervise(): void; missing(): string | undefined; probe(): Promise<void> };
   /** Records a probe hit. */

@@ -411,12 +411,20 @@ export const cluster: Scenario<Context> = {
       },
     },
     {
-      event: "the learner is promoted",
+      event: "the leader stops without a successor",
       url: ({ m2 }) => `${m2.spec.clientUrl}/metrics`,
-      cause: (context) =>
-        waitFor("the learner has caught up", async () => {
+      cause: ({ m1 }) => m1.stop(),
+      changes: { quorate_leader_suspicions_total: "up" },
+    },
+    {
+      event: "the leader restarts and the learner is promoted",
+      url: ({ m2 }) => `${m2.spec.clientUrl}/metrics`,
+      async cause(context) {
+        await context.m1.start();
+        await waitFor("the learner has caught up", async () => {
           return (await post(context, "cluster/member/promote", { ID: `${context.m2.id}` })).ok;
-        }),
+        });
+      },
       changes: { etcd_server_is_learner: -1 },
     },
     {

@@ -56,6 +56,7 @@ export async function openEnd(
     peerVerifier,
     versions,
     onUnreachable: () => undefined,
+    onRefused: () => undefined,
     onConnected: () => onConnected(transport),
     onRemoved: () => undefined,
   });

@@ -1,6 +1,7 @@
 // All rules, in the paper's order. Snapshot rules come last because one of them is slow, and a mutation run stops at
 // the first failure.
 import { commitRules } from "./commit-rules.ts";
+import { earlyElectionRules } from "./early-election-rules.ts";
 import { electionRules } from "./election-rules.ts";
 import { logRules } from "./log-rules.ts";
 import { memberRules } from "./member-rules.ts";
@@ -10,6 +11,7 @@ import { snapshotRules } from "./snapshot-rules.ts";
 
 export const rules: readonly Rule[] = [
   ...electionRules,
+  ...earlyElectionRules,
   ...logRules,
   ...readRules,
   ...commitRules,

@@ -64,6 +64,7 @@ export class Simulation {
   readonly #disks: Random;
   readonly #faults: Random;
   readonly #workload: Random;
+  readonly #hints: Random;
   readonly #faultProfile: FaultProfile;
   readonly #raft: Partial<RaftOptions>;
   readonly #hosts = new Map<MemberId, Host>();
@@ -92,6 +93,7 @@ export class Simulation {
     this.#disks = random.fork("disks");
     this.#faults = random.fork("faults");
     this.#workload = random.fork("workload");
+    this.#hints = random.fork("hints");
     this.#faultProfile = drawWeather(random.fork("faultProfile"));
     this.#raft = drawOptions(random.fork("options"));
     const sizes = random.fork("sizes");
@@ -162,6 +164,7 @@ export class Simulation {
     this.#deliver();
     if (this.#calm) return;
     this.#disturb();
+    this.#hint();
     this.#work();
   }
 
@@ -306,6 +309,15 @@ export class Simulation {
     else if (this.#chance(random, 0.05)) this.#slow.clear();
     if (host.isUp && this.#chance(random, 0.005)) host.node.campaign();
     if (this.#chance(random, pauseChance)) this.#pause(one(random, hosts));
+  }
+
+  /** Tells most members that one has exited, whether or not it has. */
+  #hint(): void {
+    if (!this.#chance(this.#hints, 0.03)) return;
+    const hosts = [...this.#hosts.values()];
+    const { id } = one(this.#hints, hosts);
+    for (const host of hosts)
+      if (host.isUp && !this.#isPaused(host.id) && this.#chance(this.#hints, 0.8)) host.node.reportExited(id);
   }
 
   /** Prefers pausing a leader, which then resumes without knowing that it was replaced. */
