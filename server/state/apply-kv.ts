@@ -93,7 +93,13 @@ export const writeRows = 4;
 
 /** Deletes a key, given its current version, and detaches it from its lease. */
 export function deleteVersion(state: KeyValueState, txn: WriteTxn, version: KeyVersion): void {
+  removeVersion(state, txn, version);
+  txn.addDeleteEvent(version);
+}
+
+/** Like {@link deleteVersion}, but the caller must add the event before the transaction ends. */
+export function removeVersion(state: KeyValueState, txn: WriteTxn, version: KeyVersion): void {
   if (!state.quotas.isEmpty) state.quotas.onWrite(version.key, version, undefined);
-  txn.delete(version);
+  txn.remove(version);
   if (version.lease !== 0n) state.leases.detach(version.lease, version.key);
 }

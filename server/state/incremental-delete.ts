@@ -1,10 +1,11 @@
 // Incremental deletion of a large range, or of the keys of a large lease. Readers see the delete as atomic and
-// immediate, while the rows are removed in steps. Other commands are applied in between, as long as they do not touch
-// the affected keys. The delete's events and their order do not depend on that interleaving, so all members reach the
-// same state.
+// immediate, while the rows are removed in steps. Other commands are applied in between. If one of them writes a key
+// that the delete has not reached, that key is removed ahead of its turn, but its event is still written in key order.
+// The delete's events therefore do not depend on the interleaving, and all members reach the same state.
 import { type ByteString, endOfPrefix } from "../lib/byte-string.ts";
-import { deleteVersion, type KeyValueState, previousField, writeRows } from "./apply-kv.ts";
-import type { Command, DeleteRangeOperation, Operation, TxnOperation } from "./command.ts";
+import { OrderedMap } from "../lib/ordered-map.ts";
+import { type KeyValueState, previousField, removeVersion, writeRows } from "./apply-kv.ts";
+import type { Command, DeleteRangeOperation, Operation } from "./command.ts";
 import { CorruptRecordError } from "./errors.ts";
 import { type KeyRange, rangeIncludes } from "./key-range.ts";
 import { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
@@ -16,141 +17,207 @@ import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Number of keys loaded per batch. */
 const chunkKeys = 128;
+/** Memory for keys that were removed ahead of their turn, enough for about 15,000. Further writes wait. */
+const maxEarlyBytes = 4 * 1024 * 1024;
+const earlyOverheadBytes = 256;
+
+/** Returns the next stored versions in key order, or undefined at the end. */
+type NextChunk = () => readonly KeyVersion[] | undefined;
 
 export class IncrementalDelete {
   readonly #state: KeyValueState;
-  readonly #touches: (key: ByteString) => boolean;
-  readonly #run: (budget: WorkBudget) => Steps<CommandResult>;
-  readonly #txn: WriteTxn;
   /** The range being deleted, or the ID of the lease being revoked. */
-  readonly #target: KeyRange | bigint;
+  readonly #target: DeleteRangeOperation | bigint;
+  readonly #txn: WriteTxn;
+  /** The versions that were removed ahead of their turn and have no event yet. */
+  readonly #early = new OrderedMap<KeyVersion>();
+  #earlyBytes = 0;
 
-  private constructor(
-    state: KeyValueState,
-    target: KeyRange | bigint,
-    txn: WriteTxn,
-    touches: (key: ByteString) => boolean,
-    run: (budget: WorkBudget) => Steps<CommandResult>,
-  ) {
+  private constructor(state: KeyValueState, target: DeleteRangeOperation | bigint) {
     this.#state = state;
-    this.#txn = txn;
     this.#target = target;
-    this.#touches = touches;
-    this.#run = run;
+    this.#txn =
+      typeof target === "bigint"
+        ? state.mvcc.beginDeletion(({ lease }) => lease === target, undefined)
+        : state.mvcc.beginDeletion(({ key }) => rangeIncludes(target.range, key), target.range);
   }
 
   /** Starts deleting a non-empty range. */
-  static ofRange(state: KeyValueState, { range, wantsPrevious }: DeleteRangeOperation): IncrementalDelete {
-    const { mvcc } = state;
-    const includes = (key: ByteString): boolean => rangeIncludes(range, key);
-    const txn = mvcc.beginDeletion(({ key }) => includes(key), range);
-    return new IncrementalDelete(state, range, txn, includes, function* (budget) {
-      let deleted = 0;
-      const previous = new KeyValueBlocks(previousField, budget);
-      for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
-        const versions: readonly KeyVersion[] = mvcc.storedIn(rest, chunkKeys);
-        for (const version of versions) {
-          const bytesBefore = previous.sizeBytes;
-          if (wantsPrevious && budget.mayRespond()) previous.add(mvcc.locateKeyValue(version));
-          deleteVersion(state, txn, version);
-          deleted++;
-          if (budget.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
-        }
-        const last = versions.at(-1);
-        rest = last && range.kind === "interval" ? { ...range, from: `${last.key}\0` } : undefined;
-      }
-      return { kind: "delete-range", revision: txn.revision, deleted, previous };
-    });
+  static ofRange(state: KeyValueState, operation: DeleteRangeOperation): IncrementalDelete {
+    return new IncrementalDelete(state, operation);
   }
 
   /** Starts revoking a lease that has keys. The lease is removed immediately, and its keys incrementally. */
   static ofLease(state: KeyValueState, id: bigint): IncrementalDelete {
-    const { mvcc, leases } = state;
-    const isAttached = (version: KeyVersion): boolean => version.lease === id;
-    const txn = mvcc.beginDeletion(isAttached, undefined);
-    leases.remove(id);
-    const touches = (key: ByteString): boolean => {
-      const version = mvcc.stored(key);
-      return version !== undefined && version.modRevision < txn.revision && isAttached(version);
-    };
-    return new IncrementalDelete(state, id, txn, touches, function* (budget) {
-      for (const key of yield* leases.keysOf(id, budget)) {
-        const version = mvcc.stored(key);
-        // Without this check, a corrupt index row would delete a key that is not attached to the lease.
-        if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
-        deleteVersion(state, txn, version);
-        if (budget.spend(writeRows)) yield;
-      }
-      return { kind: "lease-revoke", id, revision: txn.revision };
-    });
+    state.leases.remove(id);
+    return new IncrementalDelete(state, id);
   }
 
   *steps(budget: WorkBudget): Steps<ApplyOutcome> {
-    const result = yield* this.#run(budget);
+    const target = this.#target;
+    const result = yield* typeof target === "bigint" ? this.#revoke(target, budget) : this.#delete(target, budget);
     return { result, events: this.#txn.end() };
   }
 
-  /** Whether a key under `prefix` has yet to be removed. */
+  *#delete({ range, wantsPrevious }: DeleteRangeOperation, budget: WorkBudget): Steps<CommandResult> {
+    const previous = new KeyValueBlocks(previousField, budget);
+    let rest: KeyRange | undefined = range;
+    const nextChunk: NextChunk = () => {
+      const versions = rest && this.#state.mvcc.storedIn(rest, chunkKeys);
+      const last = versions?.at(-1);
+      rest = last && range.kind === "interval" ? { ...range, from: `${last.key}\0` } : undefined;
+      return versions;
+    };
+    const deleted = yield* this.#deleteAll(nextChunk, budget, wantsPrevious ? previous : undefined);
+    return { kind: "delete-range", revision: this.#txn.revision, deleted, previous };
+  }
+
+  *#revoke(id: bigint, budget: WorkBudget): Steps<CommandResult> {
+    const { mvcc, leases } = this.#state;
+    const keys = yield* leases.keysOf(id, budget);
+    const versionOf = (key: ByteString): KeyVersion => {
+      const version = this.#early.get(key) ?? mvcc.stored(key);
+      // Without this check, a corrupt index row would delete a key that is not attached to the lease.
+      if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
+      return version;
+    };
+    let at = 0;
+    const nextChunk: NextChunk = () => {
+      const chunk = keys.slice(at, at + chunkKeys);
+      at += chunkKeys;
+      return chunk.length === 0 ? undefined : chunk.map(versionOf);
+    };
+    yield* this.#deleteAll(nextChunk, budget, undefined);
+    return { kind: "lease-revoke", id, revision: this.#txn.revision };
+  }
+
+  /**
+   * Merges the stored versions with those that were removed early, and returns the number of deleted keys. A chunk may
+   * outlive a step: a version in it changes only after it was removed early, and then `#early` has the same key.
+   */
+  *#deleteAll(nextChunk: NextChunk, budget: WorkBudget, previous: KeyValueBlocks | undefined): Steps<number> {
+    let deleted = 0;
+    let chunk = nextChunk();
+    for (let at = 0; chunk !== undefined || this.#early.size > 0; ) {
+      if (at === chunk?.length) {
+        chunk = nextChunk();
+        at = 0;
+        continue;
+      }
+      const stored = chunk?.[at];
+      let version = this.#takeEarlyUpTo(stored?.key);
+      if (version === undefined || version.key === stored?.key) at++;
+      if (version === undefined && this.#isPending(stored)) {
+        version = stored;
+        removeVersion(this.#state, this.#txn, version);
+      }
+      const bytesBefore = previous?.sizeBytes ?? 0;
+      if (version !== undefined) {
+        if (previous !== undefined && budget.mayRespond()) previous.add(this.#state.mvcc.locateKeyValue(version));
+        this.#txn.addDeleteEvent(version);
+        deleted++;
+      }
+      if (budget.spend(writeRows, (previous?.sizeBytes ?? 0) - bytesBefore)) yield;
+    }
+    return deleted;
+  }
+
+  /** Whether a stored version is one that this delete has yet to remove. */
+  #isPending(version: KeyVersion | undefined): version is KeyVersion {
+    return version !== undefined && this.#state.mvcc.isBeingDeleted(version);
+  }
+
+  /** Takes the first version out of `#early`, unless its key is greater than `maxKey`. */
+  #takeEarlyUpTo(maxKey: ByteString | undefined): KeyVersion | undefined {
+    const key = this.#early.size === 0 ? undefined : this.#early.ceiling("");
+    if (key === undefined || (maxKey !== undefined && key > maxKey)) return undefined;
+    const version = this.#early.get(key);
+    this.#early.delete(key);
+    this.#earlyBytes -= key.length + earlyOverheadBytes;
+    return version;
+  }
+
+  /** Whether a key under `prefix` may have yet to be removed. */
   readonly hasKeysUnder = (prefix: ByteString): boolean => {
     const { mvcc, leases } = this.#state;
     if (typeof this.#target === "bigint")
       return leases.hasKeyIn(this.#target, [{ kind: "interval", from: prefix, to: endOfPrefix(prefix) }]);
-    const [overlap] = disjointWithin(prefix, [this.#target]);
+    const [overlap] = disjointWithin(prefix, [this.#target.range]);
     return overlap !== undefined && mvcc.storedIn({ kind: "interval", ...overlap }, 1).length > 0;
   };
 
   /**
-   * Whether `command` must wait for this delete because it may modify one of the affected keys. Blocking also delays
-   * all later commands, so this reads a few rows to avoid false positives.
+   * Removes the deleted keys that `command` may write. Readers see no change. Returns false if the command must wait
+   * for the end of this delete instead, which delays all later commands too.
    * @param incrementalDeleteThreshold A command that deletes more keys than this would be incremental too, and only one
    *   incremental delete runs at a time.
    */
-  blocks(command: Command, incrementalDeleteThreshold: number): boolean {
+  prepareFor(command: Command, incrementalDeleteThreshold: number): boolean {
+    const keys = this.#keysWrittenBy(command, incrementalDeleteThreshold);
+    if (keys === undefined) return false;
+    for (const key of keys) {
+      const version = this.#state.mvcc.stored(key);
+      if (!this.#isPending(version)) continue;
+      if (this.#earlyBytes >= maxEarlyBytes) return false;
+      removeVersion(this.#state, this.#txn, version);
+      this.#early.set(key, version);
+      this.#earlyBytes += key.length + earlyOverheadBytes;
+    }
+    return true;
+  }
+
+  /** Returns the keys that a command may write, or undefined if it cannot run during this delete. */
+  #keysWrittenBy(command: Command, maxKeys: number): readonly ByteString[] | undefined {
     const { mvcc, leases } = this.#state;
     switch (command.kind) {
       case "put":
-        return this.#touches(command.key);
+        return [command.key];
       case "delete-range": {
         const { range, wantsPrevious } = command;
-        if (range.kind === "key") return this.#touches(range.key);
+        if (range.kind === "key") return [range.key];
         // With `prev_kv`, even a delete of a few keys can become incremental if their values are large.
-        if (wantsPrevious) return true;
-        const versions = mvcc.storedIn(range, incrementalDeleteThreshold + 1);
-        return versions.length > incrementalDeleteThreshold || versions.some(({ key }) => this.#touches(key));
+        if (wantsPrevious) return undefined;
+        const versions = mvcc.storedIn(range, maxKeys + 1);
+        return versions.length > maxKeys ? undefined : versions.map(({ key }) => key);
       }
-      case "txn":
-        return !isSingleKeyTxn(command, this.#touches);
-      case "lease-revoke": {
-        // This includes a client's retry of the revoke that is in progress.
-        if (!leases.has(command.id)) return false;
-        const keys = leases.fewKeysOf(command.id, incrementalDeleteThreshold);
-        return keys === undefined || keys.some(this.#touches);
+      case "txn": {
+        const keys: ByteString[] = [];
+        return collectWrittenKeys(command, keys) ? keys : undefined;
       }
+      case "lease-revoke":
+        // A client's retry of the revoke that is in progress finds no lease.
+        return leases.has(command.id) ? leases.fewKeysOf(command.id, maxKeys) : [];
       // The new lease would inherit the keys that are still attached to the revoked one.
       case "lease-grant":
-        return command.id === this.#target;
+        return command.id === this.#target ? undefined : [];
       // Watchers have not received the delete events yet, and may need history that the compaction would remove.
       case "compact":
-        return true;
+        return undefined;
       default:
-        return false;
+        return [];
     }
   }
 }
 
-/** Whether a txn is small, uses only single keys, and modifies none of the keys being deleted. */
-function isSingleKeyTxn(txn: TxnOperation, touches: (key: ByteString) => boolean): boolean {
-  const isSingleKeyOperation = (operation: Operation): boolean => {
-    if (operation.kind === "txn") return isSingleKeyTxn(operation, touches);
-    if (operation.kind === "put") return !touches(operation.key);
-    if (operation.kind === "empty") return true;
-    const { range } = operation;
-    return range.kind === "key" && (operation.kind === "range" || !touches(range.key));
-  };
-  return (
-    txn.success.length + txn.failure.length <= chunkKeys &&
-    txn.compares.every(({ range }) => range.kind === "key") &&
-    txn.success.every(isSingleKeyOperation) &&
-    txn.failure.every(isSingleKeyOperation)
-  );
+/** Adds the keys that an operation may write to `keys`. Returns false unless it is small and uses only single keys. */
+function collectWrittenKeys(operation: Operation, keys: ByteString[]): boolean {
+  switch (operation.kind) {
+    case "empty":
+      return true;
+    case "put":
+      keys.push(operation.key);
+      return true;
+    case "txn": {
+      const { compares, success, failure } = operation;
+      return (
+        success.length + failure.length <= chunkKeys &&
+        compares.every(({ range }) => range.kind === "key") &&
+        [...success, ...failure].every((inner) => collectWrittenKeys(inner, keys))
+      );
+    }
+    default:
+      if (operation.range.kind !== "key") return false;
+      if (operation.kind === "delete-range") keys.push(operation.range.key);
+      return true;
+  }
 }

@@ -280,7 +280,7 @@ export class StateMachine {
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-        this.#deletion.deletion.blocks(command, this.options.incrementalDeleteThreshold);
+        !this.#deletion.deletion.prepareFor(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
       // Not cached, so that the command proceeds as soon as the delete has made room for it.
       if (dependsOnUsage(this.quotas, command, this.#deletion.deletion.hasKeysUnder)) return "blocked";

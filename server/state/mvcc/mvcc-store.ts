@@ -177,7 +177,12 @@ export class MvccStore {
   /** Returns the latest version of `key`, as seen by the command that is being applied. */
   current(key: ByteString): KeyVersion | undefined {
     const version = this.stored(key);
-    return version !== undefined && this.#deletion?.takes(version) === true ? undefined : version;
+    return version !== undefined && this.isBeingDeleted(version) ? undefined : version;
+  }
+
+  /** Whether a stored version is hidden by the incremental delete in progress. */
+  isBeingDeleted(version: KeyVersion): boolean {
+    return this.#deletion?.takes(version) === true;
   }
 
   /** Like {@link current}, but includes keys that an incremental delete has not removed yet. */
@@ -329,8 +334,8 @@ export class MvccStore {
 
   /**
    * Begins an incremental delete. It takes effect for readers immediately: the current revision advances and the
-   * affected keys are hidden. Other transactions may run before it ends if they do not modify those keys. Until it
-   * ends, its events are incomplete and the tables must not be flushed.
+   * affected keys are hidden. Other transactions may run before it ends, and may write those keys once they are removed.
+   * Until it ends, its events are incomplete and the tables must not be flushed.
    * @param takes Whether an existing version is being deleted.
    * @param range A range that contains all deleted keys, if known.
    */

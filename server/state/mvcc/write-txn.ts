@@ -95,11 +95,15 @@ export class WriteTxn {
     this.#addEvent("put", version, previous && { main: previous.modRevision, sub: previous.sub });
   }
 
-  /** Deletes a key. `current` is its current version, which the caller has just read. */
-  delete(current: KeyVersion): void {
+  /** Removes a key, given its current version. {@link addDeleteEvent} completes the delete. */
+  remove(current: KeyVersion): void {
     const location = this.#host.keySpace.findOrCreate(current.key);
     this.#supersede(location, current);
     this.#host.backend.remove(location.currentTable, location.currentKey);
+  }
+
+  /** Writes the event for a version that was removed. */
+  addDeleteEvent(current: KeyVersion): void {
     this.#addEvent("delete", deletedKeyValue(current.key, this.revision), {
       main: current.modRevision,
       sub: current.sub,

@@ -95,8 +95,8 @@ export const stateMutants: readonly Mutant[] = [
     and: [
       {
         file: "server/state/incremental-delete.ts",
-        line: "for (const key of yield* leases.keysOf(id, budget)) {",
-        broken: "for (const key of (yield* leases.keysOf(id, budget)).slice(0, 1)) {",
+        line: "const keys = yield* leases.keysOf(id, budget);",
+        broken: "const keys = (yield* leases.keysOf(id, budget)).slice(0, 1);",
       },
     ],
   },
@@ -118,8 +118,22 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/deletion-takes-newer",
     description: "An incremental delete also removes a key that was written after it.",
     file: "server/state/incremental-delete.ts",
-    line: "return this.#touches(command.key);",
-    broken: "return false;",
+    line: "if (version === undefined && this.#isPending(stored)) {",
+    broken: "if (version === undefined && stored !== undefined) {",
+  },
+  {
+    name: "state/deletion-misses-overwritten",
+    description: "A put during an incremental delete overwrites a deleted key, which then gets no delete event.",
+    file: "server/state/incremental-delete.ts",
+    line: "return [command.key];",
+    broken: "return [];",
+  },
+  {
+    name: "state/deletion-events-out-of-order",
+    description: "The event of a key that was removed ahead of its turn is written out of key order.",
+    file: "server/state/incremental-delete.ts",
+    line: "if (key === undefined || (maxKey !== undefined && key > maxKey)) return undefined;",
+    broken: "if (key === undefined) return undefined;",
   },
   {
     name: "state/sweep-ignores-readers",

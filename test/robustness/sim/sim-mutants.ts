@@ -81,7 +81,7 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "state/auth-not-reloaded": "P2",
   "state/half-command-shown": "K1",
   "state/deletion-counts-late": "K1",
-  "state/deletion-takes-newer": "K7",
+  "state/deletion-misses-overwritten": "K7",
   "watch/full-queue-drops": "W1",
   "watch/compaction-skips": "W1",
   "watch/snapshot-skips": "W2",

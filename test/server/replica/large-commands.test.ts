@@ -36,7 +36,7 @@ const countOf = (member: WorldMember): number => {
 };
 
 for (const what of ["range", "lease"] as const) {
-  test(`an incremental delete (${what}) is visible immediately and does not block unrelated requests`, async () => {
+  test(`an incremental delete (${what}) is visible immediately and does not block writes`, async () => {
     const { world, member } = await withManyKeys(what === "lease" ? 5n : 0n);
     const { replica } = member;
     const before = replica.machine.mvcc.currentRevision;
@@ -55,7 +55,7 @@ for (const what of ["range", "lease"] as const) {
       },
     );
     await world.value(Promise.all(others));
-    assert.deepEqual(order, ["beside", "deletion", "within"], "only what changes one of its keys waits for it");
+    assert.deepEqual(order, ["beside", "within", "deletion"], "no write waits for it");
     assert.equal(countOf(member), 1);
     assert.equal(await member.read("other"), "beside");
     const { result, events } = await deletion;

@@ -1,11 +1,12 @@
 // Incremental deletes with concurrent and blocked commands.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Command } from "../../../server/state/command.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
-import { putOf } from "../../bench/micro/store.ts";
+import { putOf, StoreBench } from "../../bench/micro/store.ts";
 
 class CountingBackend extends BufferedBackend {
   scans = 0;
@@ -33,4 +34,58 @@ test("a command blocked by an incremental delete is checked once, not on every r
   while (machine.stepDeletion() === undefined);
   const again = machine.begin(1002, 1, deletion);
   assert(typeof again === "object" && again.result.kind === "delete-range" && again.result.deleted === 0);
+});
+
+/** Deletes keys while every third one is written again, starting at the end of the range. */
+function deleteWhileWriting(deletion: Command, isInterleaved: boolean) {
+  const keyCount = 600;
+  const { machine, backend } = new StoreBench();
+  const begin = (command: Command) => machine.begin(machine.appliedIndex + 1, 1, command);
+  const keyOf = (i: number): string => `key ${String(i).padStart(4, "0")}`;
+  begin({ kind: "lease-grant", id: 7n, ttlSeconds: 60 });
+  for (let i = 0; i < keyCount; i++) begin(putOf(keyOf(i), "old", { lease: 7n }));
+  const finish = (): void => {
+    while (!machine.isAtCommandBoundary) machine.stepDeletion();
+  };
+  assert.equal(begin(deletion), "deleting");
+  if (!isInterleaved) finish();
+  let blocked = 0;
+  for (let i = keyCount - 1; i >= 0; i -= 3) {
+    const put = putOf(keyOf(i), "new");
+    if (begin(put) === "blocked") {
+      blocked++;
+      finish();
+      begin(put);
+    }
+    if (!machine.isAtCommandBoundary) machine.stepDeletion(1);
+  }
+  finish();
+  const tables = ["current", "events", "history", "leaseKeys"] as const;
+  return { blocked, rows: tables.map((table) => [...backend.scan(table, "", undefined)]) };
+}
+
+const deleteAll: Command = {
+  kind: "delete-range",
+  range: { kind: "interval", from: "key", to: "kez" },
+  wantsPrevious: false,
+};
+
+for (const deletion of [deleteAll, { kind: "lease-revoke", id: 7n, expiry: undefined } as const]) {
+  test(`writes to the keys of an incremental ${deletion.kind} do not wait, and leave the same rows`, () => {
+    const { blocked, rows } = deleteWhileWriting(deletion, true);
+    assert.equal(blocked, 0);
+    assert.deepEqual(rows, deleteWhileWriting(deletion, false).rows);
+  });
+}
+
+test("a write waits once the keys that were removed ahead of their turn reach their memory limit", () => {
+  const bench = new StoreBench();
+  const { machine } = bench;
+  const keys = Array.from({ length: 4000 }, (_, i) => `key ${i}`.padEnd(900));
+  for (const key of keys) bench.put(key);
+  assert.equal(machine.begin(machine.appliedIndex + 1, 1, deleteAll), "deleting");
+  const written = keys.findIndex((key) => machine.begin(machine.appliedIndex + 1, 1, putOf(key)) === "blocked");
+  assert(written > 3000, `blocked after ${written} puts`);
+  while (machine.stepDeletion() === undefined);
+  assert.equal(bench.backend.rowCount("current"), written);
 });

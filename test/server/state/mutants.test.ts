@@ -8,6 +8,8 @@ const names = [
   "state/half-command-shown",
   "state/deletion-counts-late",
   "state/deletion-takes-newer",
+  "state/deletion-misses-overwritten",
+  "state/deletion-events-out-of-order",
   "state/sweep-ignores-readers",
 ];
 
