@@ -43,7 +43,7 @@ const suspensionMs = 60 * 60 * 1000;
 const maxRequested = 16;
 /** Number of hashes computed for peers that are kept until they poll again. */
 const maxPrepared = 4;
-const stepRows = { min: 32, max: 512 } as const;
+const stepRows = { min: 32, max: 2048 } as const;
 const stepMs = 1;
 /** Delay between steps of a background job, which limits it to about 10% of the time. */
 const pauseMs = 10;

@@ -8,13 +8,15 @@
 // Compaction is treated as in etcd, including its edge cases. Of the events up to the compact revision C, only the
 // versions that are live at the hashed revision R are included. If no key exists at R, the versions that were live at C
 // are included instead. Deletes up to C are never included.
+import type { ByteString } from "../../lib/byte-string.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { putUint32, putUint48 } from "../../lib/wire-put.ts";
+import { putBytes, putUint32, putUint48 } from "../../lib/wire-put.ts";
+import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import type { MvccStore } from "./mvcc-store.ts";
-import { decodeEventRow, keyOfKeyValue } from "./record.ts";
-import { eventKeyOf, revisionOfEventKey } from "./revision.ts";
+import { isPutEventRow, keyOfKeyValue, locateKeyValue } from "./record.ts";
+import { eventKeyOf, type Revision, revisionOfEventKey } from "./revision.ts";
 
 /** The revisions that a hash covers. */
 export interface HashPoint {
@@ -30,7 +32,8 @@ export interface HashPoint {
 
 const bucket = crc32c(Buffer.from("key"));
 const everything = { kind: "interval", from: "", to: undefined } as const;
-const putKeyBytes = 17;
+const maxRowKeyBytes = 18;
+const separator = 0x5f;
 const deleteMark = 0x74;
 
 /**
@@ -42,42 +45,86 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
   const { revision, compactRevision } = point;
   if (revision <= 0) return bucket;
   const keepRevision = yield* revisionThatKeeps(store, point, budget);
-  const rowKey = Buffer.alloc(putKeyBytes + 1);
-  rowKey[8] = 0x5f;
-  rowKey[putKeyBytes] = deleteMark;
   const end = eventKeyOf(revision + 1, 0);
-  let from = eventKeyOf(0, 0);
-  let hash = bucket;
+  const hasher = new RowHasher();
   let last = compactRevision;
-  for (let isOver = false; !isOver; ) {
-    isOver = true;
-    for (const { key: eventKey, value } of store.backend.scan("events", from, end)) {
-      const { main, sub } = revisionOfEventKey(eventKey);
-      const { kind, keyValue } = decodeEventRow(eventKey, value);
-      let counts = true;
-      if (main <= compactRevision) {
-        const version = kind === "put" ? store.versionAt(keyOfKeyValue(keyValue), keepRevision) : undefined;
-        counts = version?.modRevision === main && version.sub === sub;
-      } else if (main > last) {
+  /** Hashes rows until the budget is spent. Returns the key to resume from, because a cursor cannot outlive a step. */
+  const hashRows = (rows: RowCursor): ByteString | undefined => {
+    while (rows.next()) {
+      const position = revisionOfEventKey(rows.key);
+      const { main, sub } = position;
+      const keyValue = locateKeyValue(rows.key, rows);
+      const isPut = isPutEventRow(rows);
+      if (main > compactRevision) {
         checkNext(last, main);
         last = main;
+        hasher.add(position, isPut, keyValue);
+      } else if (isPut) {
+        // The lookup overwrites the row, so it is added first.
+        hasher.add(position, isPut, keyValue);
+        const version = store.versionAt(keyOfKeyValue(keyValue.bytes, keyValue.at), keepRevision);
+        if (version?.modRevision !== main || version.sub !== sub) hasher.undo();
       }
-      if (counts) {
-        putUint48(rowKey, 2, main);
-        putUint32(rowKey, 13, sub);
-        hash = crc32c(rowKey, 0, kind === "put" ? putKeyBytes : putKeyBytes + 1, hash);
-        hash = crc32c(keyValue, 0, kind === "put" ? keyValue.length : keyFieldBytes(keyValue), hash);
-      }
-      if (!budget.spend(1, value.length)) continue;
-      // A scan cannot stay open across writes, so start a new one after yielding.
-      from = `${eventKey}\0`;
-      isOver = false;
-      break;
+      if (budget.spend(1, rows.length)) return `${rows.key}\0`;
     }
-    if (!isOver) yield;
+    return undefined;
+  };
+  for (let from: ByteString | undefined = eventKeyOf(0, 0); from !== undefined; ) {
+    const rows = store.backend.cursor("events", from, end);
+    try {
+      from = hashRows(rows);
+    } finally {
+      rows.close();
+    }
+    hasher.drain();
+    if (from !== undefined) yield;
   }
   checkNext(last, revision + 1);
-  return hash;
+  return hasher.hash;
+}
+
+/** Collects rows, because CRC-32C is much faster on long inputs. It is shared, and empty between steps. */
+const pending = Buffer.allocUnsafeSlow(128 * 1024);
+
+/** Hashes events in etcd's row format. */
+class RowHasher {
+  /** The hash of the rows before those in `pending`. */
+  hash = bucket;
+  #length = 0;
+  #hashBeforeLast = bucket;
+  #lengthBeforeLast = 0;
+
+  add({ main, sub }: Revision, isPut: boolean, { bytes, at, length }: RowSpan): void {
+    const valueBytes = isPut ? length : keyFieldBytes(bytes, at);
+    if (this.#length + maxRowKeyBytes + valueBytes > pending.length) this.drain();
+    this.#hashBeforeLast = this.hash;
+    this.#lengthBeforeLast = this.#length;
+    const start = this.#length;
+    putUint32(pending, start, 0);
+    putUint48(pending, start + 2, main);
+    pending[start + 8] = separator;
+    putUint32(pending, start + 9, 0);
+    putUint32(pending, start + 13, sub);
+    pending[start + 17] = deleteMark;
+    this.#length += isPut ? maxRowKeyBytes - 1 : maxRowKeyBytes;
+    if (this.#length + valueBytes <= pending.length) {
+      this.#length = putBytes(pending, this.#length, bytes.subarray(at, at + valueBytes));
+    } else {
+      this.drain();
+      this.hash = crc32c(bytes, at, at + valueBytes, this.hash);
+    }
+  }
+
+  /** Reverts the last `add`. */
+  undo(): void {
+    this.hash = this.#hashBeforeLast;
+    this.#length = this.#lengthBeforeLast;
+  }
+
+  drain(): void {
+    this.hash = crc32c(pending, 0, this.#length, this.hash);
+    this.#length = 0;
+  }
 }
 
 /** Returns the revision that determines which compacted versions are included in the hash. */
@@ -96,12 +143,12 @@ function checkNext(last: number, next: number): void {
 }
 
 /** Returns the encoded size of the first field of a KeyValue, which is the key. */
-function keyFieldBytes(keyValue: Uint8Array): number {
-  let at = 1;
+function keyFieldBytes(bytes: Uint8Array, start: number): number {
+  let at = start + 1;
   let length = 0;
   for (let shift = 0; ; shift += 7) {
-    const byte = keyValue[at++] as number;
+    const byte = bytes[at++] as number;
     length |= (byte & 0x7f) << shift;
-    if (byte < 0x80) return at + length;
+    if (byte < 0x80) return at + length - start;
   }
 }

@@ -148,6 +148,11 @@ export function locateKeyValue(eventKey: ByteString, { bytes, at, length }: RowS
   return { bytes, at: at + eventHeaderBytes, length: length - eventHeaderBytes - eventCrcBytes };
 }
 
+/** Whether a verified event row is a put, as opposed to a delete. */
+export function isPutEventRow({ bytes, at }: RowSpan): boolean {
+  return bytes[at] === putByte;
+}
+
 function checkEventRow(eventKey: ByteString, bytes: Uint8Array, start = 0, end: number = bytes.length): void {
   const isGood =
     end - start >= eventHeaderBytes + eventCrcBytes &&

@@ -202,8 +202,8 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/hash-counts-superseded",
     description: "The key hash includes a superseded version that compaction may have removed.",
     file: "server/state/mvcc/key-hash.ts",
-    line: "counts = version?.modRevision === main && version.sub === sub;",
-    broken: "counts = version !== undefined;",
+    line: "if (version?.modRevision !== main || version.sub !== sub) hasher.undo();",
+    broken: "if (version === undefined) hasher.undo();",
   },
   {
     name: "state/scrub-stale-version-unseen",

@@ -9,6 +9,7 @@ import { StateMachine } from "../../../server/state/state-machine.ts";
 import { WorkBudget } from "../../../server/state/work-budget.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { putOf } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { EtcdBucket, plainCrc32c } from "./etcd-bucket.ts";
 import { NaiveStore } from "./naive-store.ts";
@@ -25,6 +26,17 @@ test("CRC-32C matches the standard for any length and when computed in chunks", 
   assert.equal(crc32c(bytes, 41, 100, crc32c(bytes, 0, 41)), crc32c(bytes));
   for (const cut of [0, 1, 41, 100]) {
     assert.equal(joinCrc32c(crc32c(bytes, 0, cut), crc32c(bytes, cut), bytes.length - cut), crc32c(bytes));
+  }
+});
+
+test("CRC-32C of long inputs matches the standard", () => {
+  const random = createRandom(1);
+  const bytes = Buffer.from(Array.from({ length: 300_000 }, () => random.below(256)));
+  for (const length of [8191, 8192, 8199, 131_072, 131_073, 139_264, 299_990]) {
+    for (const start of [0, 3]) {
+      const end = start + length;
+      assert.equal(crc32c(bytes, start, end, crc32c(bytes, 0, start)), plainCrc32c(bytes.subarray(0, end)));
+    }
   }
 });
 
@@ -75,6 +87,28 @@ test("a known history has the hashes that etcd reported for it", () => {
   assert.deepEqual([at(4, -1, true), at(5, 4), at(6, 4)], [1614282056, 4107350533, 1777580251]);
   while (!machine.mvcc.sweep(10));
   assert.deepEqual([at(5, 4), at(6, 4)], [4107350533, 1777580251]);
+});
+
+test("hashes of large values match the etcd model, also if compaction has superseded them", () => {
+  const { machine, apply } = machineOn();
+  const naive = new NaiveStore();
+  const sizes = [10, 200_000, 70_000, 70_000, 131_000, 5, 140_000, 9000, 140_000, 20];
+  for (const [index, size] of sizes.entries()) {
+    const put = putOf(`key ${index % 4}`, String(index).repeat(size));
+    naive.apply(put);
+    apply(put);
+  }
+  const bucket = new EtcdBucket();
+  bucket.add(naive.events);
+  const { revision } = naive;
+  for (const compactRevision of [5, 9]) {
+    apply({ kind: "compact", revision: compactRevision, isPhysical: false });
+    bucket.compact(compactRevision);
+    for (const rows of [1, 10_000]) {
+      const point = { revision, compactRevision, isOfCompaction: false };
+      assert.equal(hashIn(machine, point, undefined, rows), bucket.hash(revision).hash);
+    }
+  }
 });
 
 test("hashes of random histories match the etcd model during writes and physical compaction", () => {
