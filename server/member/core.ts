@@ -176,7 +176,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
   memory?.track("wal_cache", () => memory.walCacheBytes);
   memory?.track("write_buffer", () => backend.memoryBytes);
-  memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes);
+  memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes + machine.mvcc.pageCounts.bytes);
   memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);
   const watchDriver = new WatchDriver(

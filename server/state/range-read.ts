@@ -5,7 +5,7 @@ import type { ByteString } from "../lib/byte-string.ts";
 import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
 import { IncrementalRead } from "./incremental-read.ts";
-import { encodeKeyValue } from "./mvcc/key-value.ts";
+import { encodeKeyValue, keyValueLength, withoutValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
@@ -28,9 +28,8 @@ export interface RangeResult {
   readonly revision: number;
 }
 
-const noValue = new Uint8Array(0);
 /** Field number of `kvs` in RangeResponse. */
-const keyValuesField = 2;
+export const keyValuesField = 2;
 
 export interface RangeReadOptions {
   /** Whether to count the keys beyond the limit. If false, `count` is meaningless. Default: true. */
@@ -39,6 +38,10 @@ export interface RangeReadOptions {
   readonly newestRevision?: number;
   /** Whether the caller has pinned the requested revision, which skips the compaction check. Default: false. */
   readonly isPinned?: boolean;
+  /**
+   * Truncates a result in key order before its KeyValues exceed this size, but not before the first. Default: no limit.
+   */
+  readonly maxBytes?: number;
 }
 
 export class RangeRead {
@@ -48,6 +51,7 @@ export class RangeRead {
   readonly #revision: number;
   readonly #generation: number;
   readonly #isCounted: boolean;
+  readonly #maxBytes: number;
   #hasMore = false;
   /** The incremental read, created only if there is no fast path. */
   #walk: IncrementalRead<RangeResult> | undefined;
@@ -61,6 +65,7 @@ export class RangeRead {
       options.isPinned === true ? operation.revision : store.resolveRevision(operation.revision, this.#headerRevision);
     this.#generation = store.generation;
     this.#isCounted = options.isCounted ?? true;
+    this.#maxBytes = options.maxBytes ?? Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -80,7 +85,7 @@ export class RangeRead {
    * @throws StateError `compacted`
    */
   restart(): RangeRead {
-    return new RangeRead(this.#store, this.#operation, { isCounted: this.#isCounted });
+    return new RangeRead(this.#store, this.#operation, { isCounted: this.#isCounted, maxBytes: this.#maxBytes });
   }
 
   /** Whether the read always completes in one step. */
@@ -135,8 +140,10 @@ export class RangeRead {
     }
     const keyValues = new KeyValueBlocks(keyValuesField, budget);
     if (isInKeyOrder(this.#operation)) {
-      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
+      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
         yield* this.#copy(this.#filter(part), keyValues, budget);
+        if (this.#hasMore && !this.#isCounted) break;
+      }
     } else {
       const Sorted = TopN.suits(this.#operation) ? TopN : SortedRange;
       const sorted = new Sorted(this.#store, this.#operation);
@@ -149,29 +156,49 @@ export class RangeRead {
     return this.#result(keyValues, scan.count);
   }
 
-  /** Appends versions to the result, up to the limit. */
+  /** Appends versions to the result, up to the limits. */
   *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    const { limit, isKeysOnly } = this.#operation;
-    let isStepOver = false;
-    for (const version of versions) {
-      if (limit > 0 && keyValues.length >= limit) {
-        this.#hasMore = true;
-        return;
-      }
-      if (isStepOver) yield;
-      const bytesBefore = keyValues.sizeBytes;
-      // Like etcd 3.5 and 3.6, include the lease in a keys-only response.
-      if (isKeysOnly) keyValues.encode({ ...version, value: noValue });
-      else keyValues.add(this.#store.locateKeyValue(version));
-      isStepOver = budget.spend(1, keyValues.sizeBytes - bytesBefore);
+    for (let next = 0; next < versions.length && !this.#hasMore; ) {
+      next = this.#copyStep(versions, next, keyValues, budget);
+      if (next < versions.length && !this.#hasMore) yield;
     }
+  }
+
+  /**
+   * Appends versions from index `from` on until the budget is exhausted, and returns the next index. This loop is kept
+   * out of the generator, where V8 optimizes it later and less well.
+   */
+  #copyStep(versions: readonly KeyVersion[], from: number, keyValues: KeyValueBlocks, budget: WorkBudget): number {
+    const { limit } = this.#operation;
+    let next = from;
+    while (next < versions.length) {
+      const bytesBefore = keyValues.sizeBytes;
+      this.#hasMore =
+        (limit > 0 && keyValues.length >= limit) || !this.#append(versions[next++] as KeyVersion, keyValues);
+      if (this.#hasMore || budget.spend(1, keyValues.sizeBytes - bytesBefore)) break;
+    }
+    return next;
+  }
+
+  /** Returns false, and appends nothing, if the result would exceed `maxBytes`. */
+  #append(version: KeyVersion, keyValues: KeyValueBlocks): boolean {
+    if (this.#operation.isKeysOnly) {
+      const keyValue = withoutValue(version);
+      if (!keyValues.fits(keyValueLength(keyValue), this.#maxBytes)) return false;
+      keyValues.encode(keyValue);
+    } else {
+      const keyValue = this.#store.locateKeyValue(version);
+      if (!keyValues.fits(keyValue.length, this.#maxBytes)) return false;
+      keyValues.add(keyValue);
+    }
+    return true;
   }
 
   /** Returns the result for a single key or a cached range, and undefined if a scan is needed. */
   #tryFastPath(): RangeResult | undefined {
     const { range, isCountOnly } = this.#operation;
     if (range.kind === "interval") {
-      const isCacheable = this.#isNewest && isPlain(this.#operation);
+      const isCacheable = this.#isNewest && isPlain(this.#operation) && this.#maxBytes === Number.POSITIVE_INFINITY;
       const cached = isCacheable ? this.#store.rangeCache.find(range.from, range.to) : undefined;
       return cached && this.#resultFromCache(cached);
     }
@@ -205,7 +232,7 @@ export class RangeRead {
     const { rangeCache } = this.#store;
     if (range.kind === "key" || !this.#isNewest || !isPlain(this.#operation) || !readsEntireRange(this.#operation))
       return;
-    if (!rangeCache.fits(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
+    if (this.#hasMore || !rangeCache.fits(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
     const keys: ByteString[] = [];
     const ownKeyValues: Uint8Array[] = [];
     for (const keyValue of keyValues) {
@@ -221,7 +248,7 @@ export class RangeRead {
   }
 
   #keyValueOf(version: KeyVersion): Uint8Array {
-    if (this.#operation.isKeysOnly) return encodeKeyValue({ ...version, value: noValue });
+    if (this.#operation.isKeysOnly) return encodeKeyValue(withoutValue(version));
     return this.#store.keyValueOf(version);
   }
 }

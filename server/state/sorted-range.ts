@@ -5,7 +5,7 @@ import { readUint48 } from "../lib/wire-get.ts";
 import { Arena } from "../storage/arena.ts";
 import type { RowSpan } from "../storage/backend.ts";
 import type { RangeOperation } from "./command.ts";
-import { decodeKeyValue, encodeKeyValue, valueWithin } from "./mvcc/key-value.ts";
+import { decodeKeyValue, encodeKeyValue, valueWithin, withoutValue } from "./mvcc/key-value.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
@@ -15,7 +15,6 @@ import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Pruning runs when the row count reaches twice the limit plus this. */
 const spareRows = 2000;
-const noValue = new Uint8Array(0);
 
 /** Offsets of a row's columns in `Rows.#numbers`. */
 const column = {
@@ -138,9 +137,7 @@ export class SortedRange {
     const rank = this.#rankOfVersion(version);
     if (!this.#canQualify(rank, 0, undefined)) return 0;
     const needsValue = this.#isComplete && !this.#operation.isKeysOnly;
-    const keyValue = needsValue
-      ? this.#store.locateKeyValue(version)
-      : spanOf(encodeKeyValue({ ...version, value: noValue }));
+    const keyValue = needsValue ? this.#store.locateKeyValue(version) : spanOf(encodeKeyValue(withoutValue(version)));
     this.#rows.add(rank, 0, keyValue, undefined, version.sub);
     return keyValue.length;
   }
@@ -215,7 +212,7 @@ export class SortedRange {
       if (this.#isComplete && !(isKeysOnly && this.#isByValue)) keyValues.add(keyValue);
       else {
         const known = decodeKeyValue(bytes.subarray(at, at + length));
-        if (isKeysOnly) keyValues.encode({ ...known, value: noValue });
+        if (isKeysOnly) keyValues.encode(withoutValue(known));
         else keyValues.add(this.#store.locateKeyValue({ ...known, sub: rows.get(row, "sub") }));
       }
       if (budget.spend(1, length) && i + 1 < count) yield;

@@ -1,6 +1,7 @@
 // Top-N selection for sorted ranges with a small limit, such as a lock's query for the preceding waiter. It keeps only
 // the N best versions. SortedRange handles larger results.
 import type { RangeOperation } from "./command.ts";
+import { withoutValue } from "./mvcc/key-value.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
@@ -15,7 +16,6 @@ export function sortNumberOf(version: KeyVersion, target: RangeOperation["sortTa
 
 /** The largest limit for which insertion sort is used. */
 const maxLimit = 64;
-const noValue = new Uint8Array(0);
 
 export class TopN {
   readonly #store: MvccStore;
@@ -72,7 +72,7 @@ export class TopN {
   *copyTo(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     for (const [index, version] of this.#first.entries()) {
       const bytesBefore = keyValues.sizeBytes;
-      if (this.#operation.isKeysOnly) keyValues.encode({ ...version, value: noValue });
+      if (this.#operation.isKeysOnly) keyValues.encode(withoutValue(version));
       else keyValues.add(this.#store.locateKeyValue(version));
       if (budget.spend(1, keyValues.sizeBytes - bytesBefore) && index + 1 < this.#first.length) yield;
     }

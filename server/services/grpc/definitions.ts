@@ -74,7 +74,7 @@ const kvPath = `/${KVDefinition.fullName}/`;
 
 export const kvWireDefinition = {
   range: wireResponseMethod(`${kvPath}Range`, decodeRange),
-  rangeStream: wireMethod(`${kvPath}RangeStream`, true, decodeRange),
+  rangeStream: { ...wireMethod(`${kvPath}RangeStream`, true, decodeRange), ...wireResponses },
   put: wireResponseMethod(`${kvPath}Put`, decodePut),
   deleteRange: wireResponseMethod(`${kvPath}DeleteRange`, decodeDeleteRange),
   txn: {

@@ -3,7 +3,7 @@
 import type { ServiceImplementation } from "nice-grpc";
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
 import { ReplicaError } from "../../replica/errors.ts";
@@ -18,10 +18,11 @@ import type {
 } from "../../state/command.ts";
 import { StateError } from "../../state/errors.ts";
 import type { KeyRange } from "../../state/key-range.ts";
-import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
+import { KeyValueBlocks, lastOf } from "../../state/mvcc/key-value-blocks.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
-import type { RangeResult } from "../../state/range-read.ts";
+import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
+import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";
 import {
   checkDeleteRangeRequest,
@@ -50,12 +51,12 @@ export interface KvServiceOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly maxTxnOps: number;
-  /** Target size of a RangeStream chunk. */
-  readonly streamChunkBytes: number;
 }
 
-/** Number of keys in the first RangeStream chunk, as in etcd. Later chunks grow or shrink towards the target size. */
+/** Number of keys in the first RangeStream chunk, as in etcd. The number doubles with each full chunk. */
 const firstChunkKeys = 10;
+/** Maximum size of the keys and values in a chunk, unless it has only one. gRPC clients accept 4 MiB by default. */
+const maxChunkBytes = 1_000_000;
 /** etcd reports duplicate keys before it authenticates. Larger txns are authenticated first, since the check sorts keys. */
 const maxPreAuthTxnBytes = 16 * 1024;
 
@@ -74,7 +75,11 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   }
 
   /** Streams a range at a single revision. Each chunk is read only after the previous one has been sent. */
-  async function* stream(operation: RangeOperation, context: CallContext, caller: Caller): AsyncIterable<Uint8Array> {
+  async function* stream(
+    operation: RangeOperation,
+    context: CallContext,
+    caller: Caller,
+  ): AsyncIterable<EncodedMessage> {
     const barrier = barrierFor(operation);
     if (barrier !== undefined) await barrier;
     const headerRevision = machine.mvcc.currentRevision;
@@ -105,13 +110,14 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     headerRevision: number,
     operation: RangeOperation,
     context: CallContext,
-  ): AsyncIterable<Uint8Array> {
+  ): AsyncIterable<EncodedMessage> {
     const { limit } = operation;
     let { generation } = machine.mvcc;
     const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
       // The revision is no longer pinned if a snapshot was installed since the previous chunk.
       const isHeld = machine.mvcc.generation === generation;
-      const read = machine.readRange({ ...operation, ...part, range, revision }, { isCounted, isPinned: isHeld });
+      const readOptions = { isCounted, isPinned: isHeld, maxBytes: maxChunkBytes };
+      const read = machine.readRange({ ...operation, ...part, range, revision }, readOptions);
       generation = machine.mvcc.generation;
       return reads.run(read, context);
     };
@@ -122,10 +128,9 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       const left = limit > 0 ? limit - sent : Number.POSITIVE_INFINITY;
       const { isCountOnly } = operation;
       const chunk = await readPart(rest, isCountOnly ? {} : { limit: Math.min(maxKeys, left) }, isCountOnly);
-      const { hasMore } = chunk;
-      const keyValues = [...chunk.keyValues];
+      const { hasMore, keyValues } = chunk;
       sent += keyValues.length;
-      if (hasMore) rest = after(rest, keyOfKeyValue(keyValues.at(-1) as Uint8Array));
+      if (hasMore) rest = after(rest, keyOfKeyValue(lastOf(keyValues)));
       if (!hasMore || keyValues.length >= left) {
         const unsent = hasMore ? (await readPart(rest, { isCountOnly: true }, true)).count : 0;
         const count = isCountOnly ? chunk.count : sent + unsent;
@@ -133,35 +138,30 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         return;
       }
       yield encodeRangeStreamResponse(header, keyValues, undefined);
-      maxKeys = nextChunkKeys(maxKeys, keyValues);
+      if (keyValues.length === maxKeys) maxKeys *= 2;
     }
   }
-
-  const nextChunkKeys = (maxKeys: number, sent: readonly Uint8Array[]): number => {
-    const bytes = sizeBytesOf(sent);
-    return bytes * 2 <= options.streamChunkBytes ? maxKeys * 2 : Math.max(1, Math.floor(maxKeys / 2));
-  };
 
   /** Streams a range that is not sorted by key. The whole range must be read before the first chunk is sent. */
   async function* streamSorted(
     operation: RangeOperation,
     context: CallContext,
     caller: Caller,
-  ): AsyncIterable<Uint8Array> {
+  ): AsyncIterable<EncodedMessage> {
     const barrier = barrierFor(operation);
     if (barrier !== undefined) await barrier;
     const result = await reads.run(machine.readRange(operation), context);
     caller.check(operation);
-    let left = result.keyValues.length;
     let maxKeys = firstChunkKeys;
-    let chunk: Uint8Array[] = [];
+    let chunk = new KeyValueBlocks(keyValuesField);
     for (const keyValue of result.keyValues) {
-      chunk.push(keyValue);
-      left--;
-      if (chunk.length < maxKeys || left === 0) continue;
-      yield encodeRangeStreamResponse(header, chunk, undefined);
-      maxKeys = nextChunkKeys(maxKeys, chunk);
-      chunk = [];
+      const { length } = keyValue;
+      if (chunk.length === maxKeys || !chunk.fits(length, maxChunkBytes)) {
+        yield encodeRangeStreamResponse(header, chunk, undefined);
+        if (chunk.length === maxKeys) maxKeys *= 2;
+        chunk = new KeyValueBlocks(keyValuesField);
+      }
+      chunk.add({ bytes: asBuffer(keyValue), at: 0, length });
     }
     yield encodeRangeStreamResponse(header, chunk, result);
   }

@@ -100,7 +100,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const { maxTxnOps } = options;
   const reads = new RangeReads(clock, options.responsePool);
   const shared = { ...options, header, interceptor, reads };
-  const kv = bindService(kvWireDefinition, createKvService({ ...shared, streamChunkBytes: maxRequestBytes }));
+  const kv = bindService(kvWireDefinition, createKvService(shared));
   const watch = bindService(
     watchWireDefinition,
     createWatchService({

@@ -67,13 +67,13 @@ export function encodeRangeStreamResponse(
   header: Header,
   keyValues: KeyValueList,
   end: RangeResult | undefined,
-): Uint8Array {
+): EncodedMessage {
   const writer = new WireWriter(sizeHintOf(keyValues) + 8);
   if (end !== undefined) writeRangeTail(writer, end);
   writeKeyValues(writer, 2, keyValues);
   if (end !== undefined) header.write(writer, end.revision);
   writer.header(1, writer.length);
-  return writer.finish();
+  return new EncodedMessage(writer.finishChunks());
 }
 
 function writePutFields(writer: WireWriter, result: PutResult): void {

@@ -12,6 +12,9 @@ const blockBytes = { first: 2 * 1024, growth: 4, max: 1024 * 1024 } as const;
 /** A larger field that does not fit the current block gets an exactly sized one, which avoids mostly empty blocks. */
 const ownBlockBytesMin = 64 * 1024;
 
+/** A tag and a 32-bit length. */
+const maxFieldHeadBytes = 6;
+
 const noBytes = Buffer.alloc(0);
 
 /**
@@ -27,6 +30,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   /** [#start, #end) is the part of the current block that has not been added to `#chunks` yet. */
   #start = 0;
   #end = 0;
+  #lastAt = 0;
   #length = 0;
   #sizeBytes = 0;
 
@@ -47,6 +51,16 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   /** The encoded size of all fields, in bytes. */
   get sizeBytes(): number {
     return this.#sizeBytes;
+  }
+
+  /** Whether the list stays within `maxBytes` if a KeyValue of `length` bytes is added. The first always fits. */
+  fits(length: number, maxBytes: number): boolean {
+    return this.#length === 0 || this.#sizeBytes + length + maxFieldHeadBytes <= maxBytes;
+  }
+
+  /** A view of the last KeyValue. The list must not be empty. */
+  get last(): Uint8Array {
+    return this.#block.subarray(this.#lastAt, this.#end);
   }
 
   /** Appends a copy of an encoded KeyValue. */
@@ -100,6 +114,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     this.#sizeBytes += fieldBytes;
     this.#block[this.#end] = this.#tag;
     const at = putVarint(this.#block, this.#end + 1, length);
+    this.#lastAt = at;
     this.#end = at + length;
     return at;
   }
@@ -125,4 +140,9 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
 export function sizeBytesOf(keyValues: KeyValueList): number {
   if (keyValues instanceof KeyValueBlocks) return keyValues.sizeBytes;
   return keyValues.reduce((sum, keyValue) => sum + keyValue.length, 0);
+}
+
+/** Returns the last KeyValue of a list that is not empty. */
+export function lastOf(keyValues: KeyValueList): Uint8Array {
+  return keyValues instanceof KeyValueBlocks ? keyValues.last : (keyValues.at(-1) as Uint8Array);
 }

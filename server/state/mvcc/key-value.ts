@@ -71,6 +71,25 @@ export function deletedKeyValue(key: ByteString, modRevision: number): KeyValue 
   return { key, createRevision: 0, modRevision, version: 0, value: noValue, lease: 0n };
 }
 
+/** Returns the KeyValue of a keys-only response. Like etcd 3.5 and 3.6, it includes the lease. */
+export function withoutValue({ key, createRevision, modRevision, version, lease }: Omit<KeyValue, "value">): KeyValue {
+  // Spread syntax would take longer than reading the key from the store.
+  return { key, createRevision, modRevision, version, value: noValue, lease };
+}
+
+/** Whether an encoded KeyValue has this key. Unlike decoding the key, this does not allocate. */
+export function hasKey({ bytes, at }: RowSpan, key: ByteString): boolean {
+  let keyAt = at + 1;
+  let length = 0;
+  for (let shift = 0, byte = 0x80; byte >= 0x80; shift += 7) {
+    byte = bytes[keyAt++] as number;
+    length |= (byte & 0x7f) << shift;
+  }
+  if (length !== key.length) return false;
+  for (let i = 0; i < length; i++) if (bytes[keyAt + i] !== key.charCodeAt(i)) return false;
+  return true;
+}
+
 /** Locates the value within an encoded KeyValue. */
 export function valueWithin({ bytes, at, length }: RowSpan): RowSpan {
   const reader = new WireReader(bytes, at, at + length);

@@ -21,10 +21,11 @@ import type { KeyInterval, KeyRange } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
-import { decodeKeyValue } from "./key-value.ts";
+import { decodeKeyValue, hasKey } from "./key-value.ts";
+import { PageCounts } from "./page-counts.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
 import { RangeCache } from "./range-cache.ts";
-import { type PendingDeletion, RangeScan, type RangeScanOptions } from "./range-scan.ts";
+import { type PendingDeletion, RangeScan, type RangeScanOptions, type ScanSource } from "./range-scan.ts";
 import type { KeyVersion } from "./record.ts";
 import {
   decodeEventRow,
@@ -41,13 +42,14 @@ import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 // Upper bound for revisions, which take 48 bits in table keys.
 const revisionEnd = 2 ** 48 - 1;
 
-export class MvccStore {
+export class MvccStore implements ScanSource {
   readonly backend: Backend;
   readonly #maxEventsKept: number;
   readonly keySpace: KeySpace;
   readonly revisionLog: RevisionLog;
   /** Cached range results, valid at {@link tableRevision}. */
   readonly rangeCache: RangeCache;
+  readonly pageCounts = new PageCounts();
   #currentRevision: number;
   #compactRevision: number;
   #sweptRevision: number;
@@ -112,6 +114,7 @@ export class MvccStore {
     this.keySpace.reload();
     this.revisionLog.reload();
     this.rangeCache.clear();
+    this.pageCounts.clear();
   }
 
   /** Incremented whenever a snapshot replaces the tables. A scan cannot continue across generations. */
@@ -218,19 +221,23 @@ export class MvccStore {
 
   /** Starts a scan of a key interval at a revision validated by {@link resolveRevision}. */
   scan(range: KeyInterval, revision: number, options: RangeScanOptions): RangeScan {
-    const store = this;
-    const source = {
-      reader: this.backend,
-      keySpace: this.keySpace,
-      get tableRevision() {
-        return store.tableRevision;
-      },
-      get deletion() {
-        return store.#deletion;
-      },
-      changedAfter: (after: number, existedAt: number) => store.changedAfter(after, existedAt),
-    };
-    return new RangeScan(source, range, revision, options);
+    return new RangeScan(
+      this,
+      range,
+      revision,
+      options,
+      revision <= this.#currentRevision ? this.pageCounts : undefined,
+    );
+  }
+
+  /** See {@link ScanSource}. */
+  get reader(): Backend {
+    return this.backend;
+  }
+
+  /** The incremental delete in progress, if any. */
+  get deletion(): PendingDeletion | undefined {
+    return this.#deletion;
   }
 
   /** See {@link ScanSource.changedAfter}. */
@@ -285,7 +292,7 @@ export class MvccStore {
     const row = this.backend.locate("events", eventKey);
     if (row === undefined) throw this.#missing(version, eventKey);
     const keyValue = locateKeyValue(eventKey, row);
-    if (keyOfKeyValue(keyValue.bytes, keyValue.at) !== version.key) throw new CorruptRecordError("events", eventKey);
+    if (!hasKey(keyValue, version.key)) throw new CorruptRecordError("events", eventKey);
     return keyValue;
   }
 

@@ -7,6 +7,7 @@ import type { KeyInterval } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import { escapedKeyEnd } from "./key-escape.ts";
 import { type KeySpace, type KeySpan, segmentBytes } from "./key-space.ts";
+import type { PageCounts } from "./page-counts.ts";
 import { decodeVersionAt, decodeVersionRow, type KeyVersion } from "./record.ts";
 
 /** An incremental delete in progress. Its keys are deleted as of `revision`, although some rows still exist. */
@@ -48,18 +49,37 @@ export class RangeScan {
   #takenRows = 0;
   readonly #source: ScanSource;
   readonly #options: RangeScanOptions;
+  readonly #pageCounts: PageCounts | undefined;
   readonly #spans: Iterator<KeySpan>;
   #span: KeySpan | undefined;
   #countOnlyRows = 0;
+  readonly #to: ByteString | undefined;
+  /** Whether the keys beyond the limit have to be counted. */
+  #isCounting: boolean;
+  /** The size of the range, if the scan of the previous page has recorded it. */
+  #knownCount: number | undefined;
+  #lastKey: ByteString = "";
+  /** Limits the rows of `current` in a merged step to about as many as `history` can keep up with. */
+  #maxMergedRows = Number.POSITIVE_INFINITY;
   #rowsSeen = 0;
   #isDone = false;
   /** Keys that changed since the scan's revision, and whether each existed then. Undefined if there are too many. */
   #changes: Map<ByteString, boolean> | undefined = new Map();
   #changesUntil: number;
 
-  constructor(source: ScanSource, range: KeyInterval, revision: number, options: RangeScanOptions) {
+  /** @param pageCounts Must be omitted if `revision` is still being written. */
+  constructor(
+    source: ScanSource,
+    range: KeyInterval,
+    revision: number,
+    options: RangeScanOptions,
+    pageCounts?: PageCounts,
+  ) {
+    this.#pageCounts = pageCounts;
     this.#source = source;
     this.#options = options;
+    this.#to = range.to;
+    this.#isCounting = options.isCounted;
     this.revision = revision;
     this.#changesUntil = revision;
     this.#spans = source.keySpace.spans(range.from, range.to);
@@ -73,7 +93,7 @@ export class RangeScan {
 
   /** The number of keys found so far. For a finished scan with `isCounted`, the total number in the range. */
   get count(): number {
-    return this.#collectedRows + this.#countOnlyRows;
+    return this.#knownCount ?? this.#collectedRows + this.#countOnlyRows;
   }
 
   get #collectedRows(): number {
@@ -123,10 +143,24 @@ export class RangeScan {
       if (isPlainCount && (!isMoved || this.#knowsChanges(span))) budget -= this.#stepCount(span, budget);
       else if (isMoved) budget -= this.#stepMerged(span, budget);
       else budget -= this.#stepCurrent(span, budget);
-      if (this.#isFull() && !this.#options.isCounted) this.#isDone = true;
+      if (this.#isFull() && !this.#isCounting) this.#isDone = true;
+      if (this.#isDone) this.#keepCount();
     }
     this.#rowsSeen += maxRows - budget;
     return this.#isDone;
+  }
+
+  /** A read collects one key more than it returns, so the last collected key is the first of the next page. */
+  #keepCount(): void {
+    const { limit, isCounted } = this.#options;
+    if (!isCounted || limit < 2 || !this.#isFull()) return;
+    this.#pageCounts?.keep(this.revision, this.#lastKey, this.#to, this.count - limit + 1);
+  }
+
+  #findCount(firstKey: ByteString): void {
+    if (!this.#isCounting || this.#options.limit === 0) return;
+    this.#knownCount = this.#pageCounts?.find(this.revision, firstKey, this.#to);
+    this.#isCounting = this.#knownCount === undefined;
   }
 
   #isFull(): boolean {
@@ -143,7 +177,11 @@ export class RangeScan {
     const { deletion } = this.#source;
     if (deletion !== undefined && deletion.revision <= this.revision && deletion.takes(version)) return;
     if (this.#isFull()) this.#countOnlyRows++;
-    else this.#versions.push(version);
+    else {
+      if (this.#collectedRows === 0) this.#findCount(version.key);
+      this.#versions.push(version);
+      this.#lastKey = version.key;
+    }
   }
 
   #stepCurrent(span: KeySpan, budget: number): number {
@@ -155,8 +193,7 @@ export class RangeScan {
         this.#collect(decodeVersionAt(key, row));
         rows++;
         // Once the limit is reached, switch to native counting, unless an incremental delete requires checking each key.
-        if (rows < budget && (!this.#isFull() || (this.#source.deletion !== undefined && this.#options.isCounted)))
-          continue;
+        if (rows < budget && (!this.#isFull() || (this.#source.deletion !== undefined && this.#isCounting))) continue;
         this.#span = after(span, key);
         return rows;
       }
@@ -205,18 +242,19 @@ export class RangeScan {
   }
 
   #stepMerged(span: KeySpan, budget: number): number {
-    // History is usually short, so `current` gets the budget that it leaves; opening a cursor costs as much as many
-    // rows.
-    const history = collectHistory(this.#source.reader, span, this.revision, Math.max(1, budget >>> 1));
-    const maxCurrentRows = Math.max(1, budget - history.rowsSeen);
-    const current = collectCurrent(this.#source.reader, span, this.revision, maxCurrentRows);
-    // Keys past the nearer end were read from only one table. The next step reads them again.
-    const decidedTo = smaller(current.decidedTo, history.decidedTo);
+    const { reader } = this.#source;
+    const current = collectCurrent(reader, span, this.revision, Math.min(budget, this.#maxMergedRows));
+    const historyTo = current.decidedTo === undefined ? span.historyTo : after(span, current.decidedTo).historyFrom;
+    const history = collectHistory(reader, span, historyTo, this.revision, budget);
+    // If `history` ran out of budget, the next step reads the rest of these rows of `current` again.
+    const decidedTo = history.decidedTo ?? current.decidedTo;
+    this.#maxMergedRows =
+      history.decidedTo === undefined ? this.#maxMergedRows * 2 : Math.max(1, current.rowsSeen >>> 1);
     checkSuperseded(current.superseded, history.versions, decidedTo);
     for (const version of mergeByKey(current.versions, history.versions)) {
       if (decidedTo !== undefined && version.key > decidedTo) break;
       this.#collect(version);
-      if (this.#isFull() && !this.#options.isCounted) break;
+      if (this.#isFull() && !this.#isCounting) break;
     }
     if (decidedTo === undefined) this.#nextSpan();
     else this.#span = after(span, decidedTo);
@@ -279,7 +317,13 @@ function checkSuperseded(
 const maxSkipRows = 16;
 
 /** Collects the superseded versions that were live at `revision`. */
-function collectHistory(reader: TableReader, span: KeySpan, revision: number, maxRows: number): Collected {
+function collectHistory(
+  reader: TableReader,
+  span: KeySpan,
+  to: ByteString | undefined,
+  revision: number,
+  maxRows: number,
+): Collected {
   const versions: KeyVersion[] = [];
   let rowsSeen = 0;
   let from = span.historyFrom;
@@ -287,7 +331,7 @@ function collectHistory(reader: TableReader, span: KeySpan, revision: number, ma
     let key: ByteString | undefined;
     let isDecided = false;
     let keyRows = 0;
-    for (const row of reader.scan(span.historyTable, from, span.historyTo)) {
+    for (const row of reader.scan(span.historyTable, from, to)) {
       rowsSeen++;
       const rowKey = span.keyOfHistory(row.key);
       if (rowKey !== key) {
@@ -314,24 +358,22 @@ function collectHistory(reader: TableReader, span: KeySpan, revision: number, ma
   }
 }
 
-function smaller(a: ByteString | undefined, b: ByteString | undefined): ByteString | undefined {
-  if (a === undefined || b === undefined) return a ?? b;
-  return a < b ? a : b;
-}
-
 /** Merges two lists in key order. They are disjoint, because a key has only one live version at a revision. */
-function* mergeByKey(a: readonly KeyVersion[], b: readonly KeyVersion[]): IterableIterator<KeyVersion> {
+function mergeByKey(a: readonly KeyVersion[], b: readonly KeyVersion[]): readonly KeyVersion[] {
+  if (b.length === 0) return a;
+  const merged: KeyVersion[] = [];
   let i = 0;
   let j = 0;
   while (i < a.length || j < b.length) {
     const left = a[i];
     const right = b[j];
     if (right === undefined || (left !== undefined && left.key < right.key)) {
-      yield left as KeyVersion;
+      merged.push(left as KeyVersion);
       i++;
     } else {
-      yield right;
+      merged.push(right);
       j++;
     }
   }
+  return merged;
 }

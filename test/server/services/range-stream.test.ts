@@ -1,4 +1,4 @@
-// Tests that RangeStream returns the same keys as Range for every sort target.
+// Tests that RangeStream returns the same keys as Range for every sort target, in chunks of limited size.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
@@ -29,6 +29,35 @@ test("a stream with a sort target and no order sorts ascending, as a range does"
       assert.deepEqual(streamed, whole.kvs, `by ${sortTarget}, limit ${limit}`);
       assert.deepEqual({ ...pieces.at(-1), kvs: [] }, { ...whole, kvs: [] });
       assert(limit === 1n || pieces.length > 1, "it came in one piece");
+    }
+  }
+});
+
+test("chunks stay below gRPC's default receive limit when large values follow small ones", async (t) => {
+  await using member = await startLocalMember(tempDir(t));
+  const channel = createChannel(member.clientUrls[0]!);
+  t.after(() => channel.close());
+  const client = createClient(KVDefinition, channel);
+  // The second chunk may have 20 keys, which would take 6 MB. One value exceeds the size of a chunk by itself.
+  const sizes = [...Array(10).fill(1), 1_400_000, ...Array(12).fill(400_000), 1] as number[];
+  for (const [i, size] of sizes.entries()) {
+    await client.put({ key: Buffer.from(`k${100 + i}`), value: Buffer.alloc(size) });
+  }
+  for (const sortTarget of [RangeRequest_SortTarget.KEY, RangeRequest_SortTarget.MOD]) {
+    for (const limit of [0n, 14n]) {
+      const chunks = [];
+      const request = { key: Buffer.from("k"), rangeEnd: Buffer.from("l"), sortTarget, limit };
+      for await (const { rangeResponse } of client.rangeStream(request)) chunks.push(rangeResponse!);
+      assert.deepEqual(
+        chunks.map(({ kvs }) => kvs.length),
+        limit === 0n ? [10, 1, 2, 2, 2, 2, 2, 3] : [10, 1, 2, 1],
+      );
+      assert.deepEqual(
+        chunks.flatMap(({ kvs }) => kvs.map(({ value }) => value.length)),
+        sizes.slice(0, Number(limit) || undefined),
+      );
+      const { count, more } = chunks.at(-1)!;
+      assert.deepEqual({ count, more }, { count: BigInt(sizes.length), more: limit > 0n });
     }
   }
 });
