@@ -1,15 +1,20 @@
 // Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one took
-// more than half of the startup time. Every `import()` stays a separate chunk, so a command loads only its own code.
+// more than half of the startup time. A module behind `import()` is still evaluated only when a command needs it.
+// The output is CommonJS, because only scripts can use V8's code cache (server/cli/code-cache.ts).
 import { chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "bin");
 
-/** Packages that every start loads. They are bundled with their dependencies; all others are imported. */
-const bundled =
-  /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/;
+/** Packages that are bundled with their dependencies; all others are required from node_modules. */
+const bundled = [
+  // Every start loads these.
+  /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
+  // Node.js 22 before 22.12 cannot require these ES modules.
+  /^(@inquirer\/password|@peculiar\/x509|jose)($|\/)/,
+];
 
 const isOwn = (path) => path.startsWith(join(root, "dist", sep));
 
@@ -17,8 +22,18 @@ const programPlugin = {
   name: "programPlugin",
   setup(build) {
     build.onResolve({ filter: /^[^./]/ }, ({ path, importer }) =>
-      isOwn(importer) && !bundled.test(path) ? { path, external: true } : undefined,
+      isOwn(importer) && !bundled.some((name) => name.test(path)) ? { path, external: true } : undefined,
     );
+    // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
+    build.onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ path }) => ({ path, external: true }));
+    // yargs imports it at once, but needs it only for help. Its Unicode patterns take longer to compile than all of yargs.
+    build.onResolve({ filter: /^string-width$/ }, ({ path, kind, resolveDir }) =>
+      kind === "import-statement" ? { path: join(relative(root, resolveDir), path), namespace: "lazy" } : undefined,
+    );
+    build.onLoad({ filter: /./, namespace: "lazy" }, ({ path }) => ({
+      contents: `export default (...args) => require("${basename(path)}").default(...args);`,
+      resolveDir: join(root, dirname(path)),
+    }));
     // Worker scripts and assets are found relative to the module's original location.
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
       if (!isOwn(path)) return undefined;
@@ -31,7 +46,7 @@ const programPlugin = {
 
 /** Returns the license of each package that contains one of `files`. */
 function licenseNotice(files) {
-  const homes = new Set(files.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
+  const homes = new Set(files.flatMap((file) => /^(?!lazy:).*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
   const notices = [...homes].sort().map((home) => {
     const { name, version, license } = JSON.parse(readFileSync(join(root, home, "package.json"), "utf8"));
     const file = readdirSync(join(root, home)).find((entry) => /^license/i.test(entry));
@@ -46,20 +61,25 @@ export async function buildProgram() {
   rmSync(target, { recursive: true, force: true });
   const { metafile, warnings } = await build({
     absWorkingDir: root,
-    entryPoints: { quorate: "./dist/server/cli/main.js" },
+    entryPoints: { quorate: "./dist/server/cli/launcher.js", program: "./dist/server/cli/dispatch.js" },
     outdir: target,
     bundle: true,
-    splitting: true,
-    format: "esm",
+    format: "cjs",
     platform: "node",
     target: "node20",
-    // The bundled CommonJS packages require Node's built-in modules.
-    banner: { js: 'const require = process.getBuiltinModule("node:module").createRequire(import.meta.url);' },
+    supported: { "dynamic-import": false },
+    define: { "import.meta.url": "bundleUrl" },
+    banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
     metafile: true,
     logLevel: "warning",
     plugins: [programPlugin],
   });
   if (warnings.length > 0) throw new Error("failed to bundle the program: esbuild reported warnings");
+  // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
+  const program = join(target, "program.js");
+  const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  writeFileSync(program, readFileSync(program, "utf8").replace(/[\u0080-\uffff]/g, toEscape));
+  writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   writeFileSync(join(target, "NOTICE"), licenseNotice(Object.keys(metafile.inputs)));
   // npm sets the executable bit only when it links the binary, and the build has replaced the file.
   chmodSync(join(target, "quorate.js"), 0o755);

@@ -1,31 +1,7 @@
 #!/usr/bin/env node
-// Entry point of the `quorate` program. Runs either a member or a client command, and imports only the code for that
-// one.
+// Entry point of the program as separate modules, for profiling and tests. The installed program starts in launcher.ts.
+import { dispatch } from "./dispatch.ts";
 
-/**
- * `serve`, `init`, no arguments, or only flags start a member. Everything else is a client command, which may be preceded by
- * global flags.
- */
-async function main(args: readonly string[]): Promise<number | undefined> {
-  const [first] = args;
-  const isServe = first === "serve" || first === undefined || (first.startsWith("-") && !(await hasCommandWord(args)));
-  if (isServe || first === "init") {
-    const { serve } = await import("./serve/serve.ts");
-    return first === "serve" || first === "init" ? serve(args.slice(1), first) : serve(args, undefined);
-  }
-  const [{ runClient }, { exactArguments }, { processIo }] = await Promise.all([
-    import("./client/run.ts"),
-    import("./client/raw-text.ts"),
-    import("./client/io.ts"),
-  ]);
-  return runClient(exactArguments(args), processIo());
-}
-
-async function hasCommandWord(args: readonly string[]): Promise<boolean> {
-  const { leadingWords } = await import("./client/parse-command.ts");
-  return leadingWords(args).length > 0;
-}
-
-const status = await main(process.argv.slice(2));
+const status = await dispatch(process.argv.slice(2));
 // Output is already flushed. Exit explicitly, because an open stdin would keep the process alive.
 if (status !== undefined) process.exit(status);
