@@ -95,7 +95,12 @@ export class LmdbStore implements TableStore {
   }
 
   get(table: TableName, key: ByteString): Uint8Array | undefined {
-    return this.#environment.tables[table].getBinary(key, this.#view);
+    const row = this.locate(table, key);
+    if (row === undefined) return undefined;
+    // Unlike the library's `getBinary`, this takes small values from Node's pool instead of allocating for each.
+    const value = Buffer.allocUnsafe(row.length);
+    row.bytes.copy(value, 0, row.at, row.at + row.length);
+    return value;
   }
 
   locate(table: TableName, key: ByteString): RowSpan | undefined {

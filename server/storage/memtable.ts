@@ -2,7 +2,7 @@
 // in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
 // chunks of row numbers, so an insertion shifts at most one chunk. Tables with frequent lookups also have a hash index.
 // If keys are only appended, the arena's blocks already form a valid batch.
-import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";
@@ -23,6 +23,9 @@ const placesMin = 64;
 // Bits of a change's kind byte. `newKind` is used only by memtables; the store ignores it.
 const putKind = 1;
 const newKind = 2;
+
+/** The key of the current binary search. Comparing bytes is several times faster than reading a concatenated string. */
+let soughtKey = Buffer.alloc(256);
 
 export class Memtable implements RowSpan {
   readonly #tableNumber: number;
@@ -45,6 +48,8 @@ export class Memtable implements RowSpan {
   /** The position in `#chunks` where the last ordered search ended, which is the insertion point for its key. */
   #foundChunk = 0;
   #foundAt = 0;
+  /** The length of the common prefix that the last `#compareSought` found. */
+  #commonBytes = 0;
   /** The number of inserted rows minus the number of removed rows. */
   rowsAdded = 0;
   bytes: Buffer = Buffer.alloc(0);
@@ -94,8 +99,55 @@ export class Memtable implements RowSpan {
   /** Sets `#foundChunk` and `#foundAt` to the position of `key`, or to its insertion point. */
   #locate(key: ByteString): void {
     if (this.#isBesideLast(key)) return;
-    this.#foundChunk = this.#chunkFor(key);
-    this.#foundAt = this.#lowerBound(this.#chunks[this.#foundChunk] as number[], key);
+    if (key.length > soughtKey.length) soughtKey = Buffer.alloc(key.length * 2);
+    writeByteString(soughtKey, key, 0);
+    // The bytes that the key has in common with the nearest rows found below and above it. Every row between them
+    // starts with the shorter of these prefixes, so comparisons skip it.
+    let commonBelow = 0;
+    let commonAbove = 0;
+    let low = 1;
+    let high = this.#chunks.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const first = (this.#chunks[middle] as number[])[0] as number;
+      if (this.#compareSought(first, key.length, Math.min(commonBelow, commonAbove)) <= 0) {
+        low = middle + 1;
+        commonBelow = this.#commonBytes;
+      } else {
+        high = middle;
+        commonAbove = this.#commonBytes;
+      }
+    }
+    this.#foundChunk = low - 1;
+    const chunk = this.#chunks[low - 1] as number[];
+    low = 0;
+    high = chunk.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#compareSought(chunk[middle] as number, key.length, Math.min(commonBelow, commonAbove)) < 0) {
+        low = middle + 1;
+        commonBelow = this.#commonBytes;
+      } else {
+        high = middle;
+        commonAbove = this.#commonBytes;
+      }
+    }
+    this.#foundAt = low;
+  }
+
+  /** Like `#compare` for `soughtKey`, whose first `equalBytes` are known to match. Sets `#commonBytes`. */
+  #compareSought(row: number, soughtBytes: number, equalBytes: number): number {
+    const place = this.#places[row] as number;
+    const bytes = this.#blocks.blockAt(place);
+    const offset = this.#blocks.offsetAt(place);
+    const length = keyLengthAt(bytes, offset);
+    const end = Math.min(length, soughtBytes);
+    const keyAt = offset + changeHeadBytes;
+    const sought = soughtKey;
+    let at = equalBytes;
+    while (at < end && bytes[keyAt + at] === sought[at]) at++;
+    this.#commonBytes = at;
+    return at < end ? (bytes[keyAt + at] as number) - (sought[at] as number) : length - soughtBytes;
   }
 
   /**
@@ -259,9 +311,11 @@ export class Memtable implements RowSpan {
   /** Returns a cursor over [from, to). Rows may be changed while it is in use, but not added or deleted. */
   walk(from: ByteString, to: ByteString | undefined): MemtableCursor {
     if (this.#greatestKey === undefined || from > this.#greatestKey) return new MemtableCursor(this, [], 0, 0, to);
-    const chunkIndex = from === "" ? 0 : this.#chunkFor(from);
-    const at = from === "" ? 0 : this.#lowerBound(this.#chunks[chunkIndex] as number[], from);
-    return new MemtableCursor(this, this.#chunks, chunkIndex, at, to);
+    if (from === "") return new MemtableCursor(this, this.#chunks, 0, 0, to);
+    this.#locate(from);
+    // The search position no longer belongs to the last lookup.
+    this.#lastKey = undefined;
+    return new MemtableCursor(this, this.#chunks, this.#foundChunk, this.#foundAt, to);
   }
 
   /** Whether the row's key is less than `key`. */
@@ -284,30 +338,6 @@ export class Memtable implements RowSpan {
         yield bytes.subarray(offset, offset + length);
       }
     }
-  }
-
-  /** Returns the index of the first row in `chunk` whose key is >= `key`. */
-  #lowerBound(chunk: readonly number[], key: ByteString): number {
-    let low = 0;
-    let high = chunk.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.isBelow(chunk[middle] as number, key)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  }
-
-  /** Returns the index of the chunk for `key`: the last one whose first key is <= `key`, or 0. */
-  #chunkFor(key: ByteString): number {
-    let low = 0;
-    let high = this.#chunks.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#compare((this.#chunks[middle] as number[])[0] as number, key) <= 0) low = middle + 1;
-      else high = middle;
-    }
-    return low === 0 ? 0 : low - 1;
   }
 }
 

@@ -21,7 +21,11 @@ interface ModelRow {
  */
 function keyOf(random: Random): string {
   const head = String.fromCharCode(random.below(4) * 85);
-  return head + "k".repeat(random.below(3)) + String(random.below(400)).padStart(random.below(5), "\u00ff");
+  return (
+    head +
+    "k".repeat(random.below(50) === 0 ? 300 : random.below(3)) +
+    String(random.below(400)).padStart(random.below(5), "\u00ff")
+  );
 }
 
 function write(space: { readonly bytes: Buffer; readonly at: number }, value: string): void {
@@ -49,6 +53,8 @@ for (const isIndexed of [true, false]) {
       const row = table.find(key);
       const known = model.get(key);
       assert.equal(row !== -1, known !== undefined);
+      // A scan between the lookup and the write must not move the insertion point.
+      if (random.below(8) === 0) table.hasAny(keyOf(random), undefined);
       // Occasionally use a value larger than an arena block.
       const value = random.below(5) === 0 ? undefined : `${step}`.repeat(random.below(2000) === 0 ? 20_000 : 3);
       const before = meter.bytes;
