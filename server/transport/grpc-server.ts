@@ -16,6 +16,7 @@ import { type GrpcImplementation, type GrpcMethod, methodsOf } from "./grpc/grpc
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
 import { encodeGrpcMessage, statusCode } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
+import { RequestMetadataCache } from "./grpc/metadata.ts";
 import { withMiddleware } from "./grpc/middleware.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
@@ -178,6 +179,7 @@ export class GrpcServer {
       clock: this.#clock,
       deadlines: this.#deadlines,
       output: h2.session.sender.output,
+      requestMetadata: new RequestMetadataCache(),
       receiveBudget: new MemoryBudget(
         this.limits.maxReceiveBufferBytes,
         this.#pools.receive,

@@ -57,6 +57,9 @@ export class DeadlineWheel {
     deadline.owner = undefined;
     deadline.previous.next = deadline.next;
     deadline.next.previous = deadline.previous;
+    // A removed node in the old generation would otherwise keep all its successors alive.
+    deadline.previous = deadline;
+    deadline.next = deadline;
     // An empty slot is kept until the next scan, because it is likely to be reused.
   }
 

@@ -31,7 +31,7 @@ import {
 } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
 import { acceptedEncodings, type CompressionQueue } from "./message-compression.ts";
-import { CallMetadata, toResponseFields } from "./metadata.ts";
+import { CallMetadata, type RequestMetadataCache, toResponseFields } from "./metadata.ts";
 import { noReceiveMemory } from "./request-errors.ts";
 import { ResponsePump } from "./response-pump.ts";
 
@@ -43,6 +43,7 @@ export interface CallEnvironment {
   readonly clock: Clock;
   readonly deadlines: DeadlineWheel;
   readonly output: OutputBuffer;
+  readonly requestMetadata: RequestMetadataCache;
   readonly receiveBudget: MemoryBudget;
   /** Accounts for requests whose handlers are running. */
   readonly requestBudget: MemoryBudget;
@@ -95,7 +96,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   // ---- Call context
 
   get metadata(): Metadata {
-    return (grpcRequestOf(this.#head).metadata ??= CallMetadata.fromRequest(this.#head.fields));
+    return (grpcRequestOf(this.#head).metadata ??= this.environment.requestMetadata.of(this.#head.fields));
   }
 
   get peer(): string {

@@ -3,6 +3,7 @@
 import type { Metadata, MetadataValue } from "nice-grpc-common";
 import { type HeaderField, headerToken } from "../hpack/header-field.ts";
 import type { ResponseFields } from "../hpack/hpack-encoder.ts";
+import { headerTableBytesDefault } from "../http2-constants.ts";
 
 type Value = string | Uint8Array;
 
@@ -20,6 +21,39 @@ const reserved = new Set([
   "grpc-accept-encoding",
 ]);
 
+const isMetadataField = ({ token }: HeaderField): boolean =>
+  token === headerToken.other || token === headerToken.host || token === headerToken.contentLength;
+
+/**
+ * Remembers the metadata of a connection's last request. Requests with a deadline differ in `grpc-timeout`, but their
+ * other fields come from the HPACK table, and are therefore the same objects.
+ */
+export class RequestMetadataCache {
+  #fields: readonly HeaderField[] = [];
+  #metadata: CallMetadata | undefined;
+
+  /** See {@link CallMetadata.fromRequest}. */
+  of(fields: readonly HeaderField[]): CallMetadata {
+    if (this.#metadata !== undefined && this.#matches(fields)) return this.#metadata;
+    const metadata = CallMetadata.fromRequest(fields);
+    // An idle connection must not retain large headers, which are charged to the budget only while a call is open.
+    if (fields.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > headerTableBytesDefault) return metadata;
+    this.#fields = fields;
+    this.#metadata = metadata;
+    return metadata;
+  }
+
+  #matches(fields: readonly HeaderField[]): boolean {
+    if (fields.length !== this.#fields.length) return false;
+    for (let i = 0; i < fields.length; i++) {
+      const field = fields[i]!;
+      const known = this.#fields[i]!;
+      if (field !== known && (isMetadataField(field) || isMetadataField(known))) return false;
+    }
+    return true;
+  }
+}
+
 export class CallMetadata implements Metadata {
   readonly #values = new Map<string, Value[]>();
   #isFrozen = false;
@@ -30,8 +64,7 @@ export class CallMetadata implements Metadata {
    */
   static fromRequest(fields: readonly HeaderField[]): CallMetadata {
     const metadata = new CallMetadata();
-    for (const { token, name, value } of fields) {
-      if (token !== headerToken.other && token !== headerToken.host && token !== headerToken.contentLength) continue;
+    for (const { name, value } of fields.filter(isMetadataField)) {
       if (!isBinaryName(name)) {
         if (validText.test(value)) metadata.#append(name, value);
       } else for (const part of value.split(",")) metadata.#append(name, Buffer.from(part.trim(), "base64"));

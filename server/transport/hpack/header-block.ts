@@ -19,7 +19,9 @@ export class HeaderBlockReader {
   readonly #maxContinuationFrames: number;
   /** The incomplete header block, while CONTINUATION frames are expected. */
   #open: { readonly streamId: number; readonly chunks: Buffer[]; sizeBytes: number; frames: number } | undefined;
-  #cachedBlock: Buffer | undefined;
+  /** The block of `#cachedHead` is the first `#cachedBytes` of this buffer, which is reused. */
+  #cachedBlock = new Uint8Array(0);
+  #cachedBytes = 0;
   #cachedHead: RequestHead | undefined;
 
   constructor(limits: TransportLimits) {
@@ -61,34 +63,32 @@ export class HeaderBlockReader {
   /** Decodes a request's header block. Throws {@link ConnectionError} COMPRESSION_ERROR if it is not valid HPACK. */
   readRequest(block: Buffer, start: number, end: number): HeaderBlockResult {
     const length = end - start;
-    const cached = this.#cachedBlock;
-    if (cached !== undefined && cached.length === length && isSame(cached, block, start)) {
-      return this.#cachedHead!;
-    }
+    const cached = this.#cachedHead;
+    if (cached !== undefined && this.#cachedBytes === length && this.#isCached(block, start)) return cached;
     const { fields, isTooLarge, changedTable } = this.#decoder.decode(block, start, end);
     // The cached block may reference dynamic table indexes that have now shifted.
-    if (changedTable) this.#cachedBlock = undefined;
+    if (changedTable) this.#cachedHead = undefined;
     if (isTooLarge) return "too-large";
     const head = RequestHead.from(fields);
     if (typeof head === "string") return { problem: head };
     if (!changedTable && length <= maxCachedBlockBytes) {
-      this.#cachedBlock = Buffer.from(block.subarray(start, end));
+      if (this.#cachedBlock.length < length) this.#cachedBlock = new Uint8Array(length);
+      for (let i = 0; i < length; i++) this.#cachedBlock[i] = block[start + i]!;
+      this.#cachedBytes = length;
       this.#cachedHead = head;
     }
     return head;
   }
 
+  #isCached(block: Buffer, start: number): boolean {
+    for (let i = 0; i < this.#cachedBytes; i++) if (this.#cachedBlock[i] !== block[start + i]) return false;
+    return true;
+  }
+
   /** Decodes trailers, or a header block on a closed stream. Returns the reason if the block is malformed. */
   readTrailers(block: Buffer, start: number, end: number): string | undefined {
     const { fields, isTooLarge, changedTable } = this.#decoder.decode(block, start, end);
-    if (changedTable) this.#cachedBlock = undefined;
+    if (changedTable) this.#cachedHead = undefined;
     return isTooLarge ? "trailers too large" : trailerProblem(fields);
   }
-}
-
-function isSame(cached: Buffer, block: Buffer, start: number): boolean {
-  for (let i = 0; i < cached.length; i++) {
-    if (cached[i] !== block[start + i]) return false;
-  }
-  return true;
 }

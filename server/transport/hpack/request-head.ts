@@ -32,7 +32,7 @@ export class RequestHead {
 
   /** Returns the request head, or the reason why the request is malformed (RFC 9113 section 8.1.1). */
   static from(fields: readonly HeaderField[]): RequestHead | string {
-    const parts: HeadParts = { regular: [], contentLength: -1, sizeBytes: 0 };
+    const parts = new HeadParts();
     for (const field of fields) {
       const problem = field.isValid ? addField(parts, field) : `invalid header field ${JSON.stringify(field.name)}`;
       if (problem !== undefined) return problem;
@@ -54,32 +54,41 @@ export function trailerProblem(fields: readonly HeaderField[]): string | undefin
   return undefined;
 }
 
-interface HeadParts {
-  method?: string;
-  scheme?: string;
-  path?: string;
-  authority?: string;
-  host?: string;
-  contentType?: string;
-  contentLength: number;
-  sizeBytes: number;
-  readonly regular: HeaderField[];
+class HeadParts {
+  method: string | undefined;
+  scheme: string | undefined;
+  path: string | undefined;
+  authority: string | undefined;
+  host: string | undefined;
+  contentType: string | undefined;
+  contentLength = -1;
+  sizeBytes = 0;
+  readonly regular: HeaderField[] = [];
+}
+
+/** Returns the reason if a pseudo-header is out of place. `earlier` is the value that it already has. */
+function pseudoHeaderProblem(parts: HeadParts, { name }: HeaderField, earlier: string | undefined): string | undefined {
+  if (parts.regular.length > 0) return `pseudo-header ${name} after a regular header`;
+  return earlier === undefined ? undefined : `duplicate pseudo-header ${name}`;
 }
 
 /** Adds a valid field to `parts`. Returns the reason if it makes the header list malformed. */
 function addField(parts: HeadParts, field: HeaderField): string | undefined {
   parts.sizeBytes += field.sizeBytes;
+  const { method, scheme, path, authority } = parts;
   switch (field.token) {
     case headerToken.method:
+      parts.method = field.value;
+      return pseudoHeaderProblem(parts, field, method);
     case headerToken.scheme:
+      parts.scheme = field.value;
+      return pseudoHeaderProblem(parts, field, scheme);
     case headerToken.path:
-    case headerToken.authority: {
-      const slot = field.name.slice(1) as "method" | "scheme" | "path" | "authority";
-      if (parts.regular.length > 0) return `pseudo-header ${field.name} after a regular header`;
-      if (parts[slot] !== undefined) return `duplicate pseudo-header ${field.name}`;
-      parts[slot] = field.value;
-      return undefined;
-    }
+      parts.path = field.value;
+      return pseudoHeaderProblem(parts, field, path);
+    case headerToken.authority:
+      parts.authority = field.value;
+      return pseudoHeaderProblem(parts, field, authority);
     case headerToken.host:
       parts.host = field.value;
       break;

@@ -102,6 +102,9 @@ export class StreamTable implements StreamHost {
   onSent(stream: H2Stream): void {
     if (!stream.isReceiving) {
       this.#remove(stream, "complete");
+      // V8 replaces the table of a Map as entries come and go, and the discarded tables keep their streams alive until
+      // the next full collection. Without this, most calls would be promoted to the old generation with their requests.
+      stream.owner = undefined;
       return;
     }
     // The response finished before the request did. Ask the client to stop sending (RFC 9113 section 8.1).
