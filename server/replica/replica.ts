@@ -425,7 +425,6 @@ export class Replica {
     const stamp = this.#stamp(command, address);
     const data = encodeWireCommand(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
     this.#propose(id, command, data, waiter);
-    this.#proposals.keepStamp(id, stamp);
   }
 
   /**

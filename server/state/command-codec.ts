@@ -100,7 +100,7 @@ const alarmNumbers: { readonly [T in AlarmType]: number } = { "no-space": 1, cor
 
 type WireCommandKind = "put" | "delete-range" | "txn" | "compact";
 
-/** Returns a stamp that encoding leaves unchanged, so that the proposer may apply it without decoding the entry. */
+/** Returns a stamp that encoding leaves unchanged. */
 export const createStamp = (timeMs: number, address: string): ProposalStamp => ({
   timeMs: Math.floor(timeMs),
   address: address.slice(0, maxAddressBytes),
@@ -238,18 +238,26 @@ export function stampOf(data: Uint8Array): ProposalStamp | undefined {
   return { timeMs: readUint48(data, headerBytes), address: addressIn(data, addressLengthAt + 1, end) };
 }
 
+/** The address that was decoded last. Consecutive entries often come from one connection. */
+let lastAddress = "";
 /** Recently decoded addresses, by hash. Reusing a string avoids allocating and hashing one for every entry. */
 const recentAddresses: string[] = Array(2048).fill("");
 
 function addressIn(data: Uint8Array, start: number, end: number): string {
+  if (isSameText(lastAddress, data, start, end)) return lastAddress;
   let hash = 0;
   for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (data[at] as number)) | 0;
   const slot = hash & (recentAddresses.length - 1);
-  const known = recentAddresses[slot] as string;
-  let isSame = known.length === end - start;
-  for (let at = start; isSame && at < end; at++) isSame = known.charCodeAt(at - start) === data[at];
-  if (!isSame) recentAddresses[slot] = byteStringFrom(data, start, end);
-  return recentAddresses[slot] as string;
+  if (!isSameText(recentAddresses[slot] as string, data, start, end))
+    recentAddresses[slot] = byteStringFrom(data, start, end);
+  lastAddress = recentAddresses[slot] as string;
+  return lastAddress;
+}
+
+function isSameText(text: string, data: Uint8Array, start: number, end: number): boolean {
+  if (text.length !== end - start) return false;
+  for (let at = start; at < end; at++) if (text.charCodeAt(at - start) !== data[at]) return false;
+  return true;
 }
 
 /** Whether a command can create a revision, and therefore gets a stamp. */

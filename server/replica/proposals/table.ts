@@ -10,7 +10,6 @@ import {
   proposalIdOf,
   stampOf,
 } from "../../state/command-codec.ts";
-import type { ProposalStamp } from "../../state/mvcc/revision-log.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
 import { CommandDurations } from "../command-durations.ts";
 import { ReplicaError } from "../errors.ts";
@@ -31,8 +30,6 @@ interface Waiting {
   readonly deadlineMs: number;
   /** Whether the entry is committed and is being applied incrementally. */
   isApplying: boolean;
-  /** The stamp that is encoded in the entry, if the proposer has provided it. */
-  stamp: ProposalStamp | undefined;
 }
 
 /** Adapts an `OutcomeWaiter` callback to a promise. */
@@ -105,26 +102,12 @@ export class ProposalTable {
     const { sequence } = id;
     while (this.#slots[this.#slotOf(sequence)] !== undefined) this.#grow();
     const deadlineMs = this.#clock.nowMs() + this.#timeoutMs;
-    this.#slots[this.#slotOf(sequence)] = {
-      sequence,
-      command,
-      data,
-      waiter,
-      deadlineMs,
-      isApplying: false,
-      stamp: undefined,
-    };
+    this.#slots[this.#slotOf(sequence)] = { sequence, command, data, waiter, deadlineMs, isApplying: false };
     // An ID may be assigned long before it is registered here.
     if (((sequence - this.#oldest) | 0) < 0) this.#oldest = sequence;
     this.#size++;
     this.#bytes += data?.length ?? 0;
     this.#pendingGauge.set(this.#size);
-  }
-
-  /** Saves {@link ProposalTable.envelopeOf} from decoding the stamp, which costs 3% of a put. */
-  keepStamp(id: ProposalId, stamp: ProposalStamp | undefined): void {
-    const waiting = this.#get(id.sequence);
-    if (waiting !== undefined) waiting.stamp = stamp;
   }
 
   #slotOf(sequence: number): number {
@@ -171,7 +154,7 @@ export class ProposalTable {
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
     return waiting === undefined
       ? decodeEnvelope(data)
-      : { id, principal: principalOf(data), stamp: waiting.stamp ?? stampOf(data), command: waiting.command };
+      : { id, principal: principalOf(data), stamp: stampOf(data), command: waiting.command };
   }
 
   /** Marks a committed proposal as being applied incrementally. It no longer times out. */
