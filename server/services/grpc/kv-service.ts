@@ -186,29 +186,47 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     }
   }
 
+  /** Responds synchronously unless the read has to wait, which saves a get five promises. */
+  function range(operation: RangeOperation, reply: Reply<ServiceResponse>, context: CallContext, caller: Caller): void {
+    const startMs = clock.nowMs();
+    let readStartMs: number | undefined;
+    const observe = (isSuccess: boolean): void => {
+      const endMs = clock.nowMs();
+      rangeRequests.observe(isSuccess, endMs - startMs);
+      if (readStartMs !== undefined) storeRanges.observe(isSuccess, endMs - readStartMs);
+    };
+    const fail = (error: unknown): void => {
+      observe(false);
+      reply.fail(error);
+    };
+    const respond = (result: RangeResult): void => {
+      const response = toRangeResponse(header, result);
+      observe(true);
+      reply.respond(response);
+    };
+    const read = (nowMs: number): Promise<void> | void => {
+      readStartMs = nowMs;
+      const result = reads.run(machine.readRange(operation), context);
+      return result instanceof Promise ? result.then(respond) : respond(result);
+    };
+    const readAfterBarrier = (): Promise<void> | void => {
+      // Authorize again, because permissions may have been revoked while waiting.
+      caller.check(operation);
+      return read(clock.nowMs());
+    };
+    try {
+      const barrier = barrierFor(operation);
+      const pending = barrier === undefined ? read(startMs) : barrier.then(readAfterBarrier);
+      if (pending instanceof Promise) pending.catch(fail);
+    } catch (error) {
+      fail(error);
+    }
+  }
+
   return {
-    range: interceptor.unary(
+    range: interceptor.unaryCallback<WireRequest<RangeOperation>, ServiceResponse>(
       kvWireDefinition.range.path,
-      async ({ operation }, context, caller) => {
-        const startMs = clock.nowMs();
-        let readStartMs: number | undefined;
-        let result: RangeResult | undefined;
-        try {
-          const barrier = barrierFor(operation);
-          if (barrier !== undefined) {
-            await barrier;
-            // Authorize again, because permissions may have been revoked while waiting.
-            caller.check(operation);
-          }
-          readStartMs = barrier === undefined ? startMs : clock.nowMs();
-          result = await reads.run(machine.readRange(operation), context);
-        } finally {
-          const endMs = clock.nowMs();
-          rangeRequests.observe(result !== undefined, endMs - startMs);
-          if (readStartMs !== undefined) storeRanges.observe(result !== undefined, endMs - readStartMs);
-        }
-        return toRangeResponse(header, result);
-      },
+      ({ operation }, reply, context, caller) => range(operation, reply, context, caller),
       ({ operation }) => checkRangeRequest(operation),
     ),
     rangeStream: interceptor.stream(
