@@ -24,6 +24,7 @@ import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
+import { prepareForTransfers } from "./lib/system-thread.ts";
 import { openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
@@ -210,7 +211,10 @@ async function buildMember(
 
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
-  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.maxBytes * 0.75));
+  if (env.hasOwnProcess) {
+    prepareForTransfers();
+    parts.add(limitGarbage(memory.total.maxBytes * 0.75));
+  }
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const ready = createDeferred<void>();

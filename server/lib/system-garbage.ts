@@ -7,11 +7,19 @@ import { systemClock } from "./system-clock.ts";
 const checkIntervalMs = 25;
 
 /**
+ * V8 starts a full collection when the heap and new buffers have grown by a factor of 1.1 to 4, and picks a small one
+ * for a heap of a member's size. Requests and buffered rows are buffers, so that meant a collection every 3,000 puts
+ * of 1 KiB, and a fifth of the CPU time. This is V8's largest factor; `limitGarbage` enforces the memory budget.
+ */
+const heapGrowthPercent = 300;
+
+/**
  * Runs a full collection whenever the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when
  * the memory is live, they must also have grown by an eighth since the last collection.
  * @returns A function that stops the checks.
  */
 export function limitGarbage(maxBytes: number): () => void {
+  setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
   let collect: Collector | undefined;
   let lowestBytes = 0;
   const check = (): void => {
