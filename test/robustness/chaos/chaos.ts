@@ -51,6 +51,7 @@ function table(report: Report): string {
     ["faults", Object.values(report.faults).reduce((sum, each) => sum + each, 0)],
     ["kinds of faults", Object.keys(report.faults).length],
     ["leader changes", report.leaderChanges],
+    ["leader suspicions", report.leaderSuspicions],
     ["snapshots installed", report.snapshotsInstalled],
     ["operations", report.operations],
     ["serializable reads", report.serializableReads],

@@ -14,7 +14,7 @@ export interface Failover {
 }
 
 export const failoverMsMax = 3000;
-export const failoverMedianMsMax = 1500;
+export const failoverMedianMsMax = 150;
 
 const settleMs = 1500;
 /** The interval between writes. */

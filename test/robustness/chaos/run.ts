@@ -57,6 +57,8 @@ export interface Report extends Verdict {
   readonly faults: { readonly [kind: string]: number };
   readonly snapshotsInstalled: number;
   readonly leaderChanges: number;
+  /** How often a follower got a hint that its leader had exited. */
+  readonly leaderSuspicions: number;
 }
 
 const clientsDefault: Clients = { sdk: 4, wire: 5, readers: 4, holders: 4, thinkMs: 60 };
@@ -161,6 +163,7 @@ class Run {
       faults: Object.fromEntries(this.#counts),
       snapshotsInstalled: logs.split("installed snapshot").length - 1,
       leaderChanges: new Set([...logs.matchAll(/"role":"leader","term":(\d+)/g)].map(([, term]) => term)).size,
+      leaderSuspicions: logs.split("leader refused a connection").length - 1,
       ...verdict,
       problems: [...this.#problems, ...verdict.problems],
     };

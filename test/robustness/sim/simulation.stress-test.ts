@@ -9,6 +9,7 @@ const seeds = iterations(8, 100);
 /** Probes that even these few seeds must hit. A miss means that the simulator has lost coverage. */
 const expected = [
   "leader changed",
+  "leader suspected",
   "installed snapshot",
   "torn write recovered",
   "lease expired",

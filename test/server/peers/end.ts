@@ -26,6 +26,8 @@ export async function openEnd(
   metrics: Metrics = noMetrics,
 ) {
   const peerUrls: string[] = [];
+  /** The peer of each reported refusal. */
+  const refusals: bigint[] = [];
   const disk = new MemoryDisk({ random: createRandom(1) });
   const directories = await KnownDirectories.open(disk, "/", { randomId: () => ownId, isRegistered: true });
   const peerVerifier = new PeerVerifier({
@@ -56,7 +58,7 @@ export async function openEnd(
     peerVerifier,
     versions,
     onUnreachable: () => undefined,
-    onRefused: () => undefined,
+    onRefused: (id) => refusals.push(id),
     onConnected: () => onConnected(transport),
     onRemoved: () => undefined,
   });
@@ -78,5 +80,5 @@ export async function openEnd(
     onCaller: (caller) => transport.meet(caller),
   });
   peerUrls.push(await listener.listen("http://127.0.0.1:0"));
-  return { peerUrls, transport, close: () => Promise.all([transport.close(), listener.close()]) };
+  return { peerUrls, refusals, transport, close: () => Promise.all([transport.close(), listener.close()]) };
 }

@@ -1,11 +1,16 @@
 // The fault-injecting peer network. A listener in front of each peer port identifies the caller from the handshake and
 // routes the connection through a TCP proxy for that ordered pair of members.
+import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { freePorts } from "../../../support/free-ports.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { sleep } from "../../../support/wait.ts";
 
 interface Door {
   readonly server: Server;
   readonly port: number;
+  /** The number of faults that keep the port closed. */
+  refusals: number;
 }
 
 const maxHelloBytes = 16 * 1024;
@@ -23,12 +28,9 @@ export class PeerNetwork implements AsyncDisposable {
   async addMember(name: string, listenPort: number): Promise<string> {
     const others = [...this.#doors.keys()];
     const server = createServer({ allowHalfOpen: true }, (caller) => this.#greet(name, listenPort, caller));
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen(0, "127.0.0.1", () => resolve());
-    });
-    const { port } = server.address() as { port: number };
-    this.#doors.set(name, { server, port });
+    const [port] = (await freePorts(1)) as [number];
+    await once(server.listen(port, "127.0.0.1"), "listening");
+    this.#doors.set(name, { server, port, refusals: 0 });
     for (const other of others) {
       this.#links.set(linkName(other, name), await TcpProxy.start(listenPort));
       const way = this.#ports.get(other);
@@ -89,6 +91,18 @@ export class PeerNetwork implements AsyncDisposable {
     const link = this.#links.get(linkName(from, to));
     link?.blackhole();
     link?.cut();
+  }
+
+  /**
+   * Resets the connections to a member's peer port and refuses new ones for `durationMs`. Otherwise the listener in
+   * front of the port accepts connections even while the member is down.
+   */
+  async refuse(name: string, durationMs: number): Promise<void> {
+    const door = this.#doors.get(name) as Door;
+    if (door.refusals++ === 0) door.server.close();
+    for (const other of this.names) this.#links.get(linkName(other, name))?.cut();
+    await sleep(durationMs);
+    if (--door.refusals === 0) await once(door.server.listen(door.port, "127.0.0.1"), "listening");
   }
 
   /** Partitions a member in one or both directions. */

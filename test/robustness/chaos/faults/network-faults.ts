@@ -83,6 +83,24 @@ const resets: Fault = {
   },
 };
 
+/** A firewall rejects connections to a live member. If that is the leader, all followers get a false hint. */
+const rejection: Fault = {
+  kind: "peer connections rejected",
+  lane: "network",
+  weight: 2,
+  async run(scene) {
+    const member = await victim(scene);
+    if (member === undefined) return undefined;
+    const { network } = scene.cluster;
+    // A leader that cannot reach its followers does not learn of the election, and keeps accepting requests.
+    if (scene.random.below(2) === 0) network.isolate(member.name, "sends");
+    const lastsMs = between(scene.random, 50, 2500);
+    await network.refuse(member.name, lastsMs);
+    network.heal();
+    return `${member.name} for ${lastsMs} ms`;
+  },
+};
+
 const clientResets: Fault = {
   kind: "client connections reset",
   lane: "network",
@@ -122,6 +140,7 @@ export const networkFaults: readonly Fault[] = [
   delay,
   narrow,
   resets,
+  rejection,
   clientResets,
   clientSilence,
 ];

@@ -15,7 +15,9 @@ function kill(role: "leader" | "follower", weight: number): Fault {
       const member = await chooseRole(scene, role);
       if (member === undefined) return undefined;
       await member.process.kill();
-      await sleep(between(scene.random, 0, 2500));
+      const downMs = between(scene.random, 0, 2500);
+      // Either the port refuses connections, which starts an early election, or a proxy hides the exit.
+      await (scene.random.below(3) > 0 ? scene.cluster.network.refuse(member.name, downMs) : sleep(downMs));
       member.process.start();
       await member.process.untilReady(readyMsMax);
       return member.name;
