@@ -155,7 +155,8 @@ export interface TableStore extends TableReader {
   locate(table: TableName, key: ByteString): RowSpan | undefined;
   /**
    * Applies a batch atomically and resolves when it is durable. Calls must not overlap.
-   * @param batch The changes in batch format (batch-codec.ts). A change must not span chunks.
+   * @param batch The changes in batch format (batch-codec.ts). A change must not span chunks, and a row must not be
+   *   changed twice.
    * @param onVisible Called synchronously when the whole batch becomes visible to reads. The caller must drop its
    *   buffered copy at that moment, or counts would include rows twice.
    * @throws StorageError

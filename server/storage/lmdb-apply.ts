@@ -2,7 +2,7 @@
 // every row of every flush, so it passes keys and values as offsets and allocates nothing per row.
 import { assert } from "../lib/assert.ts";
 import { changeHeadBytes, isPutAt, keyLengthAt, valueLengthAt } from "./batch-codec.ts";
-import type { LmdbEnvironment } from "./lmdb-environment.ts";
+import type { LmdbEnvironment, LmdbTable } from "./lmdb-environment.ts";
 import { tableNames } from "./tables.ts";
 
 /**
@@ -14,27 +14,41 @@ const append = { append: true };
 /** The library reads only [start, end) of a value that has these properties. `start` counts from the ArrayBuffer. */
 const sliceOf = (buffer: ArrayBuffer) => Object.assign(Buffer.from(buffer), { start: 0, end: 0 });
 
-/** Applies the changes in the first `length` bytes of `buffer`. */
+/**
+ * Consecutive keys inside a table, such as the history of one key, would leave a trail of half-empty pages. So four of
+ * every nine puts are made in a second pass, which fills those pages to 90% without splitting them again.
+ */
+const isDeferred = (putIndex: number): boolean => (putIndex % 9) % 2 === 1;
+
+/** Applies the changes in the first `length` bytes of `buffer`. Each key must occur only once. */
 export function applyChanges({ tables }: LmdbEnvironment, buffer: ArrayBuffer, length: number): void {
   const byNumber = tableNames.map((name) => tables[name]);
-  // Changes arrive in key order, so one rejected append predicts that the next ones are rejected too.
-  const isAppending = tableNames.map(() => true);
   const value = sliceOf(buffer);
   const bytes = Buffer.from(buffer, 0, length);
   const key = { bytes, at: 0, length: 0 };
-  for (let at = 0; at < length; at = value.end) {
-    const number = bytes[at] as number;
-    const table = byNumber[number];
+  /** Points `key` and `value` at a change, and returns its table. */
+  const moveTo = (at: number): LmdbTable => {
+    const table = byNumber[bytes[at] as number];
     key.at = at + changeHeadBytes;
     key.length = keyLengthAt(bytes, at);
     value.start = key.at + key.length;
     value.end = value.start + valueLengthAt(bytes, at);
     // The library does not check the bounds.
     assert(table !== undefined && value.end <= length, "malformed change in a batch");
+    return table;
+  };
+  const deferred: number[] = [];
+  let putIndex = 0;
+  // Changes arrive in key order, so one rejected append predicts that the table's next ones are rejected too.
+  let rejectedBy: LmdbTable | undefined;
+  for (let at = 0; at < length; at = value.end) {
+    const table = moveTo(at);
     if (!isPutAt(bytes, at)) table.removeSync(key);
-    else if (!(isAppending[number] && table.putSync(key, value, append))) {
-      isAppending[number] = false;
-      table.putSync(key, value);
+    else if (table === rejectedBy || !table.putSync(key, value, append)) {
+      rejectedBy = table;
+      if (isDeferred(putIndex++)) deferred.push(at);
+      else table.putSync(key, value);
     }
   }
+  for (const at of deferred) moveTo(at).putSync(key, value);
 }

@@ -162,3 +162,14 @@ test("a put that cannot be appended is still written", async (t) => {
     ["a=first", "b=old", "c=between", "d=replaced", "e=", "f=appended", "g=last"],
   );
 });
+
+test("consecutive keys inside a table fill most of their pages", async (t) => {
+  const store = openStore(t);
+  const value = Buffer.alloc(40);
+  await write(store, [{ table: "events", key: "z", value }], () => undefined);
+  await write(store, rowsOf(10_000, value), () => undefined);
+  // A row takes 60 bytes, and twice that in half-empty pages.
+  const bytesPerRow = store.sizeBytes().inUse / 10_000;
+  assert(bytesPerRow < 90, `${bytesPerRow} bytes per row`);
+  assert.equal(store.rowCount("events"), 10_001);
+});
