@@ -53,6 +53,11 @@ const slowMsDefault = 100;
 /** Time budgets per event loop turn: for applying entries, and for an incremental delete. */
 const batchMs = 4;
 const deletionMs = 2;
+/**
+ * A put takes several turns, so a delete uses short ones unless other work is keeping the event loop busy. It then gets
+ * a third of the time, up to `deletionMs` per turn.
+ */
+const minDeletionMs = 0.25;
 /** Initial and minimum rows per step. The step size then adapts to `stepMs`. */
 const stepRowsMin = 32;
 const stepMs = 1;
@@ -96,6 +101,8 @@ export class ApplyLoop {
   #stepping: Unfinished | undefined;
   /** The incremental delete in progress, which does not block later entries, and its slot in the pending events. */
   #deleting: (Unfinished & { readonly pendingEvents: PendingEvents }) | undefined;
+  /** When the last step of an incremental delete ended. */
+  #deletionPausedMs = 0;
   /** Undelivered events in revision order: those of an incremental delete and of the entries after it. */
   #pendingEvents: PendingEvents[] = [];
   #deliveredCount = 0;
@@ -110,7 +117,7 @@ export class ApplyLoop {
     this.#options = options;
     const { stepRows } = options.machine.options;
     this.#stepSize = new StepSize(stepRowsMin, stepRows, stepMs);
-    this.#deletionStepSize = new StepSize(stepRowsMin, stepRows, stepMs);
+    this.#deletionStepSize = new StepSize(stepRowsMin, stepRows, minDeletionMs);
     this.#durations = new CommandDurations(options.metrics, "etcd_server_apply_duration_seconds", (op) => ({
       version: "v3",
       op,
@@ -177,7 +184,7 @@ export class ApplyLoop {
     let canContinue: boolean;
     try {
       canContinue = this.#applyNext(startedMs + batchMs);
-      if (this.#deleting !== undefined) this.#deleteNext(this.#deleting, clock.nowMs() + deletionMs);
+      if (this.#deleting !== undefined) this.#deleteNext(this.#deleting);
       this.#deliverNext(startedMs + batchMs + deletionMs);
     } catch (error) {
       this.close();
@@ -303,17 +310,16 @@ export class ApplyLoop {
     return this.#pendingEvents.length === 0;
   }
 
-  #deleteNext(
-    { entry, id, pendingEvents, kind, beganMs }: Unfinished & { readonly pendingEvents: PendingEvents },
-    endMs: number,
-  ): void {
+  #deleteNext({ entry, id, pendingEvents, kind, beganMs }: Unfinished & { readonly pendingEvents: PendingEvents }): void {
     const { clock, machine, proposals } = this.#options;
     let nowMs = clock.nowMs();
+    const endMs = nowMs + Math.min(deletionMs, Math.max(minDeletionMs, (nowMs - this.#deletionPausedMs) / 2));
     for (let steps = 0; steps < machine.options.turnSteps && nowMs < endMs; steps++) {
       const fromMs = nowMs;
       const outcome = machine.stepDeletion(this.#deletionStepSize.rows);
       if (outcome === undefined) {
         nowMs = clock.nowMs();
+        this.#deletionPausedMs = nowMs;
         this.#deletionStepSize.note(nowMs - fromMs);
         continue;
       }
