@@ -64,11 +64,6 @@ export function uint48FromByteString(text: ByteString, offset: number): number {
   return high * 0x1_0000_0000 + low;
 }
 
-/** Encodes `value` as 4 big-endian bytes. */
-export function uint32ToByteString(value: number): ByteString {
-  return String.fromCharCode(value >>> 24, (value >>> 16) & 0xff, (value >>> 8) & 0xff, value & 0xff);
-}
-
 /** Decodes the big-endian 32-bit integer at `offset`. */
 export function uint32FromByteString(text: ByteString, offset: number): number {
   return (

@@ -310,7 +310,13 @@ export class ApplyLoop {
     return this.#pendingEvents.length === 0;
   }
 
-  #deleteNext({ entry, id, pendingEvents, kind, beganMs }: Unfinished & { readonly pendingEvents: PendingEvents }): void {
+  #deleteNext({
+    entry,
+    id,
+    pendingEvents,
+    kind,
+    beganMs,
+  }: Unfinished & { readonly pendingEvents: PendingEvents }): void {
     const { clock, machine, proposals } = this.#options;
     let nowMs = clock.nowMs();
     const endMs = nowMs + Math.min(deletionMs, Math.max(minDeletionMs, (nowMs - this.#deletionPausedMs) / 2));

@@ -59,7 +59,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     const versions = machine.mvcc.storedIn(command.range, machine.options.incrementalDeleteThreshold + 1);
     const previous = command.wantsPrevious ? previousOf(machine, versions) : [];
     if (versions.length > machine.options.incrementalDeleteThreshold || previous === undefined)
-      return IncrementalDelete.ofRange(machine, command);
+      return IncrementalDelete.ofRange(machine, command, versions);
     return machine.write((txn) => {
       for (const version of versions) deleteVersion(machine, txn, version);
       return { kind: "delete-range", revision: machine.revision, deleted: versions.length, previous };

@@ -24,16 +24,18 @@ const earlyOverheadBytes = 256;
 /** Returns the next stored versions in key order, or undefined at the end. */
 type NextChunk = () => readonly KeyVersion[] | undefined;
 
+type RangeTarget = DeleteRangeOperation & { readonly first: readonly KeyVersion[] };
+
 export class IncrementalDelete {
   readonly #state: KeyValueState;
   /** The range being deleted, or the ID of the lease being revoked. */
-  readonly #target: DeleteRangeOperation | bigint;
+  readonly #target: RangeTarget | bigint;
   readonly #txn: WriteTxn;
   /** The versions that were removed ahead of their turn and have no event yet. */
   readonly #early = new OrderedMap<KeyVersion>();
   #earlyBytes = 0;
 
-  private constructor(state: KeyValueState, target: DeleteRangeOperation | bigint) {
+  private constructor(state: KeyValueState, target: RangeTarget | bigint) {
     this.#state = state;
     this.#target = target;
     this.#txn =
@@ -42,9 +44,13 @@ export class IncrementalDelete {
         : state.mvcc.beginDeletion(({ key }) => rangeIncludes(target.range, key), target.range);
   }
 
-  /** Starts deleting a non-empty range. */
-  static ofRange(state: KeyValueState, operation: DeleteRangeOperation): IncrementalDelete {
-    return new IncrementalDelete(state, operation);
+  /** Starts deleting a non-empty range. `first` has its first versions, which the caller has just read. */
+  static ofRange(
+    state: KeyValueState,
+    operation: DeleteRangeOperation,
+    first: readonly KeyVersion[],
+  ): IncrementalDelete {
+    return new IncrementalDelete(state, { ...operation, first });
   }
 
   /** Starts revoking a lease that has keys. The lease is removed immediately, and its keys incrementally. */
@@ -59,11 +65,11 @@ export class IncrementalDelete {
     return { result, events: this.#txn.end() };
   }
 
-  *#delete({ range, wantsPrevious }: DeleteRangeOperation, budget: WorkBudget): Steps<CommandResult> {
+  *#delete({ range, wantsPrevious, first }: RangeTarget, budget: WorkBudget): Steps<CommandResult> {
     const previous = new KeyValueBlocks(previousField, budget);
     let rest: KeyRange | undefined = range;
     const nextChunk: NextChunk = () => {
-      const versions = rest && this.#state.mvcc.storedIn(rest, chunkKeys);
+      const versions = rest === range ? first : rest && this.#state.mvcc.storedIn(rest, chunkKeys);
       const last = versions?.at(-1);
       rest = last && range.kind === "interval" ? { ...range, from: `${last.key}\0` } : undefined;
       return versions;

@@ -51,6 +51,9 @@ export class RowIndex {
   readonly #keys: RowKeys;
   /** The directory, indexed by partition bits. A partition with a smaller local depth appears several times. */
   #parts: Part[] = [new Part(0, slotsMin)];
+  /** The last key that was looked up, and its hash. A failed lookup is usually followed by `add`. */
+  #lastKey: ByteString | undefined;
+  #lastHash = 0;
 
   constructor(keys: RowKeys) {
     this.#keys = keys;
@@ -63,6 +66,8 @@ export class RowIndex {
   /** Returns the row number for `key`, or -1. */
   find(key: ByteString): number {
     const hash = hashOf(key);
+    this.#lastKey = key;
+    this.#lastHash = hash;
     const part = this.#partOf(hash);
     const slot = this.#slotOf(part, key, hash);
     return slot === -1 ? -1 : (part.slots[slot] as number) - 1;
@@ -79,7 +84,7 @@ export class RowIndex {
 
   /** Adds a key, which must not be present. */
   add(key: ByteString, row: number): void {
-    const hash = hashOf(key);
+    const hash = key === this.#lastKey ? this.#lastHash : hashOf(key);
     while (this.#partOf(hash).isFull) this.#grow(hash);
     this.#partOf(hash).place(hash, row + 1);
   }
