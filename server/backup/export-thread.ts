@@ -17,17 +17,12 @@ export class ExportThread {
   readonly #worker: Worker;
   readonly #waiting: Deferred<ExportResponse>[] = [];
   #isGone = false;
-  /** A buffer that the worker returned for reuse. */
-  #spare: ArrayBuffer | undefined;
+  /** Buffers that the worker returned, for reuse. */
+  readonly #spares: ArrayBuffer[] = [];
 
-  /**
-   * @param path Where to create the spool file, which is unlinked before the first response. If undefined, the rows are
-   *   only hashed.
-   */
-  constructor(path: string | undefined) {
+  constructor(product: ExportWorkerData["product"]) {
     this.#worker = startThread(import.meta.url, "export-worker", {
-      workerData: { path } satisfies ExportWorkerData,
-      trackUnmanagedFds: true,
+      workerData: { product } satisfies ExportWorkerData,
       // The worker retains no rows, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
@@ -47,47 +42,60 @@ export class ExportThread {
   }
 
   /**
-   * Sends a chunk of a dump, which is copied synchronously. Calls must not overlap.
+   * Returns the hash of the rows. Only for the product `hash`.
    * @throws ExportError
    */
-  async addRows(chunk: Uint8Array): Promise<void> {
-    const buffer = this.#bufferOf(chunk.length);
-    new Uint8Array(buffer).set(chunk);
-    const response = await this.#request<"taken">({ kind: "rows", buffer, length: chunk.length });
-    this.#spare = response.buffer;
-  }
-
-  /**
-   * Ends a pass over the rows and returns the file size, excluding the digest. If `isSpooled` is false, the caller must
-   * add the same rows and call `finish` again; {@link ExportThread.read} then returns the output as it is produced.
-   * @throws ExportError
-   */
-  finish(): Promise<{ readonly sizeBytes: number; readonly isSpooled: boolean }> {
-    return this.#request<"finished">({ kind: "rows-end" });
-  }
-
-  /**
-   * Returns the hash of all rows. Only for a thread created without a path.
-   * @throws ExportError
-   */
-  async hash(): Promise<number> {
+  async hash(rows: AsyncIterable<Uint8Array>): Promise<number> {
+    for await (const _ of this.#convert(rows));
     return (await this.#request<"hashed">({ kind: "rows-end" })).hash;
   }
 
   /**
-   * Reads the next chunk of the file, which is valid until the next call. The last chunk includes the file's SHA-256.
+   * Runs the first pass, and returns the file size, excluding the digest.
    * @throws ExportError
    */
-  async read(maxBytes: number): Promise<{ readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }> {
-    const response = await this.#request<"chunk">({ kind: "read", buffer: this.#bufferOf(maxBytes) });
-    this.#spare = response.buffer;
-    return { bytes: new Uint8Array(response.buffer, 0, response.length), digest: response.digest };
+  async measure(rows: AsyncIterable<Uint8Array>): Promise<number> {
+    for await (const _ of this.#convert(rows));
+    return (await this.#request<"measured">({ kind: "rows-end" })).sizeBytes;
   }
 
-  #bufferOf(bytes: number): ArrayBuffer {
-    const spare = this.#spare;
-    this.#spare = undefined;
-    return spare !== undefined && spare.byteLength >= bytes ? spare : new ArrayBuffer(bytes);
+  /**
+   * Runs the second pass over the same rows. Yields the file in chunks, each valid until the next is requested, and
+   * then its SHA-256.
+   * @throws ExportError
+   */
+  async *export(rows: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    yield* this.#convert(rows);
+    const { buffer, length, digest } = await this.#request<"finished">({ kind: "rows-end" });
+    yield new Uint8Array(buffer, 0, length);
+    yield digest;
+  }
+
+  /** Sends the chunks of a dump and yields the output. The worker always has the next chunk queued. */
+  async *#convert(rows: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    let previous: Promise<ResponseOf<"output">> | undefined;
+    for await (const chunk of rows) {
+      const next = this.#send(chunk);
+      // The promise is awaited after the next chunk; a rejection before then must not count as unhandled.
+      next.catch(() => undefined);
+      if (previous !== undefined) yield* this.#outputOf(await previous);
+      previous = next;
+    }
+    if (previous !== undefined) yield* this.#outputOf(await previous);
+  }
+
+  #send(chunk: Uint8Array): Promise<ResponseOf<"output">> {
+    const { length } = chunk;
+    let buffer = this.#spares.pop();
+    // The worker reuses the buffer for its output, which is a little larger.
+    if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(length + (length >>> 1));
+    new Uint8Array(buffer).set(chunk);
+    return this.#request<"output">({ kind: "rows", buffer, length });
+  }
+
+  *#outputOf({ buffer, length }: ResponseOf<"output">): Iterable<Uint8Array> {
+    if (length > 0) yield new Uint8Array(buffer, 0, length);
+    this.#spares.push(buffer);
   }
 
   async #request<Kind extends ExportResponse["kind"]>(request: ExportRequest): Promise<ResponseOf<Kind>> {
@@ -98,7 +106,7 @@ export class ExportThread {
     return (await response.promise) as ResponseOf<Kind>;
   }
 
-  /** Terminates the thread, which deletes the spool file, and rejects pending requests. Idempotent. */
+  /** Terminates the thread and rejects pending requests. Idempotent. */
   async close(): Promise<void> {
     // Reject first, because the worker may still respond while it terminates.
     this.#onGone();

@@ -10,18 +10,27 @@
 // etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
 
-import type { BucketsWriter } from "../bbolt/file-writer.ts";
-import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyOnly } from "../bbolt/rows.ts";
+import type { BucketsWriter, BucketWriter } from "../bbolt/file-writer.ts";
+import {
+  bucketNames,
+  compactionRows,
+  encodeChangeKey,
+  encodeLease,
+  encodeNumber,
+  keyOnly,
+  putChangeKey,
+  putKeyBytes,
+} from "../bbolt/rows.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
+import { readUint32, readUint48 } from "../lib/wire-get.ts";
 import { decodeCheckedRow } from "../state/checked-row.ts";
 import { lineageOf } from "../state/cluster/lineage.ts";
 import { decodeMember } from "../state/cluster/member-codec.ts";
 import { decodeLeaseRow } from "../state/lease/lease-store.ts";
 import { type MetaReader, readAuthPosition, readHistoryId, readPosition } from "../state/meta.ts";
-import { decodeEventRow } from "../state/mvcc/record.ts";
-import { revisionOfEventKey } from "../state/mvcc/revision.ts";
+import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../state/mvcc/record.ts";
 import { revisionLogPrefix } from "../state/mvcc/revision-log.ts";
-import { decodeBatch } from "../storage/batch-codec.ts";
+import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 import type { SnapshotOrigin } from "./snapshot-origin.ts";
 
@@ -35,28 +44,25 @@ export const exportedTables = [
   "members",
 ] as const satisfies readonly TableName[];
 
-type ExportedTable = (typeof exportedTables)[number];
+type SmallTable = Exclude<(typeof exportedTables)[number], "events">;
+
+const eventsTable = tableNames.indexOf("events");
 
 export class SnapshotExporter {
   readonly #file: BucketsWriter;
+  readonly #verifiesValues: boolean;
+  readonly #events: BucketWriter;
+  readonly #changeKey = Buffer.alloc(putKeyBytes);
   /** The rows of the `meta` table, kept until `finish`. */
   readonly #meta = new Map<ByteString, Uint8Array>();
   readonly #metaReader = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
   readonly #peerUrls: string[] = [];
 
-  readonly #converters: { readonly [T in ExportedTable]: (key: Buffer, value: Buffer) => void } = {
+  readonly #converters: { readonly [T in SmallTable]: (key: Buffer, value: Buffer) => void } = {
     meta: (key, value) => {
       const name = byteStringFrom(key);
       // The revision log is large, and etcd's format has no place for it.
       if (!name.startsWith(revisionLogPrefix)) this.#meta.set(name, Buffer.from(value));
-    },
-    events: (key, value) => {
-      const eventKey = byteStringFrom(key);
-      const { kind, keyValue } = decodeEventRow(eventKey, value);
-      const isDelete = kind === "delete";
-      const bytes = keyValue as Buffer;
-      const rowKey = encodeChangeKey({ ...revisionOfEventKey(eventKey), isDelete });
-      this.#file.bucket("key").add(rowKey, isDelete ? keyOnly(bytes) : bytes);
     },
     leases: (key, value) => {
       const { id, ttlSeconds, remainingTtlSeconds } = decodeLeaseRow(byteStringFrom(key), value);
@@ -71,9 +77,14 @@ export class SnapshotExporter {
     },
   };
 
-  /** @param file Receives the converted rows. */
-  constructor(file: BucketsWriter) {
+  /**
+   * @param file Receives the converted rows.
+   * @param options.verifiesValues May be false if only the size of the output is used.
+   */
+  constructor(file: BucketsWriter, { verifiesValues = true } = {}) {
+    this.#verifiesValues = verifiesValues;
     this.#file = file;
+    this.#events = file.bucket("key");
   }
 
   /**
@@ -81,10 +92,26 @@ export class SnapshotExporter {
    * @throws CorruptRecordError
    */
   add(chunk: Buffer): void {
-    decodeBatch(chunk, (tableNumber, key, value) => {
-      const convert = this.#converters[tableNames[tableNumber] as ExportedTable];
-      if (value !== undefined) convert(key, value);
-    });
+    for (let at = 0, end = 0; at < chunk.length; at = end) {
+      const keyAt = at + changeHeadBytes;
+      const valueAt = keyAt + keyLengthAt(chunk, at);
+      end = valueAt + valueLengthAt(chunk, at);
+      const table = chunk[at] as number;
+      if (table === eventsTable) this.#addEvent(chunk, keyAt, valueAt, end);
+      else
+        this.#converters[tableNames[table] as SmallTable](chunk.subarray(keyAt, valueAt), chunk.subarray(valueAt, end));
+    }
+  }
+
+  /** Takes the row as offsets, because nearly all rows are events and views of them are slow to create. */
+  #addEvent(chunk: Buffer, keyAt: number, rowAt: number, end: number): void {
+    const isPut = isPutEventRow({ bytes: chunk, at: rowAt, length: end - rowAt });
+    if (this.#verifiesValues || !isPut) checkKeyAndEventRow(chunk, keyAt, rowAt, end);
+    const main = readUint48(chunk, keyAt);
+    const sub = readUint32(chunk, keyAt + 6);
+    const keyValueAt = rowAt + eventHeaderBytes;
+    if (isPut) this.#events.add(putChangeKey(this.#changeKey, main, sub), chunk, keyValueAt, end - eventCrcBytes);
+    else this.#events.add(encodeChangeKey({ main, sub, isDelete: true }), keyOnly(chunk.subarray(keyValueAt, end)));
   }
 
   #addAuthRow(table: "authUsers" | "authRoles", key: Buffer, value: Buffer): void {

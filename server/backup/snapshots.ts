@@ -1,17 +1,18 @@
-// Serves point-in-time snapshots in etcd's format. A worker thread exports the store to a spool file, which is then
-// streamed to the client. The store's read transaction ends as soon as the file is complete, so a slow client does not
-// prevent LMDB from reusing pages. Without disk space for the file, the transaction stays open and a second pass
-// streams directly to the client.
+// Serves point-in-time snapshots in etcd's format. A worker thread converts a view of the store as the client reads. For
+// a slow client the rest is spooled to a file (lib/spool.ts), because the view prevents LMDB from reusing pages.
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { AbortError } from "../lib/abort.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { Spool } from "../lib/spool.ts";
+import { systemDisk } from "../lib/system-disk.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import { StateError } from "../state/errors.ts";
 import { StorageError, type TableDump } from "../storage/backend.ts";
 import type { TableName } from "../storage/tables.ts";
 import { ExportError, ExportThread } from "./export-thread.ts";
+import type { ExportWorkerData } from "./export-worker.ts";
 import { exportedTables } from "./snapshot-export.ts";
 
 export interface SnapshotsOptions {
@@ -24,7 +25,7 @@ export interface SnapshotsOptions {
   readonly dir: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Maximum number of concurrent snapshots. Each uses a thread and its own size in disk space. Default: 4. */
+  /** Maximum number of concurrent snapshots. Each uses a thread and up to its own size in disk space. Default: 4. */
   readonly maxConcurrent?: number;
   /** How long a client may go without reading before its snapshot is aborted. Default: 1 minute. */
   readonly sendTimeoutMs?: number;
@@ -44,11 +45,10 @@ export interface Snapshot {
   close(): Promise<void>;
 }
 
-const chunkBytes = 256 * 1024;
-
 export class Snapshots {
   readonly #options: SnapshotsOptions;
-  readonly #open = new Set<ExportThread>();
+  /** For each export in progress, the function that ends it. */
+  readonly #open = new Set<() => Promise<void>>();
   #isClosed = false;
 
   constructor(options: SnapshotsOptions) {
@@ -62,20 +62,14 @@ export class Snapshots {
    * @throws StateError `corrupt`
    */
   async take(signal: AbortSignal): Promise<Snapshot> {
-    const { dir, clock, logger } = this.#options;
-    const { thread, openDump, closeDump, close } = this.#begin(join(dir, `client-${randomUUID()}.snapshot`), signal);
+    const { clock, logger } = this.#options;
+    const { thread, openDump, spool, close } = this.#begin("file", signal);
     const startedMs = clock.nowMs();
     try {
       const dump = await openDump();
-      await addRows(thread, dump);
-      const { sizeBytes, isSpooled } = await thread.finish();
-      if (isSpooled) await closeDump();
-      logger.log("info", "exported snapshot", {
-        sizeBytes,
-        isSpooled,
-        tookMs: Math.round(clock.nowMs() - startedMs),
-      });
-      const source = isSpooled ? readAvailable(thread) : exportAgain(thread, dump);
+      const sizeBytes = await thread.measure(dump.chunks());
+      logger.log("info", "exporting snapshot", { sizeBytes, tookMs: Math.round(clock.nowMs() - startedMs) });
+      const source = spool(thread.export(dump.chunks()));
       return { sizeBytes, chunks: () => this.#chunks(source, signal, close), close };
     } catch (error) {
       await close();
@@ -89,10 +83,9 @@ export class Snapshots {
    * @throws StateError `corrupt`
    */
   async hash(signal: AbortSignal): Promise<number> {
-    const { thread, openDump, close } = this.#begin(undefined, signal);
+    const { thread, openDump, close } = this.#begin("hash", signal);
     try {
-      await addRows(thread, await openDump());
-      return await thread.hash();
+      return await thread.hash((await openDump()).chunks());
     } catch (error) {
       throw this.#failureOf(error, signal);
     } finally {
@@ -100,36 +93,48 @@ export class Snapshots {
     }
   }
 
-  #begin(path: string | undefined, signal: AbortSignal) {
+  #begin(product: ExportWorkerData["product"], signal: AbortSignal) {
     if (this.#isClosed) throw new ReplicaError("stopped");
     if (signal.aborted) throw new AbortError();
     if (this.#open.size >= (this.#options.maxConcurrent ?? 4)) throw new ReplicaError("too-many-requests");
-    const thread = new ExportThread(path);
-    this.#open.add(thread);
-    const onAbort = (): void => void thread.close();
-    signal.addEventListener("abort", onAbort);
+    const { dir, clock, logger } = this.#options;
+    const thread = new ExportThread(product);
     let dump: TableDump | undefined;
+    let output: Spool | undefined;
     const openDump = async (): Promise<TableDump> => {
       dump = await this.#options.openDump(exportedTables);
       return dump;
     };
-    const closeDump = async (): Promise<void> => {
+    const release = async (): Promise<void> => {
       const open = dump;
       dump = undefined;
-      await open?.close();
-    };
-    const close = async (): Promise<void> => {
-      signal.removeEventListener("abort", onAbort);
-      await thread.close();
-      this.#open.delete(thread);
-      await closeDump().catch((error: unknown) => {
+      await open?.close().catch((error: unknown) => {
         if (!this.#isClosed)
-          this.#options.logger.log("warn", "failed to close the snapshot's read transaction", {
-            error: String(error),
-          });
+          logger.log("warn", "failed to close the snapshot's read transaction", { error: String(error) });
       });
     };
-    return { thread, openDump, closeDump, close };
+    const spool = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => {
+      const path = join(dir, `client-${randomUUID()}.snapshot`);
+      output = new Spool({ chunks, release }, { disk: systemDisk, path, clock });
+      return output.chunks();
+    };
+    /** Makes the work in progress fail. Its caller then calls `close`. */
+    const abort = async (): Promise<void> => {
+      await Promise.all([output?.close(new ExportError("gone", "the snapshot was aborted")), thread.close()]);
+    };
+    const onAbort = (): void => void abort().catch(() => undefined);
+    const close = async (): Promise<void> => {
+      signal.removeEventListener("abort", onAbort);
+      try {
+        await abort();
+      } finally {
+        this.#open.delete(abort);
+        await release();
+      }
+    };
+    this.#open.add(abort);
+    signal.addEventListener("abort", onAbort);
+    return { thread, openDump, spool, close };
   }
 
   async *#chunks(
@@ -168,40 +173,6 @@ export class Snapshots {
   /** Aborts all snapshots in progress. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([...this.#open].map((thread) => thread.close()));
+    await Promise.all([...this.#open].map((abort) => abort()));
   }
-}
-
-async function addRows(thread: ExportThread, dump: TableDump): Promise<void> {
-  // Read the next chunk while the worker exports the previous one.
-  let inFlight = Promise.resolve();
-  for await (const chunk of dump.chunks()) {
-    await inFlight;
-    inFlight = thread.addRows(chunk);
-    // The promise is awaited with the next chunk; a rejection before then must not count as unhandled.
-    inFlight.catch(() => undefined);
-  }
-  await inFlight;
-}
-
-/** Yields the output that the worker has ready, followed by the digest if the file is complete. */
-async function* readAvailable(thread: ExportThread): AsyncIterable<Uint8Array> {
-  for (;;) {
-    const { bytes, digest } = await thread.read(chunkBytes);
-    if (bytes.length === 0) return;
-    yield bytes;
-    if (digest === undefined) continue;
-    yield digest;
-    return;
-  }
-}
-
-/** Runs the second pass for a snapshot that was not spooled, with backpressure from the client. */
-async function* exportAgain(thread: ExportThread, dump: TableDump): AsyncIterable<Uint8Array> {
-  for await (const chunk of dump.chunks()) {
-    await thread.addRows(chunk);
-    yield* readAvailable(thread);
-  }
-  await thread.finish();
-  yield* readAvailable(thread);
 }

@@ -16,8 +16,8 @@ const metaPages = 2;
 const freelistPage = 2;
 
 export interface BucketWriter {
-  /** Appends a row, copying its bytes. Keys must be added in strictly ascending order. */
-  add(key: Uint8Array, value: Uint8Array): void;
+  /** Appends a row with the value [start, end), copying its bytes. Keys must be added in strictly ascending order. */
+  add(key: Uint8Array, value: Uint8Array, start?: number, end?: number): void;
 }
 
 /** A sink for the rows of a database. */
@@ -32,15 +32,16 @@ export class BboltWriter implements BucketsWriter {
 
   /**
    * @param write Receives consecutive pages, starting at file offset 2 * `pageBytes`. It must copy them before
-   *   returning.
+   *   returning. Without it, the writer only computes the meta pages and the size.
    */
-  constructor(write: (pages: Buffer) => void, pageBytes = pageBytesDefault) {
+  constructor(write: ((pages: Buffer) => void) | undefined, pageBytes = pageBytesDefault) {
     this.#sink = {
       pageBytes,
       nextPage: metaPages,
+      needsValues: write !== undefined,
       write: (pages) => {
         this.#sink.nextPage += pages.length / pageBytes;
-        write(pages);
+        write?.(pages);
       },
     };
     const freelist = Buffer.alloc(pageBytes);

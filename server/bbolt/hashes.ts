@@ -93,7 +93,8 @@ export class BucketHasher implements BucketsWriter {
     const sum = this.#buckets.get(name) ?? { hash: crc32c(Buffer.from(name, "latin1")), bytes: name.length };
     this.#buckets.set(name, sum);
     return {
-      add: (key, value) => {
+      add: (key, bytes, start, end) => {
+        const value = bytes.subarray(start, end);
         if (name === "meta" && positionRows.includes(Buffer.from(key).toString("latin1"))) return;
         sum.hash = addRow(sum.hash, { key, value });
         sum.bytes += key.length + value.length;

@@ -1,6 +1,6 @@
 // The parts of etcd's database schema that snapshots use: bucket names and the formats of keys and values. Integers in
 // keys are big-endian.
-import { maxVarint64Bytes, maxVarintBytes, putVarint, putVarint64 } from "../lib/wire-put.ts";
+import { maxVarint64Bytes, maxVarintBytes, putUint32, putVarint, putVarint64 } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
 import { type BboltReader, CorruptFileError } from "./file-reader.ts";
 
@@ -26,7 +26,7 @@ export interface ChangeKey {
   readonly isDelete: boolean;
 }
 
-const putKeyBytes = 17;
+export const putKeyBytes = 17;
 const deleteKeyBytes = 18;
 const underscore = 0x5f;
 const deleteMark = 0x74;
@@ -36,10 +36,15 @@ export const maxRevision = 2 ** 48 - 1;
 /** Encodes the main revision (8 bytes), `_` and the sub-revision (8 bytes), followed by `t` for a tombstone. */
 export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {
   const key = Buffer.allocUnsafe(isDelete ? deleteKeyBytes : putKeyBytes);
+  if (isDelete) key[putKeyBytes] = deleteMark;
+  return putChangeKey(key, main, sub);
+}
+
+/** Writes the revision at the start of `key`, and returns `key`. */
+export function putChangeKey(key: Buffer, main: number, sub: number): Buffer {
   putUint64(key, main, 0);
   key[8] = underscore;
   putUint64(key, sub, 9);
-  if (isDelete) key[putKeyBytes] = deleteMark;
   return key;
 }
 
@@ -56,8 +61,8 @@ export function decodeChangeKey(key: Buffer): ChangeKey {
 }
 
 function putUint64(target: Buffer, value: number, at: number): void {
-  target.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at);
-  target.writeUInt32BE(value % 0x1_0000_0000, at + 4);
+  putUint32(target, at, Math.floor(value / 0x1_0000_0000));
+  putUint32(target, at + 4, value >>> 0);
 }
 
 function getUint64(source: Buffer, at: number): number {

@@ -1,5 +1,6 @@
-// Bulk-loads a B+tree from sorted rows, bottom-up, filling each page before starting the next. It buffers at most two
-// pages per level, so memory use barely depends on the size of the tree.
+// Bulk-loads a B+tree from sorted rows, bottom-up, filling each page before starting the next. It buffers one leaf and
+// two pages per level, so memory use barely depends on the size of the tree.
+import { putBytes, putRange } from "../lib/wire-put.ts";
 import { bucketFlag, elementBytes, pageFlags, pageHeaderBytes, putPageHeader, putUint64 } from "./page-layout.ts";
 
 /** Receives pages. Page IDs are assigned in write order. */
@@ -7,6 +8,8 @@ export interface PageSink {
   readonly pageBytes: number;
   /** The ID of the next page. */
   readonly nextPage: number;
+  /** False if the pages are only counted. */
+  readonly needsValues: boolean;
   /** Writes whole pages. The implementation must copy them before returning. */
   write(pages: Buffer): void;
 }
@@ -17,89 +20,111 @@ interface Child {
   readonly page: number;
 }
 
+/**
+ * A leaf may continue over this many pages. With one page, rows of 1 KiB would leave a fifth of the file empty. bbolt
+ * splits a large leaf when it first changes it.
+ */
+const maxLeafPages = 8;
+
 export class TreeWriter {
   readonly #sink: PageSink;
   readonly #branches: BranchLevel;
-  readonly #page: Buffer;
-  /** The concatenated keys and values of the current leaf. */
-  readonly #content: Buffer;
+  readonly #maxLeafBytes: number;
+  /**
+   * The current leaf. Its keys and values start at `#maxLeafBytes`. The header and the elements are put in front of
+   * them once their number is known.
+   */
+  readonly #leaf: Buffer;
+  readonly #leafView: DataView;
   #contentBytes = 0;
-  readonly #sizes: number[] = [];
+  /** The key size and value size of each row. */
+  readonly #sizes: Uint32Array;
+  #count = 0;
   /** The flags of every leaf element. A tree holds either only buckets or only rows. */
   readonly #elementFlags: number;
 
   constructor(sink: PageSink, holds: "rows" | "buckets" = "rows") {
     this.#sink = sink;
     this.#branches = new BranchLevel(sink);
-    this.#page = Buffer.alloc(sink.pageBytes);
-    this.#content = Buffer.alloc(sink.pageBytes);
+    this.#maxLeafBytes = sink.pageBytes * maxLeafPages;
+    this.#leaf = Buffer.alloc(2 * this.#maxLeafBytes);
+    this.#leafView = new DataView(this.#leaf.buffer, this.#leaf.byteOffset, this.#leaf.length);
+    this.#sizes = new Uint32Array((2 * this.#maxLeafBytes) / elementBytes);
     this.#elementFlags = holds === "buckets" ? bucketFlag : 0;
   }
 
-  /** Appends a row, copying its bytes. Keys must be added in strictly ascending order. */
-  add(key: Uint8Array, value: Uint8Array): void {
-    const rowBytes = elementBytes + key.length + value.length;
-    const usedBytes = pageHeaderBytes + (this.#sizes.length / 2) * elementBytes + this.#contentBytes;
-    if (usedBytes + rowBytes > this.#sink.pageBytes) {
+  /** Appends a row with the value [start, end), copying its bytes. Keys must be added in strictly ascending order. */
+  add(key: Uint8Array, value: Uint8Array, start = 0, end = value.length): void {
+    const valueBytes = Math.max(0, end - start);
+    const rowBytes = elementBytes + key.length + valueBytes;
+    if (pageHeaderBytes + this.#count * elementBytes + this.#contentBytes + rowBytes > this.#maxLeafBytes) {
       this.#writeLeaf();
-      if (pageHeaderBytes + rowBytes > this.#sink.pageBytes) {
-        this.#writeLargeRow(key, value);
+      if (pageHeaderBytes + rowBytes > this.#maxLeafBytes) {
+        this.#writeLargeRow(key, value.subarray(start, end));
         return;
       }
     }
-    this.#content.set(key, this.#contentBytes);
-    this.#content.set(value, this.#contentBytes + key.length);
-    this.#contentBytes += key.length + value.length;
-    this.#sizes.push(key.length, value.length);
+    const valueAt = putBytes(this.#leaf, this.#maxLeafBytes + this.#contentBytes, key);
+    if (this.#sink.needsValues) putRange(this.#leaf, valueAt, value, start, end);
+    this.#contentBytes += key.length + valueBytes;
+    this.#sizes[2 * this.#count] = key.length;
+    this.#sizes[2 * this.#count++ + 1] = valueBytes;
   }
 
   /** Writes the remaining pages and returns the ID of the root page. */
   finish(): number {
     this.#writeLeaf();
-    return this.#branches.finish() ?? this.#writePage(0);
+    return this.#branches.finish() ?? this.#writePage();
   }
 
   /** Writes the current leaf, unless it is empty. */
   #writeLeaf(): void {
-    const sizes = this.#sizes;
-    if (sizes.length === 0) return;
-    const key = Buffer.from(this.#content.subarray(0, sizes[0]));
-    this.#branches.add({ key, page: this.#writePage(sizes.length / 2) });
-    sizes.length = 0;
+    if (this.#count === 0) return;
+    const key = Buffer.from(this.#leaf.subarray(this.#maxLeafBytes, this.#maxLeafBytes + (this.#sizes[0] as number)));
+    this.#branches.add({ key, page: this.#writePage() });
+    this.#count = 0;
     this.#contentBytes = 0;
   }
 
-  #writePage(count: number): number {
-    const [page, sizes] = [this.#page, this.#sizes];
-    const id = this.#sink.nextPage;
-    putPageHeader(page, id, pageFlags.leaf, count, 0);
-    let contentAt = pageHeaderBytes + count * elementBytes;
-    page.set(this.#content.subarray(0, this.#contentBytes), contentAt);
-    page.fill(0, contentAt + this.#contentBytes);
-    for (let index = 0; index < count; index++) {
-      const at = pageHeaderBytes + index * elementBytes;
-      const [keyBytes, valueBytes] = [sizes[2 * index] as number, sizes[2 * index + 1] as number];
-      this.#putElement(page, at, contentAt - at, keyBytes, valueBytes);
+  #writePage(): number {
+    const { pageBytes, nextPage: id } = this.#sink;
+    const start = this.#maxLeafBytes - this.#count * elementBytes - pageHeaderBytes;
+    let contentAt = this.#maxLeafBytes;
+    for (let index = 0; index < this.#count; index++) {
+      const at = start + pageHeaderBytes + index * elementBytes;
+      const keyBytes = this.#sizes[2 * index] as number;
+      const valueBytes = this.#sizes[2 * index + 1] as number;
+      this.#putElement(this.#leafView, at, contentAt - at, keyBytes, valueBytes);
       contentAt += keyBytes + valueBytes;
     }
-    this.#sink.write(page);
+    const pageCount = Math.ceil((contentAt - start) / pageBytes);
+    const pages = this.#leaf.subarray(start, start + pageCount * pageBytes);
+    putPageHeader(pages, id, pageFlags.leaf, this.#count, pageCount - 1);
+    pages.fill(0, contentAt - start);
+    this.#sink.write(pages);
     return id;
   }
 
-  #putElement(page: Buffer, at: number, position: number, keyBytes: number, valueBytes: number): void {
-    page.writeUInt32LE(this.#elementFlags, at);
-    page.writeUInt32LE(position, at + 4);
-    page.writeUInt32LE(keyBytes, at + 8);
-    page.writeUInt32LE(valueBytes, at + 12);
+  #putElement(page: DataView, at: number, position: number, keyBytes: number, valueBytes: number): void {
+    page.setUint32(at, this.#elementFlags, true);
+    page.setUint32(at + 4, position, true);
+    page.setUint32(at + 8, keyBytes, true);
+    page.setUint32(at + 12, valueBytes, true);
   }
 
-  /** Writes a row that exceeds the page size as a separate leaf with overflow pages. */
+  /** Writes a row that exceeds the size of a leaf as a separate leaf with overflow pages. */
   #writeLargeRow(key: Uint8Array, value: Uint8Array): void {
     const { pageBytes, nextPage } = this.#sink;
     const contentAt = pageHeaderBytes + elementBytes;
     const pages = pagesFor(contentAt + key.length + value.length, pageBytes);
     putPageHeader(pages, nextPage, pageFlags.leaf, 1, pages.length / pageBytes - 1);
-    this.#putElement(pages, pageHeaderBytes, elementBytes, key.length, value.length);
+    this.#putElement(
+      new DataView(pages.buffer, pages.byteOffset),
+      pageHeaderBytes,
+      elementBytes,
+      key.length,
+      value.length,
+    );
     pages.set(key, contentAt);
     pages.set(value, contentAt + key.length);
     this.#sink.write(pages);

@@ -87,6 +87,14 @@ export function putShort(target: Uint8Array, at: number, bytes: Uint8Array): num
 /** Up to this size, a loop is faster than `TypedArray.set`. */
 const maxShortBytes = 48;
 
+/** Copies [start, end) of `source` and returns the end offset. */
+export function putRange(target: Uint8Array, at: number, source: Uint8Array, start: number, end: number): number {
+  const length = end - start;
+  if (length > maxShortBytes) target.set(new Uint8Array(source.buffer, source.byteOffset + start, length), at);
+  else for (let i = 0; i < length; i++) target[at + i] = source[start + i] as number;
+  return at + length;
+}
+
 /** Copies bytes and returns the end offset. */
 export function putBytes(target: Uint8Array, at: number, bytes: Uint8Array): number {
   if (bytes.length <= maxShortBytes) return putShort(target, at, bytes);

@@ -9,7 +9,7 @@ import type { Random } from "../lib/random.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
-import type { SnapshotFile } from "../wal/snapshot-store.ts";
+import type { OutgoingSnapshot } from "../wal/snapshot-store.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";
@@ -184,14 +184,14 @@ export class PeerLink {
   }
 
   /** Sends a snapshot over a separate connection, so that it does not delay heartbeats. */
-  async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
+  async sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void> {
     try {
-      await sendSnapshot(await this.#dial("snapshot", this.#url), message, file, this.#options.clock);
+      await sendSnapshot(await this.#dial("snapshot", this.#url), message, snapshot, this.#options.clock);
     } catch (error) {
       this.#failures.add(1);
       throw error;
     }
-    this.#sentBytes.add(file.sizeBytes);
+    this.#sentBytes.add(snapshot.sentBytes);
   }
 
   /** The URL in use, or the next one to try. */

@@ -3,7 +3,7 @@
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
-import type { SnapshotFile } from "../wal/snapshot-store.ts";
+import type { OutgoingSnapshot } from "../wal/snapshot-store.ts";
 import type { PeerLinkContext } from "./peer-link.ts";
 import { PeerLink } from "./peer-link.ts";
 
@@ -100,10 +100,10 @@ export class PeerTransport implements Transport {
     return link.call(request);
   }
 
-  async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
+  async sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void> {
     const link = this.#links.get(message.to);
     if (link === undefined) throw new ReplicaError("no-leader", "unknown member");
-    await link.sendSnapshot(message, file);
+    await link.sendSnapshot(message, snapshot);
   }
 
   connectedMs(id: bigint): number | undefined {

@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
 import type { PeerHandler } from "../replica/transport.ts";
-import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
+import type { OutgoingSnapshot, SnapshotWriter } from "../wal/snapshot-store.ts";
 import { ByteReader, ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 import type { Dialled } from "./dial.ts";
 import { endWith, readLine } from "./line-reader.ts";
@@ -17,14 +17,14 @@ const chunkBytes = 128 * 1024;
 const maxMessageBytes = 1024 * 1024;
 /** A transfer that makes no progress for this long is aborted. */
 const stallMs = 30_000;
-/** Timeout for the response. The receiver verifies the whole file first. */
+/** Timeout for the response. The receiver fsyncs the whole file first. */
 const answerMs = 120_000;
 
 /** @throws PeerProtocolError if the peer did not store the snapshot. */
 export async function sendSnapshot(
   { socket, response: answer }: Dialled,
   message: SnapshotMessage,
-  file: SnapshotFile,
+  snapshot: OutgoingSnapshot,
   clock: Clock,
 ): Promise<void> {
   try {
@@ -33,12 +33,9 @@ export async function sendSnapshot(
     writer.uint32(0);
     writeMessage(writer, message);
     writer.patchUint32(0, writer.length - 4);
-    await write(socket, writer.take(), clock);
-    for await (const chunk of file.raw(chunkBytes)) {
-      await write(socket, lengthOf(chunk.length), clock);
-      await write(socket, chunk, clock);
-    }
-    await write(socket, lengthOf(0), clock);
+    await write(socket, [writer.take()], clock);
+    for await (const chunk of snapshot.raw(chunkBytes)) await write(socket, [lengthOf(chunk.length), chunk], clock);
+    await write(socket, [lengthOf(0)], clock);
     const { text } = await readLine(socket, clock, 4096, answerMs);
     if (text !== "stored") throw new PeerProtocolError(`snapshot rejected: ${text}`);
   } finally {
@@ -47,14 +44,17 @@ export async function sendSnapshot(
 }
 
 /** Resolves when the bytes have been flushed to the kernel. This backpressure keeps only one chunk in memory. */
-function write(socket: Socket, bytes: Uint8Array, clock: Clock): Promise<void> {
+function write(socket: Socket, parts: readonly Uint8Array[], clock: Clock): Promise<void> {
   return new Promise((resolve, reject) => {
     const timer = clock.setTimer(stallMs, () => reject(new PeerProtocolError("snapshot transfer stalled")));
-    socket.write(bytes, (error) => {
+    socket.cork();
+    for (const part of parts.slice(0, -1)) socket.write(part);
+    socket.write(parts.at(-1) as Uint8Array, (error) => {
       timer.cancel();
       if (error) reject(new PeerProtocolError(`snapshot transfer failed: ${error.message}`, { cause: error }));
       else resolve();
     });
+    socket.uncork();
   });
 }
 
@@ -81,7 +81,11 @@ export async function receiveSnapshot(
     for (;;) {
       const length = await reader.takeLength(chunkBytes);
       if (length === 0) break;
-      await writer.addRaw(await reader.take(length));
+      for (let rest = length; rest > 0; ) {
+        const bytes = await reader.takeSome(rest);
+        rest -= bytes.length;
+        await writer.addRaw(bytes);
+      }
     }
     const finishing = writer;
     writer = undefined;
@@ -99,17 +103,18 @@ export async function receiveSnapshot(
 class StreamReader {
   readonly #socket: Socket;
   readonly #clock: Clock;
-  #buffered: Buffer;
+  /** Unread bytes, oldest first. No buffer is empty. */
+  readonly #buffered: Buffer[];
   #onProgress: () => void = () => undefined;
   #failure: Error | undefined;
 
   constructor(socket: Socket, received: Buffer, clock: Clock) {
     this.#socket = socket;
     this.#clock = clock;
-    this.#buffered = received;
+    this.#buffered = received.length === 0 ? [] : [received];
     socket.on("data", (chunk: Buffer) => {
-      this.#buffered = this.#buffered.length === 0 ? chunk : Buffer.concat([this.#buffered, chunk]);
-      socket.pause();
+      // Pausing takes system calls, so do it only when the reader is behind.
+      if (this.#buffered.push(chunk) > 1) socket.pause();
       this.#onProgress();
     });
     const onEnd = (error?: Error): void => {
@@ -128,13 +133,21 @@ class StreamReader {
   }
 
   async take(count: number): Promise<Buffer> {
-    while (this.#buffered.length < count) {
+    const bytes = Buffer.allocUnsafe(count);
+    for (let at = 0; at < count; ) at += (await this.takeSome(count - at)).copy(bytes, at);
+    return bytes;
+  }
+
+  /** Returns at least one byte and at most `maxBytes`, without copying them. */
+  async takeSome(maxBytes: number): Promise<Buffer> {
+    while (this.#buffered.length === 0) {
       if (this.#failure !== undefined) throw this.#failure;
       await this.#more();
     }
-    const bytes = this.#buffered.subarray(0, count);
-    this.#buffered = this.#buffered.subarray(count);
-    return bytes;
+    const first = this.#buffered[0] as Buffer;
+    if (first.length <= maxBytes) return this.#buffered.shift() as Buffer;
+    this.#buffered[0] = first.subarray(maxBytes);
+    return first.subarray(0, maxBytes);
   }
 
   #more(): Promise<void> {

@@ -2,7 +2,7 @@
 // snapshots, which arrive completely or not at all. Implemented over TCP by peers/, and in memory by the simulator.
 
 import type { Message, SnapshotMessage } from "../raft/message.ts";
-import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
+import type { OutgoingSnapshot, SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 
 /** A member's ID and peer URLs. */
 export interface PeerAddress {
@@ -60,7 +60,7 @@ export interface Transport {
    */
   call(to: bigint, request: PeerRequest): Promise<PeerResponse>;
   /** Sends a snapshot and its message to `message.to`. Resolves when the peer has stored it completely. */
-  sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void>;
+  sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void>;
   /** Returns the age of the connection to a peer, in milliseconds, or undefined if it is disconnected. */
   connectedMs(id: bigint): number | undefined;
   /** For each peer that has reported its wall clock, returns that time minus this member's monotonic time. */

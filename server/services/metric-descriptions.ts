@@ -345,7 +345,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   etcd_debugging_store_watchers: { kind: "gauge", help: "Current number of watchers." },
   etcd_debugging_snap_save_total_duration_seconds: {
     kind: "histogram",
-    help: "Duration of creating a snapshot for a lagging follower.",
+    help: "Duration of reading the store for a snapshot for a lagging follower.",
     buckets: doubling(0.001, 14),
   },
   etcd_debugging_server_alarms: {

@@ -111,7 +111,9 @@ export interface Backend extends TableReader {
   dump(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary, tables?: readonly TableName[]): Promise<TableDump>;
   /**
    * Atomically and durably replaces all rows, including buffered ones, with those of a dump. Reads see the old rows
-   * until then, and writes made meanwhile are discarded. If the promise rejects, nothing has changed.
+   * until then, and writes made meanwhile are discarded. Flushes continue until `chunks` ends, so it may wait for as
+   * long as it needs, or cancel the load by throwing. Unless the error is `io`, a failure has changed nothing.
+   * @param chunks They need not be verified before the iteration ends. A malformed one is rejected as `corrupt`.
    * @param onLoaded Called when the new rows become visible, before any later flush begins.
    * @throws StorageError
    */
@@ -149,6 +151,16 @@ export interface TableChange {
   readonly value: Uint8Array | undefined;
 }
 
+/** A complete set of rows that is ready to replace those of a store. */
+export interface StagedRows {
+  /**
+   * Replaces all rows atomically and durably. It must not overlap with a batch or a defragmentation.
+   * @param onVisible See {@link TableStore.write}.
+   * @throws StorageError
+   */
+  commit(onVisible: () => void): Promise<void>;
+}
+
 /** A storage engine that writes batches atomically and durably. */
 export interface TableStore extends TableReader {
   /** Zero-copy variant of {@link TableReader.get}. */
@@ -165,11 +177,10 @@ export interface TableStore extends TableReader {
   /** Opens a point-in-time view of the given tables. */
   openDump(tables?: readonly TableName[]): Promise<TableDump>;
   /**
-   * Atomically and durably replaces all rows with those of a dump.
-   * @param onVisible See {@link TableStore.write}.
-   * @throws StorageError
+   * Writes the rows of a dump next to the current ones, which it does not affect. Other calls may overlap with it.
+   * @throws StorageError, but never `io`; or the error of `chunks`.
    */
-  load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void>;
+  stage(chunks: AsyncIterable<Uint8Array>): Promise<StagedRows>;
   /** Rewrites the store without its free pages. No batch may be written meanwhile. */
   defragment(signal?: AbortSignal): Promise<void>;
   rowCount(table: TableName): number;

@@ -23,15 +23,27 @@ export function putChangeHead(
   key: ByteString,
   valueBytes: number,
 ): number {
+  return writeByteString(bytes, key, putLengths(bytes, at, tableNumber, kind, key.length, valueBytes));
+}
+
+/** Writes the header of a change, and returns the offset of its key. */
+function putLengths(
+  bytes: Buffer,
+  at: number,
+  tableNumber: number,
+  kind: number,
+  keyBytes: number,
+  valueBytes: number,
+): number {
   bytes[at] = tableNumber;
   bytes[at + 1] = kind;
-  bytes[at + 2] = key.length;
-  bytes[at + 3] = key.length >>> 8;
+  bytes[at + 2] = keyBytes;
+  bytes[at + 3] = keyBytes >>> 8;
   bytes[at + 4] = valueBytes;
   bytes[at + 5] = valueBytes >>> 8;
   bytes[at + 6] = valueBytes >>> 16;
   bytes[at + 7] = valueBytes >>> 24;
-  return writeByteString(bytes, key, at + changeHeadBytes);
+  return at + changeHeadBytes;
 }
 
 /** Whether the change at offset `at` is a put, as opposed to a delete. */
@@ -80,6 +92,19 @@ export class BatchEncoder {
     this.#length += needed;
   }
 
+  /** Adds a put, and returns the offset in {@link BatchEncoder.bytes} at which the caller writes its key and value. */
+  addSpace(tableNumber: number, keyBytes: number, valueBytes: number): number {
+    this.#reserve(changeHeadBytes + keyBytes + valueBytes);
+    const keyAt = putLengths(this.#bytes, this.#length, tableNumber, putKind, keyBytes, valueBytes);
+    this.#length = keyAt + keyBytes + valueBytes;
+    return keyAt;
+  }
+
+  /** The current buffer. It changes when the batch grows. */
+  get bytes(): Buffer {
+    return this.#bytes;
+  }
+
   /** Appends complete changes that are already in batch format. */
   append(changes: Uint8Array): void {
     this.#reserve(changes.length);
@@ -99,6 +124,16 @@ export class BatchEncoder {
     grown.set(this.#bytes.subarray(0, this.#length));
     this.#bytes = grown;
   }
+}
+
+/** Whether `bytes` consists of complete puts into known tables. */
+export function isWellFormedDump(bytes: Uint8Array): boolean {
+  let at = 0;
+  while (at + changeHeadBytes <= bytes.length) {
+    if ((bytes[at] as number) >= tableNames.length || !isPutAt(bytes, at)) return false;
+    at += changeHeadBytes + keyLengthAt(bytes, at) + valueLengthAt(bytes, at);
+  }
+  return at === bytes.length;
 }
 
 /** Calls `visit` for every change. Key and value are views of `bytes`. */

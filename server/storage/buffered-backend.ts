@@ -21,7 +21,7 @@ import {
   type TableStore,
   type WaitForCommandBoundary,
 } from "./backend.ts";
-import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
+import { BatchEncoder, decodeBatch, isWellFormedDump } from "./batch-codec.ts";
 import { MergeCursor, SkippingCursor, scanRows } from "./cursors.ts";
 import { DeletedRanges } from "./deleted-ranges.ts";
 import { type MemoryMeter, Memtable } from "./memtable.ts";
@@ -272,14 +272,15 @@ export class BufferedBackend implements Backend {
     return layers.reduce((below, changes) => overlayDump(below, tables, changes), stored);
   }
 
-  load(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void> {
+  async load(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void> {
+    const staged = await this.#store.stage(wellFormed(chunks));
     const onVisible = (): void => {
       this.#active = new Layer();
       this.#sealed = undefined;
       for (const ranges of Object.values(this.#deletedRanges)) ranges.clear();
       onLoaded();
     };
-    return this.#enqueue(() => this.#store.load(chunks, onVisible));
+    return this.#enqueue(() => staged.commit(onVisible));
   }
 
   /** Serializes operations on the store in call order. */
@@ -356,6 +357,13 @@ export class BufferedBackend implements Backend {
     // Only wait for the pending operation; its caller receives any error.
     await this.#working?.catch(() => undefined);
     await this.#store.close();
+  }
+}
+
+async function* wellFormed(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  for await (const chunk of chunks) {
+    if (!isWellFormedDump(chunk)) throw new StorageError("corrupt", "failed to load a snapshot: a row is malformed");
+    yield chunk;
   }
 }
 

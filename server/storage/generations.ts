@@ -3,6 +3,7 @@
 //
 //   store/gen-1/data.mdb                superseded once gen-2 exists
 //   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
+//   store/load-1.tmp/data.mdb           a snapshot that is being loaded; moved into a generation once it is accepted
 //   store/data.mdb, store/N/data.mdb    legacy: written by lmdb 3.x; only ever opened read-only
 
 import { readdirSync, statSync } from "node:fs";
@@ -15,6 +16,10 @@ const generationName = /^gen-(\d+)$/;
 const legacyName = /^(\d+)$/;
 const legacyFileName = /^(data|lock)\.mdb$/;
 const incompleteName = /^(gen-\d+\.tmp|\d+-half)$/;
+const stagingName = /^load-\d+\.tmp$/;
+
+/** The directory in which a snapshot is loaded. A defragmentation may run at the same time. */
+export const stagingDirOf = (storeDir: string, id: number): string => join(storeDir, `load-${id}.tmp`);
 
 /** The highest number that `pattern` captures from the names in `storeDir`, or 0. */
 function highest(storeDir: string, pattern: RegExp): number {
@@ -95,7 +100,7 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
  */
 export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
   const current = currentGeneration(storeDir);
-  const patterns = [generationName, legacyName, legacyFileName, incompleteName];
+  const patterns = [generationName, legacyName, legacyFileName, incompleteName, stagingName];
   await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
 }
 

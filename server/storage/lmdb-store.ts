@@ -2,7 +2,8 @@
 // every dirty page and take milliseconds. The thread starts with the first batch.
 
 import { mkdirSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
+import { join } from "node:path";
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
@@ -13,13 +14,14 @@ import {
   type RowCount,
   type RowCursor,
   type RowSpan,
+  type StagedRows,
   StorageError,
   type TableDump,
   type TableStore,
 } from "./backend.ts";
 import { BatchEncoder } from "./batch-codec.ts";
 import { scanRows } from "./cursors.ts";
-import { createGeneration, currentGeneration } from "./generations.ts";
+import { createGeneration, currentGeneration, stagingDirOf } from "./generations.ts";
 import { copyStore } from "./lmdb-copy.ts";
 import { LmdbCursor, type LmdbRange, spanOf } from "./lmdb-cursor.ts";
 import {
@@ -31,6 +33,7 @@ import {
   sizeOf,
   toStorageError,
 } from "./lmdb-environment.ts";
+import { loadRows, removeStagingDir } from "./lmdb-load.ts";
 import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -69,6 +72,7 @@ export class LmdbStore implements TableStore {
    */
   #view: { readonly transaction: LmdbView };
   #lastDumpId = 0;
+  #lastStagingId = 0;
   #isClosed = false;
   readonly #logger: Logger;
   /** Set when the open generation may no longer be the one that a restart finds. Every later write fails with it. */
@@ -138,7 +142,7 @@ export class LmdbStore implements TableStore {
 
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
     this.#checkWritable();
-    this.#commitSeconds.observe(await this.#writer.write(false, (spares) => this.#chunks(batch, spares)));
+    this.#commitSeconds.observe(await this.#writer.write((spares) => this.#chunks(batch, spares)));
     this.#showNewest();
     onVisible();
   }
@@ -171,12 +175,20 @@ export class LmdbStore implements TableStore {
     this.#dumps.add(closed.promise);
     return {
       async *chunks() {
-        let buffer = new ArrayBuffer(0);
-        for (let isFirst = true; ; isFirst = false) {
-          const response = await writer.read({ kind: "dump-next", dumpId, isFirst, buffer });
+        const read = (isFirst: boolean, buffer: ArrayBuffer) => {
+          const response = writer.read({ kind: "dump-next", dumpId, isFirst, buffer });
+          // The caller may stop iterating before this is awaited.
+          response.catch(() => undefined);
+          return response;
+        };
+        // The worker fills one buffer while the caller uses the other.
+        let spare = new ArrayBuffer(0);
+        for (let next = read(true, new ArrayBuffer(0)); ; ) {
+          const response = await next;
           if (response.kind !== "chunk" || response.length === 0) return;
+          next = read(false, spare);
           yield new Uint8Array(response.buffer, 0, response.length);
-          buffer = response.buffer;
+          spare = response.buffer;
         }
       },
       close: async () => {
@@ -192,19 +204,40 @@ export class LmdbStore implements TableStore {
     };
   }
 
-  async load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void> {
-    this.#checkWritable();
-    await this.#writer.write(true, (spares) => copiesOf(chunks, spares));
-    this.#showNewest();
-    onVisible();
+  async stage(chunks: AsyncIterable<Uint8Array>): Promise<StagedRows> {
+    const dir = stagingDirOf(this.#dir, ++this.#lastStagingId);
+    await loadRows(dir, chunks);
+    return {
+      commit: async (onVisible) => {
+        const move = (targetDir: string) => rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
+        try {
+          await this.#replaceGeneration(move, onVisible);
+        } finally {
+          await removeStagingDir(dir);
+        }
+      },
+    };
   }
 
   #checkWritable(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async defragment(signal?: AbortSignal): Promise<void> {
+  defragment(signal?: AbortSignal): Promise<void> {
+    // Both generations hold the same rows, so the switch is invisible to readers.
+    return this.#replaceGeneration((targetDir) =>
+      copyStore({ sourceDir: this.#generationDir, targetDir, isLegacy: false, logger: this.#logger, signal }),
+    );
+  }
+
+  /**
+   * Commits a new generation, switches to it and removes the old one.
+   * @param write Puts a complete, fsynced store into the given directory.
+   * @param onVisible Called synchronously when reads switch.
+   */
+  async #replaceGeneration(write: (dir: string) => Promise<void>, onVisible?: () => void): Promise<void> {
     this.#checkWritable();
+    if (this.#isClosed) throw new StorageError("io", "failed to replace the store: it is closed");
     const old = {
       dir: this.#generationDir,
       environment: this.#environment,
@@ -213,11 +246,8 @@ export class LmdbStore implements TableStore {
     };
     let isCommitted = false;
     try {
-      this.#generationDir = await createGeneration(this.#dir, (targetDir) =>
-        copyStore({ sourceDir: old.dir, targetDir, isLegacy: false, logger: this.#logger, signal }),
-      );
+      this.#generationDir = await createGeneration(this.#dir, write);
       isCommitted = true;
-      // Both generations hold the same rows, so the switch is invisible to readers.
       this.#environment = openLmdbEnvironment(this.#generationDir);
     } catch (cause) {
       if (!isCommitted && cause instanceof StorageError && cause.code !== "io") throw cause;
@@ -246,6 +276,7 @@ export class LmdbStore implements TableStore {
       })
       .finally(() => this.#retiring.delete(retiring));
     this.#retiring.add(retiring);
+    onVisible?.();
     if (dumps.length === 0) await retiring;
   }
 
@@ -275,16 +306,5 @@ export class LmdbStore implements TableStore {
     } catch (cause) {
       throw toStorageError(cause, `failed to close the store in ${this.#dir}`);
     }
-  }
-}
-
-/** Copies each chunk, because transferring a buffer to the thread detaches it from its owner. */
-async function* copiesOf(chunks: AsyncIterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Chunk> {
-  for await (const chunk of chunks) {
-    const { length } = chunk;
-    let buffer = spares.pop();
-    if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(Math.max(length, chunkBytes));
-    new Uint8Array(buffer).set(chunk);
-    yield { buffer, length };
   }
 }

@@ -1,4 +1,4 @@
-// The worker thread that writes to LMDB and reads dumps. Each batch or load arrives in chunks and is committed as one
+// The worker thread that writes to LMDB and reads dumps. Each batch arrives in chunks and is committed as one
 // fsynced transaction. Dumps are read in chunks from a read transaction. Ordering, retries and error handling are up to
 // the caller (lmdb-writer.ts).
 
@@ -10,10 +10,11 @@ import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import type { StorageErrorCode } from "./backend.ts";
-import { BatchEncoder } from "./batch-codec.ts";
+import type { BatchEncoder } from "./batch-codec.ts";
 import { applyChanges } from "./lmdb-apply.ts";
-import { type LmdbTable, openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
-import { type TableName, tableNames } from "./tables.ts";
+import { LmdbDump } from "./lmdb-dump.ts";
+import { openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
+import type { TableName } from "./tables.ts";
 
 export interface WriterWorkerData {
   readonly dir: string;
@@ -21,8 +22,7 @@ export interface WriterWorkerData {
 
 /** Each request gets one response, in request order. */
 export type WriterRequest =
-  /** Begins a write transaction. With `isReplacing`, it first deletes all rows. */
-  | { readonly kind: "write-begin"; readonly isReplacing: boolean }
+  | { readonly kind: "write-begin" }
   | { readonly kind: "write-chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   /** Commits the transaction if `isComplete`, and aborts it otherwise. */
   | { readonly kind: "write-end"; readonly isComplete: boolean }
@@ -38,20 +38,10 @@ export type WriterResponse =
   | { readonly kind: "chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   | { readonly kind: "failed"; readonly code: StorageErrorCode; readonly message: string };
 
-interface Dump {
-  readonly transaction: { done(): void };
-  readonly tables: readonly TableName[];
-  /** The index of the current table in `tables`, and the key to resume from. */
-  at: number;
-  from: string;
-}
-
 interface Writing {
   readonly end: Deferred<void>;
   readonly committed: Promise<void>;
 }
-
-const dumpChunkBytes = 512 * 1024;
 
 class Aborted extends Error {}
 
@@ -61,39 +51,14 @@ if (port !== null) {
   const { dir } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(dir);
   const freeBytes = (): number => systemDisk.freeBytes(dir);
-  const byNumber = tableNames.map((name): LmdbTable => tables[name]);
-  const dumps = new Map<number, Dump>();
+  const dumps = new Map<number, LmdbDump>();
   let writing: Writing | undefined;
 
-  const readChunk = (dump: Dump, buffer: ArrayBuffer): BatchEncoder => {
-    const encoder = new BatchEncoder(buffer);
-    while (dump.at < dump.tables.length && encoder.length < dumpChunkBytes) {
-      const table = dump.tables[dump.at] as TableName;
-      const options = { start: dump.from, transaction: dump.transaction } as never;
-      let isTableDone = true;
-      for (const { key, value } of tables[table].getRange(options)) {
-        encoder.add({ table, key, value });
-        dump.from = `${key}\0`;
-        if (encoder.length < dumpChunkBytes) continue;
-        isTableDone = false;
-        break;
-      }
-      if (isTableDone) {
-        dump.at++;
-        dump.from = "";
-      }
-    }
-    return encoder;
-  };
-
-  const beginWrite = (isReplacing: boolean): void => {
+  const beginWrite = (): void => {
     assert(writing === undefined, "a write batch is already open");
     const end = createDeferred<void>();
     // Keep the transaction open until `end` settles, because its chunks arrive in later messages.
-    const committed = root.transactionSync(() => {
-      if (isReplacing) for (const table of byNumber) table.clearSync();
-      return end.promise;
-    }, synchronousCommit) as unknown as Promise<void>;
+    const committed = root.transactionSync(() => end.promise, synchronousCommit) as unknown as Promise<void>;
     // Avoid an unhandled rejection; `endWrite` awaits this promise.
     committed.catch(() => undefined);
     writing = { end, committed };
@@ -128,7 +93,7 @@ if (port !== null) {
   const execute = async (request: WriterRequest): Promise<BatchEncoder | undefined> => {
     switch (request.kind) {
       case "write-begin":
-        beginWrite(request.isReplacing);
+        beginWrite();
         return undefined;
       case "write-chunk":
         // Outside a transaction, every row would be committed separately.
@@ -139,20 +104,15 @@ if (port !== null) {
         await endWrite(request.isComplete);
         return undefined;
       case "dump-open":
-        dumps.set(request.dumpId, {
-          transaction: root.useReadTransaction(),
-          tables: request.tables,
-          at: 0,
-          from: "",
-        });
+        dumps.set(request.dumpId, new LmdbDump(root, dir, request.tables));
         return undefined;
       case "dump-next": {
-        const dump = dumps.get(request.dumpId) as Dump;
-        if (request.isFirst) Object.assign(dump, { at: 0, from: "" });
-        return readChunk(dump, request.buffer);
+        const dump = dumps.get(request.dumpId) as LmdbDump;
+        if (request.isFirst) dump.rewind();
+        return dump.read(request.buffer);
       }
       case "dump-close":
-        dumps.get(request.dumpId)?.transaction.done();
+        dumps.get(request.dumpId)?.close();
         dumps.delete(request.dumpId);
         return undefined;
     }

@@ -30,24 +30,25 @@ export class LmdbWriter {
   /**
    * Writes chunks as one atomic transaction. Resolves when it is durable, with the time that the worker spent on it in
    * seconds. The next chunk is prepared while the worker writes the previous one. Calls must not overlap.
-   * @param isReplacing Whether the chunks replace all existing rows.
    * @param makeChunks Produces the chunks. Buffers that the worker has finished with are added to `spares` for reuse,
    *   because the garbage collector underestimates transferred buffers and lets them accumulate.
    * @throws StorageError
    */
-  async write(isReplacing: boolean, makeChunks: (spares: ArrayBuffer[]) => AsyncIterable<Chunk>): Promise<number> {
+  async write(
+    makeChunks: (spares: ArrayBuffer[]) => AsyncIterable<Chunk>,
+    spares: ArrayBuffer[] = [],
+  ): Promise<number> {
     assert(!this.#isBatchOpen, "a write batch is already open");
     this.#isBatchOpen = true;
-    const spares: ArrayBuffer[] = [];
     try {
-      return await this.#write(isReplacing, makeChunks(spares), spares);
+      return await this.#write(makeChunks(spares), spares);
     } finally {
       this.#isBatchOpen = false;
     }
   }
 
-  async #write(isReplacing: boolean, chunks: AsyncIterable<Chunk>, spares: ArrayBuffer[]): Promise<number> {
-    let seconds = await this.#change({ kind: "write-begin", isReplacing });
+  async #write(chunks: AsyncIterable<Chunk>, spares: ArrayBuffer[]): Promise<number> {
+    let seconds = await this.#change({ kind: "write-begin" });
     try {
       let inFlight = Promise.resolve(0);
       for await (const { buffer, length } of chunks) {

@@ -8,6 +8,7 @@ import {
   type RowCount,
   type RowCursor,
   type RowSpan,
+  type StagedRows,
   StorageError,
   type StorageErrorCode,
   type TableChange,
@@ -140,11 +141,15 @@ export class MemoryStore implements TableStore {
     };
   }
 
-  async load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void> {
+  async stage(chunks: AsyncIterable<Uint8Array>): Promise<StagedRows> {
     const loaded = createMemoryImage();
     for await (const chunk of chunks) {
       for (const { table, key, value } of decodeChanges(chunk)) if (value !== undefined) loaded[table].set(key, value);
     }
+    return { commit: (onVisible) => this.replaceRows(loaded, onVisible) };
+  }
+
+  protected async replaceRows(loaded: MemoryImage, onVisible: () => void): Promise<void> {
     await new Promise<void>((resolve) => this.#schedule(resolve));
     if (this.#isClosed) throw new StorageError("io", "failed to load a snapshot: the store is closed");
     const fault = this.#faults();

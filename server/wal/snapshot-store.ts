@@ -1,13 +1,14 @@
-// Files for snapshots in transit between members. A snapshot is written completely before it is sent or installed, so
-// that a slow link blocks nothing, and ends with a digest, so that a corrupt one is never installed. A received
-// snapshot is durable and replaces the earlier log until it has been loaded into the store. All other files are deleted
-// at the next start.
+// Snapshots in transit between members. A snapshot ends with a digest, so that a corrupt one is never installed. A
+// received snapshot is a durable file, which replaces the earlier log until it has been loaded into the store. All
+// other files are deleted at the next start.
 //
-//   file := chunks, each length 4 + bytes; then length 0; then the SHA-256 of all preceding bytes 32
-import { createHash, type Hash } from "node:crypto";
+//   snapshot := chunks, each length 4 + bytes; then length 0; then the SHA-256 of all preceding bytes 32
+import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import type { Clock } from "../lib/clock.ts";
+import { createDeferred } from "../lib/deferred.ts";
 import type { Disk, DiskFile } from "../lib/disk.ts";
+import { Spool, type SpoolSource } from "../lib/spool.ts";
 import type { EntryId } from "../raft/types.ts";
 import { WalError } from "./wal-error.ts";
 
@@ -16,15 +17,26 @@ const digestBytes = 32;
 const fileEnding = ".snapshot";
 /** Maximum chunk size. A larger length indicates corruption. */
 export const maxSnapshotChunkBytes = 64 * 1024 * 1024;
+/** Files are written and verified in blocks of this size. */
+const blockBytes = 512 * 1024;
+
+/** A snapshot that is encoded while it is being sent. */
+export interface OutgoingSnapshot {
+  /** The size of the store's rows on disk. The snapshot is smaller. */
+  readonly estimatedBytes: number;
+  /** The number of bytes yielded so far. */
+  readonly sentBytes: number;
+  /** Yields the snapshot in buffers of at most `maxBytes`, each valid until the next is requested. Call it once. */
+  raw(maxBytes: number): AsyncIterable<Uint8Array>;
+  /** Releases the source. Reads in progress fail. Idempotent. */
+  close(): Promise<void>;
+}
 
 /** A complete snapshot file. */
 export interface SnapshotFile {
   readonly sizeBytes: number;
-  /** Yields the raw file contents for sending. Each buffer is valid until the next one is requested. */
-  raw(chunkBytes: number): AsyncIterable<Uint8Array>;
   /**
-   * Yields the chunks that were written, after verifying the digest. Each buffer is valid until the next one is
-   * requested.
+   * Yields the chunks, after verifying the digest. Each buffer is valid until the next one is requested.
    *
    * @throws WalError `corrupt`
    */
@@ -35,22 +47,28 @@ export interface SnapshotFile {
   close(): Promise<void>;
 }
 
-/** A snapshot file that is being written. */
+/** A snapshot that is being received. Calls must not overlap. */
 export interface SnapshotWriter {
-  /** Appends a chunk of a locally created snapshot. */
-  addChunk(chunk: Uint8Array): Promise<void>;
-  /** Appends raw bytes of a snapshot received from another member. */
+  /** Appends raw bytes. A failed write may be reported by a later call. */
   addRaw(bytes: Uint8Array): Promise<void>;
-  /** Completes a locally created snapshot. */
-  finish(): Promise<SnapshotFile>;
   /**
-   * Verifies and fsyncs a received snapshot.
+   * Verifies and fsyncs the file. After a failure it is deleted.
    *
    * @throws WalError `corrupt` if the digest does not match.
    */
   finishRaw(): Promise<SnapshotFile>;
   /** Closes and deletes the incomplete file. */
   abort(): Promise<void>;
+}
+
+export interface IncomingSnapshot extends SnapshotWriter {
+  /**
+   * Yields the chunks as they arrive, before they are verified. Only `finishRaw` tells whether they were intact. Each
+   * buffer is valid until the next one is requested.
+   *
+   * @throws WalError `corrupt` if the file is malformed or was aborted; or the reason of `signal`.
+   */
+  unverifiedChunks(signal: AbortSignal): AsyncIterable<Uint8Array>;
 }
 
 export class SnapshotStore {
@@ -74,203 +92,220 @@ export class SnapshotStore {
 
   /**
    * Returns the snapshot that was received but not installed before the restart, and deletes all other snapshot files.
-   * Call it once the store is known to match the WAL, and before creating or receiving a snapshot.
+   * Call it once the store is known to match the WAL, and before sending or receiving a snapshot.
    */
   recover(unfinished: EntryId | undefined): SnapshotFile | undefined {
     const wanted = unfinished === undefined ? undefined : receivedName(unfinished);
     let found: SnapshotFile | undefined;
     for (const name of this.#disk.list(this.#dir)) {
       const path = join(this.#dir, name);
-      if (name === wanted) {
-        const file = this.#disk.open(path, "existing");
-        found = new ClosedFile(this.#disk, path, file, file.sizeBytes(), this.#clock);
-      } else if (name.endsWith(fileEnding)) this.#disk.remove(path);
+      if (name === wanted) found = new ReceivedFile(this.#disk, path, "existing", this.#clock);
+      else if (name.endsWith(fileEnding)) this.#disk.remove(path);
     }
     return found;
   }
 
-  /** Starts writing a locally created snapshot. */
-  create(): SnapshotWriter {
-    return this.#write(`${++this.#count}${fileEnding}`);
+  /** Starts encoding a snapshot for another member. A slow link does not keep the source open (lib/spool.ts). */
+  send(source: SpoolSource, estimatedBytes: number): OutgoingSnapshot {
+    const path = join(this.#dir, `${++this.#count}${fileEnding}`);
+    const spool = new Spool(source, { disk: this.#disk, path, clock: this.#clock });
+    let sentBytes = 0;
+    return {
+      estimatedBytes,
+      get sentBytes() {
+        return sentBytes;
+      },
+      async *raw(maxBytes) {
+        for await (const bytes of encode(spool.chunks())) {
+          sentBytes += bytes.length;
+          for (let at = 0; at < bytes.length; at += maxBytes) yield bytes.subarray(at, at + maxBytes);
+        }
+      },
+      close: () => spool.close(new Error("failed to send the snapshot: it is closed")),
+    };
   }
 
   /** Starts writing a snapshot from another member. Only one may be received at a time. */
-  receive(id: EntryId): SnapshotWriter {
-    return this.#write(receivedName(id));
-  }
-
-  #write(name: string): SnapshotWriter {
-    this.#disk.remove(join(this.#dir, name));
-    return new FileWriter(this.#disk, this.#dir, name, this.#clock);
+  receive(id: EntryId): IncomingSnapshot {
+    const path = join(this.#dir, receivedName(id));
+    this.#disk.remove(path);
+    return new ReceivedFile(this.#disk, path, "create", this.#clock);
   }
 }
 
 const receivedName = ({ index, term }: EntryId): string => `received-${index}-${term}${fileEnding}`;
 
-class FileWriter implements SnapshotWriter {
-  readonly #disk: Disk;
-  readonly #dir: string;
-  readonly #path: string;
-  readonly #clock: Clock;
-  readonly #file: DiskFile;
-  readonly #hash: Hash = createHash("sha256");
-  #sizeBytes = 0;
-
-  constructor(disk: Disk, dir: string, name: string, clock: Clock) {
-    this.#disk = disk;
-    this.#clock = clock;
-    this.#dir = dir;
-    this.#path = join(dir, name);
-    this.#file = disk.open(this.#path, "create");
+async function* encode(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const hash = createHash("sha256");
+  const hashed = (bytes: Uint8Array): Uint8Array => {
+    hash.update(bytes);
+    return bytes;
+  };
+  for await (const chunk of chunks) {
+    if (chunk.length === 0) continue;
+    yield hashed(lengthOf(chunk.length));
+    yield hashed(chunk);
   }
-
-  async addChunk(chunk: Uint8Array): Promise<void> {
-    if (chunk.length === 0) return;
-    await this.#append(lengthOf(chunk.length), true);
-    await this.#append(chunk, true);
-  }
-
-  async addRaw(bytes: Uint8Array): Promise<void> {
-    await this.#append(bytes, false);
-  }
-
-  async #append(bytes: Uint8Array, isHashed: boolean): Promise<void> {
-    if (isHashed) this.#hash.update(bytes);
-    await this.#file.write(bytes, this.#sizeBytes);
-    this.#sizeBytes += bytes.length;
-  }
-
-  async finish(): Promise<SnapshotFile> {
-    await this.#append(lengthOf(0), true);
-    await this.#append(this.#hash.digest(), false);
-    return this.#close();
-  }
-
-  async finishRaw(): Promise<SnapshotFile> {
-    const file = await this.#close();
-    try {
-      for await (const _ of file.chunks());
-      await this.#file.sync();
-      await this.#disk.syncDir(this.#dir);
-      await this.#disk.syncDir(dirname(this.#dir));
-      return file;
-    } catch (error) {
-      await file.dispose();
-      throw error;
-    }
-  }
-
-  async #close(): Promise<SnapshotFile> {
-    return new ClosedFile(this.#disk, this.#path, this.#file, this.#sizeBytes, this.#clock);
-  }
-
-  async abort(): Promise<void> {
-    await this.#file.close();
-    this.#disk.remove(this.#path);
-  }
-}
-
-/**
- * Reads chunks into one reusable buffer. Allocating a buffer per chunk would produce hundreds of megabytes of garbage,
- * and the GC pauses would delay client requests.
- */
-class ChunkReader {
-  readonly #file: DiskFile;
-  #memory = Buffer.alloc(0);
-
-  constructor(file: DiskFile) {
-    this.#file = file;
-  }
-
-  /** The result is valid until the next call. */
-  read(at: number, length: number): Buffer {
-    if (this.#memory.length < length) this.#memory = Buffer.allocUnsafe(length);
-    return this.#file.read(at, length, this.#memory);
-  }
-}
-
-class ClosedFile implements SnapshotFile {
-  readonly sizeBytes: number;
-  readonly #disk: Disk;
-  readonly #path: string;
-  readonly #file: DiskFile;
-  readonly #clock: Clock;
-  #isDisposed = false;
-
-  constructor(disk: Disk, path: string, file: DiskFile, sizeBytes: number, clock: Clock) {
-    this.#disk = disk;
-    this.#clock = clock;
-    this.#path = path;
-    this.#file = file;
-    this.sizeBytes = sizeBytes;
-  }
-
-  async *raw(chunkBytes: number): AsyncIterable<Uint8Array> {
-    const reader = new ChunkReader(this.#file);
-    for (let at = 0; at < this.sizeBytes; ) {
-      const bytes = reader.read(at, Math.min(chunkBytes, this.sizeBytes - at));
-      if (bytes.length === 0) throw new WalError("corrupt", `${this.#path}: the snapshot file is truncated`);
-      at += bytes.length;
-      yield bytes;
-    }
-  }
-
-  async *chunks(): AsyncIterable<Uint8Array> {
-    const end = await this.#checkedEnd();
-    const reader = new ChunkReader(this.#file);
-    for (let at = 0; at < end; ) {
-      const length = this.#file.read(at, lengthBytes).readUInt32LE(0);
-      await this.#turn();
-      yield reader.read(at + lengthBytes, length);
-      at += lengthBytes + length;
-    }
-  }
-
-  /** Yields to the event loop between chunks. */
-  #turn(): Promise<void> {
-    return new Promise((resolve) => this.#clock.nextTurn(resolve));
-  }
-
-  /** Reads the whole file and verifies its digest. Returns the offset at which the chunks end. */
-  async #checkedEnd(): Promise<number> {
-    const hash = createHash("sha256");
-    const reader = new ChunkReader(this.#file);
-    const damaged = (what: string): WalError => new WalError("corrupt", `${this.#path}: ${what}`);
-    for (let at = 0; ; ) {
-      const header = this.#file.read(at, lengthBytes);
-      if (header.length < lengthBytes) throw damaged("the snapshot is truncated before its digest");
-      const length = header.readUInt32LE(0);
-      hash.update(header);
-      if (length === 0) {
-        const digest = this.#file.read(at + lengthBytes, digestBytes);
-        const isWhole = this.sizeBytes === at + lengthBytes + digestBytes;
-        if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");
-        return at;
-      }
-      if (length > maxSnapshotChunkBytes) throw damaged(`invalid chunk length ${length}`);
-      const chunk = reader.read(at + lengthBytes, length);
-      if (chunk.length < length) throw damaged("the snapshot is truncated inside a chunk");
-      hash.update(chunk);
-      await this.#turn();
-      at += lengthBytes + length;
-    }
-  }
-
-  async dispose(): Promise<void> {
-    if (this.#isDisposed) return;
-    this.#isDisposed = true;
-    await this.#file.close();
-    this.#disk.remove(this.#path);
-  }
-
-  async close(): Promise<void> {
-    this.#isDisposed = true;
-    await this.#file.close();
-  }
+  yield Buffer.concat([hashed(lengthOf(0)), hash.digest()]);
 }
 
 function lengthOf(length: number): Buffer {
   const bytes = Buffer.allocUnsafe(lengthBytes);
   bytes.writeUInt32LE(length);
   return bytes;
+}
+
+/** Verifies a stream that ends with its own digest, without knowing where it ends. */
+class DigestVerifier {
+  readonly #hash = createHash("sha256");
+  /** The last bytes, which may be the digest and are therefore not hashed yet. */
+  #tail = Buffer.alloc(0);
+
+  add(bytes: Uint8Array): void {
+    if (bytes.length < digestBytes) bytes = Buffer.concat([this.#tail, bytes]);
+    else this.#hash.update(this.#tail);
+    const hashedBytes = Math.max(0, bytes.length - digestBytes);
+    this.#hash.update(bytes.subarray(0, hashedBytes));
+    this.#tail = Buffer.from(bytes.subarray(hashedBytes));
+  }
+
+  /** @throws WalError `corrupt` */
+  verify(path: string): void {
+    if (!this.#tail.equals(this.#hash.digest())) throw new WalError("corrupt", `${path}: the digest does not match`);
+  }
+}
+
+class ReceivedFile implements IncomingSnapshot, SnapshotFile {
+  /** The number of bytes that have been written and can be read. */
+  sizeBytes: number;
+  readonly #disk: Disk;
+  readonly #path: string;
+  readonly #clock: Clock;
+  readonly #file: DiskFile;
+  #state: "receiving" | "complete" | "closed";
+  readonly #verifier = new DigestVerifier();
+  /** One block is filled while the other is written. */
+  #blocks: readonly [filling: Buffer, writing: Buffer] | undefined;
+  #filledBytes = 0;
+  #writing: Promise<void> = Promise.resolve();
+  /** Resolved when the file grows or its state changes. */
+  #changed = createDeferred<void>();
+
+  constructor(disk: Disk, path: string, mode: "create" | "existing", clock: Clock) {
+    this.#disk = disk;
+    this.#path = path;
+    this.#clock = clock;
+    this.#file = disk.open(path, mode);
+    this.sizeBytes = this.#file.sizeBytes();
+    this.#state = mode === "create" ? "receiving" : "complete";
+  }
+
+  async addRaw(bytes: Uint8Array): Promise<void> {
+    for (let at = 0; at < bytes.length; ) {
+      this.#blocks ??= [Buffer.allocUnsafe(blockBytes), Buffer.allocUnsafe(blockBytes)];
+      const part = bytes.subarray(at, at + blockBytes - this.#filledBytes);
+      this.#blocks[0].set(part, this.#filledBytes);
+      this.#filledBytes += part.length;
+      at += part.length;
+      if (this.#filledBytes === blockBytes) await this.#startWrite();
+    }
+  }
+
+  async #startWrite(): Promise<void> {
+    if (this.#blocks === undefined || this.#filledBytes === 0) return;
+    const [filled, other] = this.#blocks;
+    const block = filled.subarray(0, this.#filledBytes);
+    this.#verifier.add(block);
+    await this.#writing;
+    this.#blocks = [other, filled];
+    this.#filledBytes = 0;
+    this.#writing = this.#file.write(block, this.sizeBytes).then(() => {
+      this.sizeBytes += block.length;
+      this.#notify();
+    });
+    // The next write, or the end of the transfer, awaits it.
+    this.#writing.catch(() => undefined);
+  }
+
+  async finishRaw(): Promise<SnapshotFile> {
+    try {
+      await this.#startWrite();
+      await this.#writing;
+      this.#blocks = undefined;
+      this.#verifier.verify(this.#path);
+      await this.#file.sync();
+      await this.#disk.syncDir(dirname(this.#path));
+      await this.#disk.syncDir(dirname(dirname(this.#path)));
+    } catch (error) {
+      await this.dispose();
+      throw error;
+    }
+    this.#state = "complete";
+    this.#notify();
+    return this;
+  }
+
+  async *chunks(): AsyncIterable<Uint8Array> {
+    const verifier = new DigestVerifier();
+    const memory = Buffer.allocUnsafe(Math.min(blockBytes, this.sizeBytes));
+    for (let at = 0; at < this.sizeBytes; at += blockBytes)
+      verifier.add(await this.#read(at, Math.min(blockBytes, this.sizeBytes - at), memory));
+    verifier.verify(this.#path);
+    yield* this.unverifiedChunks();
+  }
+
+  async *unverifiedChunks(signal?: AbortSignal): AsyncIterable<Uint8Array> {
+    signal?.addEventListener("abort", () => this.#notify());
+    // A buffer per chunk would produce hundreds of megabytes of garbage, whose collection would delay client requests.
+    let memory = Buffer.allocUnsafe(lengthBytes);
+    for (let at = 0; ; ) {
+      const length = (await this.#read(at, lengthBytes, memory, signal)).readUInt32LE(0);
+      if (length === 0) return;
+      if (length > maxSnapshotChunkBytes) throw this.#corrupt(`invalid chunk length ${length}`);
+      if (memory.length < length) memory = Buffer.allocUnsafe(length + (length >>> 3));
+      yield await this.#read(at + lengthBytes, length, memory, signal);
+      at += lengthBytes + length;
+    }
+  }
+
+  /** Waits until the bytes have arrived, and yields to the event loop in any case. */
+  async #read(at: number, length: number, memory: Buffer, signal?: AbortSignal): Promise<Buffer> {
+    while (this.#state === "receiving" && this.sizeBytes < at + length && !signal?.aborted) await this.#changed.promise;
+    await new Promise<void>((resolve) => this.#clock.nextTurn(resolve));
+    signal?.throwIfAborted();
+    if (this.#state === "closed") throw this.#corrupt("the snapshot was closed");
+    const bytes = this.#file.read(at, length, memory);
+    if (bytes.length < length) throw this.#corrupt("the snapshot is truncated");
+    return bytes;
+  }
+
+  #corrupt(what: string): WalError {
+    return new WalError("corrupt", `${this.#path}: ${what}`);
+  }
+
+  #notify(): void {
+    this.#changed.resolve();
+    this.#changed = createDeferred();
+  }
+
+  abort(): Promise<void> {
+    return this.dispose();
+  }
+
+  async dispose(): Promise<void> {
+    if (this.#state === "closed") return;
+    try {
+      // Unlinking an open file is fast. Its blocks are then freed by `close`, off the event loop.
+      this.#disk.remove(this.#path);
+    } finally {
+      await this.close();
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#state = "closed";
+    this.#notify();
+    await this.#writing.catch(() => undefined);
+    await this.#file.close();
+  }
 }

@@ -1,7 +1,11 @@
 // Creates and sends a snapshot of the current state when a follower needs one, and installs received snapshots. At most
 // one is sent and one received at a time.
+//
+// A snapshot is loaded while it arrives, but the load is committed only by `install`. Until then it has no effect, and
+// after a crash or a failure the snapshot is loaded again from its file.
 
 import type { Clock } from "../../lib/clock.ts";
+import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../lib/metrics.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -9,7 +13,7 @@ import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
 import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
 import type { TableName } from "../../storage/tables.ts";
-import type { SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
+import type { IncomingSnapshot, SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
 import type { PeerResponse, Transport } from "../transport.ts";
 
 export interface SnapshotterOptions {
@@ -36,6 +40,13 @@ export interface ReceivedSnapshot {
   readonly file: SnapshotFile;
 }
 
+/** A load that has started before its snapshot was verified and accepted. */
+interface EarlyLoad {
+  /** Resolved with `onLoaded` to commit the load, or rejected to cancel it. */
+  readonly decision: Deferred<() => void>;
+  readonly result: Promise<void>;
+}
+
 /** Delay between attempts to install a snapshot on a full disk. */
 const diskFullRetryMs = 1000;
 /** Delay before a failed transfer is retried. */
@@ -56,6 +67,9 @@ export class Snapshotter {
    * installed.
    */
   #isAccepted: boolean;
+  #earlyLoad: EarlyLoad | undefined;
+  /** Loads that have not ended yet, including cancelled ones. */
+  readonly #loads = new Set<Promise<unknown>>();
   readonly #closed = new AbortController();
 
   constructor(options: SnapshotterOptions) {
@@ -120,7 +134,7 @@ export class Snapshotter {
   }
 
   async #makeAndSend(message: SnapshotMessage): Promise<void> {
-    const { clock, logger, transport } = this.#options;
+    const { backend, clock, logger, snapshots, transport } = this.#options;
     // Check that the follower is ready before scanning the store, which can take as long as the transfer.
     const answer = await transport.call(message.to, { kind: "snapshot-offer", id: message.from });
     if (answer.kind === "failed") throw new Error(`the follower cannot accept a snapshot now: ${answer.code}`);
@@ -129,27 +143,20 @@ export class Snapshotter {
     const dump = await this.#dump(() => {
       meta = this.#options.onSeal();
     });
-    let writer: SnapshotWriter | undefined;
-    let file: SnapshotFile;
-    try {
-      writer = this.#options.snapshots.create();
-      for await (const chunk of dump.chunks()) await writer.addChunk(chunk);
-      file = await writer.finish();
-    } catch (error) {
-      await writer?.abort();
-      throw error;
-    } finally {
+    const release = async (): Promise<void> => {
       await dump.close();
-    }
-    this.#makeSeconds.observe((clock.nowMs() - startedMs) / 1000);
+      this.#makeSeconds.observe((clock.nowMs() - startedMs) / 1000);
+    };
+    const snapshot = snapshots.send({ chunks: dump.chunks(), release }, backend.sizeBytes().inUse);
     try {
-      const fields = { to: message.to.toString(16), index: meta.index, sizeBytes: file.sizeBytes };
-      logger.log("info", "sending snapshot", fields);
-      await transport.sendSnapshot({ ...message, snapshot: meta }, file);
-      logger.log("info", "sent snapshot", { ...fields, tookMs: Math.round(clock.nowMs() - startedMs) });
-      this.#sendSeconds.observe((clock.nowMs() - startedMs) / 1000);
+      const fields = { to: message.to.toString(16), index: meta.index };
+      logger.log("info", "sending snapshot", { ...fields, estimatedBytes: snapshot.estimatedBytes });
+      await transport.sendSnapshot({ ...message, snapshot: meta }, snapshot);
+      const tookMs = clock.nowMs() - startedMs;
+      logger.log("info", "sent snapshot", { ...fields, sizeBytes: snapshot.sentBytes, tookMs: Math.round(tookMs) });
+      this.#sendSeconds.observe(tookMs / 1000);
     } finally {
-      await file.dispose();
+      await snapshot.close();
     }
   }
 
@@ -167,21 +174,45 @@ export class Snapshotter {
     if (this.#isBusy) return undefined;
     const writer = this.#options.snapshots.receive(snapshot);
     this.#isReceiving = true;
+    this.#earlyLoad = this.#startEarlyLoad(writer);
     const done = (): void => {
       this.#isReceiving = false;
+      this.#cancelEarlyLoad();
     };
     const failed = (error: unknown): never => {
       done();
       throw error;
     };
     return {
-      addChunk: (chunk) => writer.addChunk(chunk),
       addRaw: (bytes) => writer.addRaw(bytes),
       // On success, stay busy until `offer` is called, so that no other snapshot can start in between.
-      finish: () => writer.finish().catch(failed),
       finishRaw: () => writer.finishRaw().catch(failed),
       abort: () => writer.abort().finally(done),
     };
+  }
+
+  #startEarlyLoad(incoming: IncomingSnapshot): EarlyLoad {
+    const decision = createDeferred<() => void>();
+    const cancelled = new AbortController();
+    decision.promise.catch((reason: unknown) => cancelled.abort(reason));
+    let onLoaded: () => void;
+    async function* untilDecided(): AsyncIterable<Uint8Array> {
+      yield* incoming.unverifiedChunks(cancelled.signal);
+      onLoaded = await decision.promise;
+    }
+    return { decision, result: this.#startLoad(untilDecided(), () => onLoaded()) };
+  }
+
+  #cancelEarlyLoad(): void {
+    this.#earlyLoad?.decision.reject(new Error("the snapshot is not installed"));
+    this.#earlyLoad = undefined;
+  }
+
+  #startLoad(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void> {
+    const result = this.#options.backend.load(chunks, onLoaded);
+    const ended = result.catch(() => undefined).finally(() => this.#loads.delete(ended));
+    this.#loads.add(ended);
+    return result;
   }
 
   /** Keeps a received snapshot until Raft accepts or ignores it. */
@@ -197,6 +228,7 @@ export class Snapshotter {
 
   /** Deletes the offered snapshot, after Raft has ignored it or it has been installed. */
   dismiss(): void {
+    this.#cancelEarlyLoad();
     this.#isAccepted = false;
     const received = this.#received;
     this.#received = undefined;
@@ -218,14 +250,32 @@ export class Snapshotter {
         `cannot install snapshot ${meta.index}: the received snapshot is ${received?.meta.index ?? "none"}`,
       );
     }
-    await this.#load(received, onLoaded);
-    this.dismiss();
+    // The load ends only when the previous store has been deleted, but the new one is durable from here on.
+    const onDurable = (): void => {
+      onLoaded();
+      this.dismiss();
+    };
+    if (!(await this.#commitEarlyLoad(onDurable))) await this.#load(received, onDurable);
+  }
+
+  /** Returns false if there was no early load, or if it failed without changing the store. */
+  async #commitEarlyLoad(onLoaded: () => void): Promise<boolean> {
+    const load = this.#earlyLoad;
+    if (load === undefined) return false;
+    load.decision.resolve(onLoaded);
+    try {
+      await load.result;
+      return true;
+    } catch (error) {
+      if (error instanceof StorageError && error.code !== "io" && !this.#closed.signal.aborted) return false;
+      throw error;
+    }
   }
 
   async #load({ file, meta }: ReceivedSnapshot, onLoaded: () => void): Promise<void> {
     for (let isWarned = false; ; isWarned = true) {
       try {
-        await this.#options.backend.load(file.chunks(), onLoaded);
+        await this.#startLoad(file.chunks(), onLoaded);
         return;
       } catch (error) {
         // A failed load leaves both the old state and the snapshot file intact.
@@ -245,8 +295,9 @@ export class Snapshotter {
 
   async close(): Promise<void> {
     this.#closed.abort();
+    this.#cancelEarlyLoad();
     if (this.#isAccepted) await this.#received?.file.close();
     else this.dismiss();
-    await this.#sending;
+    await Promise.all([this.#sending, ...this.#loads]);
   }
 }

@@ -86,8 +86,8 @@ export interface StoredEvent {
   readonly keyValue: Uint8Array;
 }
 
-const eventHeaderBytes = 11;
-const eventCrcBytes = 4;
+export const eventHeaderBytes = 11;
+export const eventCrcBytes = 4;
 const putByte = 1;
 const deleteByte = 2;
 
@@ -148,9 +148,18 @@ export function locateKeyValue(eventKey: ByteString, { bytes, at, length }: RowS
   return { bytes, at: at + eventHeaderBytes, length: length - eventHeaderBytes - eventCrcBytes };
 }
 
-/** Whether a verified event row is a put, as opposed to a delete. */
+/** Whether an event row is a put, as opposed to a delete. It does not verify the row. */
 export function isPutEventRow({ bytes, at }: RowSpan): boolean {
   return bytes[at] === putByte;
+}
+
+/**
+ * Verifies an event row that directly follows its key, as in a batch.
+ * @throws CorruptRecordError
+ */
+export function checkKeyAndEventRow(bytes: Buffer, keyAt: number, rowAt: number, end: number): void {
+  if (end - rowAt < eventHeaderBytes + eventCrcBytes || crc32(bytes, keyAt, end) !== crc32Residue)
+    throw new CorruptRecordError("events", byteStringFrom(bytes, keyAt, rowAt));
 }
 
 function checkEventRow(eventKey: ByteString, bytes: Uint8Array, start = 0, end: number = bytes.length): void {

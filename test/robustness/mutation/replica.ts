@@ -39,6 +39,13 @@ export const replicaMutants: readonly Mutant[] = [
     broken: "",
   },
   {
+    name: "replica/snapshot-loaded-early",
+    description: "A snapshot replaces the rows as soon as it has arrived, before it is verified and accepted.",
+    file: "server/replica/snapshot/snapshotter.ts",
+    line: "onLoaded = await decision.promise;",
+    broken: "onLoaded = () => undefined; decision.promise.then((loaded) => loaded(), () => undefined);",
+  },
+  {
     name: "replica/lease-without-slack",
     description: "A lease expires without a margin for clock drift between leader and client.",
     file: "server/replica/lessor.ts",

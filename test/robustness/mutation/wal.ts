@@ -49,7 +49,7 @@ export const walMutants: readonly Mutant[] = [
     name: "log/snapshot-digest-ignored",
     description: "A snapshot that was corrupted in transit is installed.",
     file: "server/wal/snapshot-store.ts",
-    line: 'if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");',
-    broken: "",
+    line: "if (!this.#tail.equals(this.#hash.digest())) throw",
+    broken: "if (false) throw",
   },
 ];

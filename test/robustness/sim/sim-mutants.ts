@@ -60,6 +60,7 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "replica/deletion-made-again": ["X1", "churn-leaders"],
   "replica/forwarded-outlive-snapshot": "X1",
   "replica/snapshot-keeps-queue": ["P1", "stall-in-flush"],
+  "replica/snapshot-loaded-early": "P4",
   "replica/lease-without-slack": "L1",
   "replica/lease-not-restarted": "L1",
   "replica/renewed-without-quorum": ["L3", "wake-apart"],

@@ -17,10 +17,10 @@ export class SimStore extends MemoryStore {
   isLoading = false;
   #underWay: readonly Uint8Array[] | undefined;
 
-  override async load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void> {
+  protected override async replaceRows(loaded: MemoryImage, onVisible: () => void): Promise<void> {
     this.isLoading = true;
     try {
-      await super.load(chunks, onVisible);
+      await super.replaceRows(loaded, onVisible);
     } finally {
       this.isLoading = false;
     }

@@ -14,7 +14,7 @@ import type {
   Transport,
 } from "../../../server/replica/transport.ts";
 import type { Member } from "../../../server/state/cluster/member-codec.ts";
-import type { SnapshotFile, SnapshotWriter } from "../../../server/wal/snapshot-store.ts";
+import type { OutgoingSnapshot, SnapshotWriter } from "../../../server/wal/snapshot-store.ts";
 import type { Network } from "./network.ts";
 import type { Probe } from "./probes.ts";
 import type { SimProcess } from "./sim-process.ts";
@@ -199,7 +199,7 @@ export class SimTransport implements Transport {
     });
   }
 
-  async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
+  async sendSnapshot(message: SnapshotMessage, file: OutgoingSnapshot): Promise<void> {
     const { onSnapshotsInFlight, ended } = this.#options;
     onSnapshotsInFlight(1);
     try {
@@ -209,7 +209,7 @@ export class SimTransport implements Transport {
     }
   }
 
-  async #sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
+  async #sendSnapshot(message: SnapshotMessage, file: OutgoingSnapshot): Promise<void> {
     const { random, note, ended } = this.#options;
     const { to } = message;
     let writer: SnapshotWriter | undefined;
@@ -233,7 +233,7 @@ export class SimTransport implements Transport {
         return writer as SnapshotWriter;
       };
       // Corrupt a fixed share of transfers, regardless of size, so that large snapshots eventually arrive.
-      let untilDamage = random.below(8) === 0 ? random.below(Math.ceil(file.sizeBytes / pieceBytes)) : -1;
+      let untilDamage = random.below(8) === 0 ? random.below(Math.ceil((file.estimatedBytes + 1) / pieceBytes)) : -1;
       for await (const piece of file.raw(pieceBytes)) {
         const copy = Buffer.from(piece);
         if (untilDamage-- === 0) {

@@ -6,12 +6,15 @@ import { type TestContext, test } from "node:test";
 import { Snapshots, type SnapshotsOptions } from "../../../server/backup/snapshots.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
+import { spoolDelayMs } from "../../../server/lib/spool.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const neverAborted = new AbortController().signal;
 
@@ -40,7 +43,7 @@ function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
     ...changes,
   });
   t.after(() => snapshots.close());
-  return { snapshots, dir, views };
+  return { snapshots, backend, dir, views };
 }
 
 async function sizeOf(chunks: AsyncIterable<Uint8Array>): Promise<number> {
@@ -49,17 +52,23 @@ async function sizeOf(chunks: AsyncIterable<Uint8Array>): Promise<number> {
   return bytes;
 }
 
-test("a spooled snapshot holds no view of the store, and its file is unlinked", async (t) => {
-  const { snapshots, dir, views } = setUp(t);
+test("the snapshot of a slow client is spooled to an unlinked file, and holds no view of the store", async (t) => {
+  const virtual = new VirtualClock();
+  const clock: Clock = { ...systemClock, setTimer: (delayMs, callback) => virtual.setTimer(delayMs, callback) };
+  const { snapshots, dir, views } = setUp(t, { clock });
   const snapshot = await snapshots.take(neverAborted);
-  assert.equal(views.open, 0);
+  await virtual.advance(spoolDelayMs);
+  await waitFor("the view is closed", () => views.open === 0);
   assert.deepEqual(readdirSync(dir), []);
   assert.equal(await sizeOf(snapshot.chunks()), snapshot.sizeBytes + 32);
   await snapshot.close();
 });
 
 test("concurrent snapshots are limited, and a cancelled one frees its slot", async (t) => {
-  const { snapshots, views } = setUp(t, { maxConcurrent: 2 });
+  const { snapshots, views } = setUp(t, {
+    maxConcurrent: 2,
+    clock: { ...systemClock, setTimer: () => ({ cancel() {} }) },
+  });
   const client = new AbortController();
   const first = await snapshots.take(client.signal);
   const second = await snapshots.take(neverAborted);
@@ -73,12 +82,13 @@ test("concurrent snapshots are limited, and a cancelled one frees its slot", asy
   const making = snapshots.take(hasty.signal);
   hasty.abort();
   await assert.rejects(making, { name: "AbortError" });
-  assert.equal(views.open, 0);
+  assert.equal(views.open, 1);
   const third = await snapshots.take(neverAborted);
   for (const { chunks, close } of [second, third]) {
     await sizeOf(chunks());
     await close();
   }
+  assert.equal(views.open, 0);
 });
 
 test("a snapshot is aborted when its client stops reading, which frees its slot", async (t) => {
@@ -98,6 +108,16 @@ test("a snapshot is aborted when its client stops reading, which frees its slot"
   await assert.rejects(chunks.next(), { code: "timed-out" });
   await snapshot.close();
   await (await snapshots.take(neverAborted)).close();
+});
+
+test("a snapshot of a corrupt row fails before its digest is sent", async (t) => {
+  const { snapshots, backend, views } = setUp(t);
+  const { key, value } = backend.first("events", "", undefined)!;
+  backend.replace("events", key, Buffer.from(value).fill("x", 1000, 1001));
+  const snapshot = await snapshots.take(neverAborted);
+  await assert.rejects(sizeOf(snapshot.chunks()), { name: "StateError", code: "corrupt" });
+  assert.equal(views.open, 0);
+  await snapshot.close();
 });
 
 test("shutdown does not wait for snapshot clients", async (t) => {

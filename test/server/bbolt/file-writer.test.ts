@@ -80,7 +80,7 @@ test("rows of any size round-trip with any page size", () => {
 
 test("no level ends with a branch page of one child", () => {
   const key = Buffer.alloc(17);
-  const value = Buffer.alloc(300);
+  const value = Buffer.alloc(2600);
   // With 1 KiB pages, a leaf holds three rows and a branch page holds thirty leaves.
   for (const count of [1, 2, 3, 4, 89, 90, 91, 92, 93, 94, 180, 181, 184, 2699, 2700, 2701, 2702, 2703, 2704]) {
     const written = writtenFile(1024, (file) => {

@@ -8,6 +8,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import type { Env } from "../../../server/member/env.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
+import { StorageError } from "../../../server/storage/backend.ts";
 import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
@@ -74,7 +75,6 @@ export class TestMember {
         freeBytes: (path) => volumeOf(path).freeBytes,
         totalBytes: (path) => volumeOf(path).totalBytes,
         open: (path, mode) => {
-          if (this.failsToCreateSnapshots && path.includes("/snapshots/")) throw new Error("injected failure");
           const file = disk.open(path, mode);
           const writeDurably = file.writeDurably.bind(file);
           file.writeDurably = (...args) => this.fsyncs.wait().then(() => writeDurably(...args));
@@ -83,6 +83,11 @@ export class TestMember {
       },
       openStore: async (...args) => {
         const store = await systemEnv.openStore(...args);
+        const openDump = store.openDump.bind(store);
+        store.openDump = async (...args) => {
+          if (this.failsToCreateSnapshots) throw new StorageError("no-space", "injected failure");
+          return openDump(...args);
+        };
         const defragment = store.defragment.bind(store);
         store.defragment = async (...args) => {
           await this.defragmentation.wait();

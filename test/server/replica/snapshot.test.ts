@@ -1,6 +1,10 @@
 // Sending and installing snapshots while the cluster serves requests.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../server/lib/random.ts";
+import { tableNames } from "../../../server/storage/tables.ts";
+import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+import { type SnapshotFile, SnapshotStore } from "../../../server/wal/snapshot-store.ts";
 import { mutate } from "../../robustness/mutation/mutate.ts";
 import { World, type WorldMember } from "./world.ts";
 
@@ -128,5 +132,35 @@ test("no snapshot is created for a busy follower", async () => {
   await writer?.abort();
   await world.until(() => isInstalled(world, third));
   assert.equal(dumps, 1);
+  await world.close();
+});
+
+test("a snapshot that has been loaded has no effect if Raft ignores it", async () => {
+  const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
+  const { confState, term } = leader.replica.raftStatus();
+  const { peerHandler } = third.replica;
+  // The follower has committed this index already.
+  const stale = {
+    type: "snapshot",
+    from: leader.id,
+    to: third.id,
+    term,
+    snapshot: { index: 1, term, confState },
+  } as const;
+  const dump = await world.value(leader.replica.snapshotter.openDump(tableNames));
+  const store = new SnapshotStore(new MemoryDisk({ random: createRandom(1) }), "/snapshots", world.clock);
+  const writer = peerHandler.openSnapshot(stale)!;
+  const transfer = async (): Promise<SnapshotFile> => {
+    for await (const bytes of store.send({ chunks: dump.chunks(), release: dump.close }, 0).raw(1000))
+      await writer.addRaw(bytes);
+    return writer.finishRaw();
+  };
+  const file = await world.value(transfer());
+  await world.clock.advance(1000);
+  peerHandler.onSnapshot(stale, file);
+  await world.clock.advance(1000);
+  assert.equal(third.core.backend.get("current", "k1"), undefined);
+  world.healAll();
+  await world.until(() => third.local("k1") !== undefined, 60_000);
   await world.close();
 });

@@ -20,7 +20,8 @@ async function restartAndVerify(spec: MemberSpec, writes: AcknowledgedWrites): P
   await using member = createMember(spec);
   await assert.doesNotReject(member.start());
   await writes.verify(member.endpoint);
-  assert.equal(readdirSync(join(spec.dataDir, "member", "store")).length, 1, "obsolete stores are removed");
+  // A member that installs a snapshot serves requests while it deletes the previous store.
+  await waitFor("obsolete stores are removed", () => readdirSync(join(spec.dataDir, "member", "store")).length === 1);
 }
 
 /** Runs `operation` on one member, then writes enough to rotate the WAL and release its first segment. */
