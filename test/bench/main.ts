@@ -10,7 +10,6 @@ import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { hasH2load } from "./h2load.ts";
 import { benchOpen, formatOpen } from "./in-process/open-store.ts";
 import { benchPuts, formatPuts } from "./in-process/puts.ts";
-import { benchStartUp, formatStartUp } from "./in-process/start-up.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
 import { formatMachineFacts, type MachineFacts, readMachineFacts } from "./lib/machine.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
@@ -85,10 +84,6 @@ async function runPart(part: InProcessPart, options: BenchOptions): Promise<{ fi
     case "open": {
       const figures = await benchOpen(options);
       return { figures, text: formatOpen(figures) };
-    }
-    case "start": {
-      const figures = await benchStartUp(options);
-      return { figures, text: formatStartUp(figures) };
     }
   }
 }

@@ -13,7 +13,7 @@ test("without options everything is measured", () => {
   assert.deepEqual(options.shapes.map(formatShape), ["1x1", "10x1", "100x1", "500x1", "10x50"]);
   assert.equal(options.runs, 5);
   assert.equal(options.members, 1);
-  assert.deepEqual(options.parts, ["puts", "open", "start"]);
+  assert.deepEqual(options.parts, ["puts", "open"]);
 });
 
 test("rows and shapes are chosen by name, and a profile has one shape", () => {

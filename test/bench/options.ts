@@ -39,7 +39,7 @@ export interface BenchOptions {
 /** Revision metadata may cost 5% of throughput. */
 const minMetadataRatio = 0.95;
 
-export const inProcessParts = ["puts", "open", "start"] as const;
+export const inProcessParts = ["puts", "open"] as const;
 export type InProcessPart = (typeof inProcessParts)[number];
 
 export const usage = `Usage: npm run bench -- [options]

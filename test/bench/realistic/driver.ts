@@ -1,5 +1,7 @@
 // Builds and runs the Go program in driver/.
-import { join } from "node:path";
+import { createHash } from "node:crypto";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { describeExit, launch, mustRun, type TestProcess } from "../../support/process.ts";
 import type { Figures } from "./results.ts";
@@ -7,11 +9,13 @@ import type { Figures } from "./results.ts";
 /** The clock of the driver's `sentMs` and `atMs`. */
 export const monotonicMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 
-/** Resolves with the path of the program. */
+/** Resolves with the path of the program. It is named after its sources, so that checkouts can share a directory. */
 export async function buildDriver(directory: string): Promise<string> {
-  const program = join(directory, "driver");
   const cwd = join(repositoryRoot, "test/bench/realistic/driver");
-  await mustRun("go", ["build", "-trimpath", "-buildvcs=false", "-o", program, "."], { cwd });
+  const digest = createHash("sha256");
+  for (const name of readdirSync(cwd)) digest.update(readFileSync(join(cwd, name)));
+  const program = resolve(directory, `driver-${digest.digest("hex").slice(0, 8)}`);
+  if (!existsSync(program)) await mustRun("go", ["build", "-trimpath", "-buildvcs=false", "-o", program, "."], { cwd });
   return program;
 }
 

@@ -19,12 +19,12 @@ Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Req
   --probe-runs N             additional runs that measure the latency of other clients; default 1
   --kills N                  leader kills per server and mode, divided among the runs; default: one per run
   --seconds N                measured time of rows that repeat a small request; default 1.5
-  --warm-up N                seconds before that; default 1. With 0, lists have no warm-up either
+  --warm-up N                seconds before that; default 2. With 0, lists have no warm-up either
   --reuse                    use the data that an earlier invocation loaded with a program at the same path
   --data DIR                 directory for the servers' data; default ${defaultDataRoot}
   --out FILE                 merge the results into a JSON file, replacing the figures that were measured again
-  --publish                  merge the results into test/bench/realistic/results.json and update docs/benchmarks.md;
-                             with --runs 0, only updates the page
+  --publish FILE             instead of measuring, merge such a file into test/bench/realistic/results.recorded.json
+                             and regenerate the tables and the chart of docs/benchmarks.md
   --help
 
 Rows:
@@ -51,11 +51,11 @@ export function parseRealisticOptions(args: readonly string[]) {
     probeRuns: wholeNumberOf("probe-runs", values["probe-runs"] ?? String(Math.min(runs, 1))),
     kills: values.kills === undefined ? runs : numberOf("kills", values.kills, 1),
     seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
-    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "1", 0),
+    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "2", 0),
     reusesData: values.reuse ?? false,
     dataRoot: values.data ?? defaultDataRoot,
     out: values.out,
-    publishes: values.publish ?? false,
+    publish: values.publish,
     help: values.help ?? false,
   };
 }
@@ -77,7 +77,7 @@ function parseFlags(args: readonly string[]) {
     reuse: flag,
     data: text,
     out: text,
-    publish: flag,
+    publish: text,
     help: flag,
   } as const;
   try {

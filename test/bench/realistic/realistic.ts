@@ -11,15 +11,20 @@ import { type Setup, writeCertificates } from "./cluster.ts";
 import { directoryOf, load } from "./data-sets.ts";
 import { buildDriver } from "./driver.ts";
 import { parseRealisticOptions, type RealisticOptions, realisticUsage } from "./options.ts";
+import { publish } from "./page.ts";
 import { formatResults } from "./report.ts";
-import { addFigures, type Figures, mergeResults, type Results, readResults, writeResults } from "./results.ts";
+import { addFigures, type Figures, type Results, saveResults } from "./results.ts";
 import { rows, type Scenario } from "./rows.ts";
-import { scenarios } from "./scenarios.ts";
+import { scenarios, startOnce } from "./scenarios.ts";
 
 export async function runRealistic(args: readonly string[]): Promise<number> {
   const options = parseRealisticOptions(args);
   if (options.help) {
     process.stdout.write(realisticUsage);
+    return 0;
+  }
+  if (options.publish !== undefined) {
+    publish(options.publish);
     return 0;
   }
   // Node parses these certificates at every start, which would count against the startup rows.
@@ -58,8 +63,6 @@ class Benchmark {
   readonly #options: RealisticOptions;
   readonly #targets: readonly BenchTarget[];
   readonly #files: Pick<Setup, "workDir" | "driverProgram">;
-  /** HashKV's result by server. Every run hashes the same revision of the same data. */
-  readonly #hashes = new Map<string, number>();
 
   constructor(options: RealisticOptions, workDir: string, driverProgram: string) {
     this.#options = options;
@@ -72,6 +75,8 @@ class Benchmark {
   async run(): Promise<void> {
     const { runs, probeRuns, dataRoot, reusesData } = this.#options;
     const selected = rows.filter(({ name }) => this.#options.rows.has(name));
+    if (selected.some(({ name }) => name === "startup" || name === "restart"))
+      for (const target of this.#targets) await startOnce({ ...this.#files, target, mode: "plain" });
     for (const scenario of new Set(selected.map((row) => row.scenario))) {
       const { dataSet } = scenarios[scenario];
       if (dataSet !== undefined) {
@@ -102,8 +107,7 @@ class Benchmark {
     };
     for (const mode of modes) {
       for (const target of inOrderOfRun(this.#targets, run)) {
-        const record = (row: string, { hash, ...figures }: Figures): void => {
-          if (hash !== undefined) this.#checkHash(target.name, hash);
+        const record = (row: string, figures: Figures): void => {
           // The probe slows the request down, so its runs contribute only its own figures.
           const kept = Object.entries(figures).filter(([name]) => name.startsWith("others") === isProbe);
           if (rowNames.has(row)) addFigures(this.results, { mode, row, server: target.name }, Object.fromEntries(kept));
@@ -111,23 +115,13 @@ class Benchmark {
         const title = `${scenario}, ${isProbe ? "probe " : ""}run ${run}, ${mode}, ${target.name}`;
         const startMs = performance.now();
         await scenarios[scenario].run({ ...plan, target, mode, record }).catch((error: Error) => {
-          this.#fail(`${title}: ${error.message}`);
+          // Continue with the other runs.
+          this.hasFailed = true;
+          process.stderr.write(`FAILED: ${title}: ${error.message}\n`);
         });
         process.stderr.write(`${title}: ${((performance.now() - startMs) / 1000).toFixed(1)} s\n`);
-        if (out !== undefined) writeResults(out, mergeResults(readResults(out), this.results));
+        if (out !== undefined) saveResults(out, this.results);
       }
     }
-  }
-
-  #checkHash(server: string, hash: number): void {
-    const earlier = this.#hashes.get(server) ?? hash;
-    this.#hashes.set(server, hash);
-    if (hash !== earlier) this.#fail(`HashKV of ${server} returned ${hash}, and ${earlier} in an earlier run`);
-  }
-
-  /** The remaining runs continue. */
-  #fail(message: string): void {
-    this.hasFailed = true;
-    process.stderr.write(`FAILED: ${message}\n`);
   }
 }

@@ -4,12 +4,13 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 /** `secure` has TLS for clients and peers, and auth. */
 export const modes = ["plain", "secure"] as const;
 export type Mode = (typeof modes)[number];
+export const modeTitles = { plain: "plaintext", secure: "TLS and auth" } as const;
 
 /** One measurement of one row. `value` is in the row's unit; the other names include theirs. */
 export type Figures = { readonly [figure: string]: number };
 
 export interface Results {
-  machine: string;
+  readonly machine: string;
   /** The version of each server, by name. */
   readonly servers: { [name: string]: string };
   /** One sample per run, by `mode/row/server/figure`. */
@@ -33,17 +34,17 @@ export function addFigures(results: Results, cell: Cell, figures: Figures): void
 }
 
 /** A series in `newer` replaces the whole series in `older`, so that samples of two builds are never mixed. */
-export const mergeResults = (older: Results, newer: Results): Results => ({
+const mergeResults = (older: Results, newer: Results): Results => ({
   machine: newer.machine,
   servers: { ...older.servers, ...newer.servers },
   samples: { ...older.samples, ...newer.samples },
 });
 
-export const readResults = (path: string): Results =>
-  existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as Results) : { machine: "", servers: {}, samples: {} };
+export const readResults = (path: string): Results => JSON.parse(readFileSync(path, "utf8")) as Results;
 
-/** Writes one series per line, sorted, which keeps diffs readable. */
-export function writeResults(path: string, { machine, servers, samples }: Results): void {
+/** Merges into a file, which is created if necessary. It has one series per line, sorted, for readable diffs. */
+export function saveResults(path: string, results: Results): void {
+  const { machine, servers, samples } = existsSync(path) ? mergeResults(readResults(path), results) : results;
   const sorted = Object.fromEntries(Object.entries(samples).sort(([a], [b]) => (a < b ? -1 : 1)));
   const text = JSON.stringify({ machine, servers, samples: sorted }, undefined, 2);
   writeFileSync(path, `${text.replace(/\[[^\]"]*\]/g, (list) => list.replace(/\s/g, ""))}\n`);

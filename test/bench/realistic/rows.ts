@@ -44,6 +44,7 @@ export const rows: readonly Row[] = [
     target: { minRatio: 1.2, minP99Ratio: 1 },
   },
   { name: "list-prefix", title: "list each prefix of 1,000 keys once", ...large, target: { minRatio: 1.5 } },
+  { name: "list-cached", title: "list one prefix 200 times (cached)", scenario: "loaded", unit: "ms" },
   { name: "list-all", title: "list all", ...large, target: { minRatio: 1.5 } },
   { name: "list-keys", title: "list all, keys only", ...large, target: { minRatio: 1.2 } },
   { name: "list-paged", title: "list all in pages of 500, writes between", ...large, target: { minRatio: 8 } },

@@ -1,6 +1,7 @@
 // One run of each scenario against one server.
 import { dirname, join } from "node:path";
 import { mustRun } from "../../support/process.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { peakMemoryBytes, totalCpuSeconds } from "../lib/process-usage.ts";
 import { median } from "../lib/statistics.ts";
 import { Cluster, copyDurably, credentials, type Setup } from "./cluster.ts";
@@ -28,11 +29,27 @@ export const scenarios: { readonly [name in Scenario]: { run(run: Run): Promise<
   startup: { run: runStartup },
 };
 
-/** Reads come first, so that they see the store as it was loaded. Deletions come before the inserts, whose number varies. */
+/**
+ * Reads come first, so that they see the store as it was loaded, and in order of the memory that they leave allocated.
+ * Deletions come before the inserts, whose number varies.
+ */
 const loadedSteps = [
-  ...["get", "list-prefix", "list-all", "list-keys", "snapshot", "hash", "list-paged"],
+  ...["get", "hash", "snapshot", "list-keys", "list-prefix", "list-cached", "list-all", "list-paged"],
   ...["cas", "delete-prefix", "delete-wide", "put-lone", "put"],
 ];
+
+/** CPU time and peak memory since the member started. */
+const usageOf = ({ pid }: ServerUnderTest) => ({
+  cpuMs: totalCpuSeconds([pid!]) * 1000,
+  rssMib: peakMemoryBytes(pid!) / 2 ** 20,
+});
+
+/** Brings the program into the page cache, and lets Quorate write V8's code cache. */
+export async function startOnce(setup: Setup): Promise<void> {
+  await using cluster = await Cluster.plan(setup, 1);
+  await cluster.members[0]!.start();
+  await cluster.members[0]!.stop();
+}
 
 /** Starts the only member, and measures the time to its first response. */
 async function startTimed(cluster: Cluster): Promise<Figures> {
@@ -42,8 +59,7 @@ async function startTimed(cluster: Cluster): Promise<Figures> {
   const startMs = monotonicMs();
   await member.start();
   const atMs = (await driver.finish()).get("first-response")!["atMs"]!;
-  const pid = member.pid!;
-  return { value: atMs - startMs, cpuMs: totalCpuSeconds([pid]) * 1000, rssMib: peakMemoryBytes(pid) / 2 ** 20 };
+  return { value: atMs - startMs, ...usageOf(member) };
 }
 
 async function runLoaded(run: Run): Promise<void> {
@@ -87,9 +103,15 @@ async function runJoin(run: Run): Promise<void> {
   await cluster.secure();
   const peerUrls = `-peer-urls=${existing.peerUrl},${joining.peerUrl}`;
   await using driver = cluster.drive([...run.driverFlags, ...flagsOf(joinDataSet), peerUrls, "join"]);
+  // The driver observes only the existing member, and its check of the hashes must not count.
+  let joiner = { cpuMs: 0, rssMib: 0 };
+  driver.onReport = (name) => {
+    if (name === "joined") joiner = usageOf(joining);
+  };
   await driver.ready();
   await joining.start();
-  run.record("join", (await driver.finish()).get("join")!);
+  const { cpuMs = 0, rssMib = 0, anonymousMib: _, ...figures } = (await driver.finish()).get("join")!;
+  run.record("join", { ...figures, cpuMs: cpuMs + joiner.cpuMs, rssMib: Math.max(rssMib, joiner.rssMib) });
 }
 
 async function runSize(run: Run): Promise<void> {
@@ -115,14 +137,14 @@ async function runStartup(run: Run): Promise<void> {
   const flags = [`--endpoints=${cluster.members[0]!.endpoint}`];
   if (cluster.caFile !== undefined)
     flags.push(`--cacert=${cluster.caFile}`, `--user=${credentials.username}:${credentials.password}`);
-  // The put also fills the compile cache, if there is one.
   await mustRun(cli, [...programArgs, "put", "/bench/key", "value", ...flags]);
   const timesMs: number[] = [];
-  for (let i = 0; i < cliRepetitions; i++) {
+  for (let i = 0; i <= cliRepetitions; i++) {
     const startMs = monotonicMs();
     const { stdout } = await mustRun(cli, [...programArgs, "get", "/bench/key", ...flags]);
     timesMs.push(monotonicMs() - startMs);
     if (stdout !== "/bench/key\nvalue\n") throw new Error(`get printed ${JSON.stringify(stdout)}`);
   }
-  run.record("cli-get", { value: median(timesMs) });
+  // The first one may have written V8's code cache.
+  run.record("cli-get", { value: median(timesMs.slice(1)) });
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -58,7 +60,8 @@ func firstResponse() result {
 }
 
 // join adds a learner, which the caller starts on "ready", and measures until it is a voter and answers a linearizable
-// read. The first endpoint is the existing member, and the second is the new one.
+// read. The caller closes the input once the learner serves clients: etcd accepts an earlier promotion, which blocks the
+// quorum. The first endpoint is the existing member, and the second is the new one.
 func join() result {
 	existing, joining := endpointList()[0], endpointList()[1]
 	existingPeer, joiningPeer, _ := strings.Cut(*peerURLs, ",")
@@ -69,6 +72,7 @@ func join() result {
 	figures := timeOnce(func() {
 		id := must(client.MemberAddAsLearner(ctx, []string{joiningPeer})).Member.ID
 		report("ready", nil)
+		must(io.Copy(io.Discard, os.Stdin))
 		for ; ; time.Sleep(20 * time.Millisecond) {
 			_, err := client.MemberPromote(ctx, id)
 			if err == nil {
@@ -79,6 +83,7 @@ func join() result {
 		*endpoints = joining
 		readOnceVoter()
 	})
+	report("joined", nil)
 	revision := must(client.Get(ctx, rootPrefix)).Header.Revision
 	hash := must(client.HashKV(ctx, existing, revision)).Hash
 	expect(must(client.HashKV(ctx, joining, revision)).Hash == hash, "the new member has a different hash")

@@ -96,10 +96,11 @@ func load() result {
 
 // loadBatched writes the data set in transactions, which is faster for millions of keys.
 func loadBatched() result {
-	const batchKeys = 100
+	// Small enough that the log is compacted, so that a new member needs a snapshot.
+	const batchKeys = 25
 	client, order := clientOf(benchUser), scatteredIndexes()
 	return timeOnce(func() {
-		forEach(len(order)/batchKeys, 8, func(n int) {
+		forEach(len(order)/batchKeys, 32, func(n int) {
 			var puts []clientv3.Op
 			for _, index := range order[n*batchKeys:][:batchKeys] {
 				puts = append(puts, clientv3.OpPut(keyOf(index), valueOf(index, 0)))

@@ -4,12 +4,16 @@ package main
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"runtime"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 )
 
 // uncachedRange selects the keys of a prefix with a range end that no earlier request had, so no cache can answer it.
@@ -17,26 +21,33 @@ func uncachedRange(prefix string) clientv3.OpOption {
 	return clientv3.WithRange(fmt.Sprintf("%s~%016x", prefix, rand.Uint64()))
 }
 
-// timeAfterWarmUp measures a pass that returns its own time. An earlier pass has mapped the store's pages.
-func timeAfterWarmUp(pass func() time.Duration) result {
+// listPrefixes reads each prefix once, in random order. The warm-up pass maps the store's pages into the server.
+func listPrefixes() result {
+	return timeLists(func(number int) (int, clientv3.OpOption) { return number, uncachedRange(prefixOf(number)) })
+}
+
+// listCached repeats one request as often as listPrefixes sends different ones.
+func listCached() result {
+	return timeLists(func(int) (int, clientv3.OpOption) { return 0, clientv3.WithPrefix() })
+}
+
+func timeLists(choose func(number int) (int, clientv3.OpOption)) result {
+	client, length := clientOf(benchUser), keysPerPrefix()
+	pass := func() result {
+		var elapsed time.Duration
+		for _, n := range rand.Perm(prefixCount) {
+			var response *clientv3.GetResponse
+			number, end := choose(n)
+			elapsed += timeOf(func() { response = must(client.Get(ctx, prefixOf(number), end)) })
+			checkRange(response, number*length, length, length, false)
+		}
+		return result{"value": milliseconds(elapsed)}
+	}
 	if *warmUp > 0 {
 		pass()
 	}
 	runtime.GC()
-	return observe(func() result { return result{"value": milliseconds(pass())} })
-}
-
-func listPrefixes() result {
-	client, length := clientOf(benchUser), keysPerPrefix()
-	return timeAfterWarmUp(func() (elapsed time.Duration) {
-		for _, number := range rand.Perm(prefixCount) {
-			var response *clientv3.GetResponse
-			prefix := prefixOf(number)
-			elapsed += timeOf(func() { response = must(client.Get(ctx, prefix, uncachedRange(prefix))) })
-			checkRange(response, number*length, length, length, false)
-		}
-		return elapsed
-	})
+	return observe(pass)
 }
 
 func listAll(isKeysOnly bool) result {
@@ -117,13 +128,34 @@ func saveSnapshot() result {
 	return figures
 }
 
-// hashKV hashes the revision at which the load ended. The caller compares the hashes of all runs.
+// hashKV hashes the revision at which the step `load` ended.
 func hashKV() result {
-	client := clientOf(rootUser)
-	var response *clientv3.HashKVResponse
-	figures := timeOnce(func() { response = must(client.HashKV(ctx, endpointList()[0], int64(*keyCount)+1)) })
-	figures["hash"] = float64(response.Hash)
+	client, revision := clientOf(rootUser), int64(*keyCount)+1
+	var hash uint32
+	figures := timeOnce(func() { hash = must(client.HashKV(ctx, endpointList()[0], revision)).Hash })
+	expected := expectedHash(client, revision)
+	expect(hash == expected, "HashKV returned %d, expected %d", hash, expected)
 	return figures
+}
+
+// expectedHash computes the CRC-32C of the rows that etcd stores for the data set, in order of revision. Only the order
+// of the concurrent puts comes from the server.
+func expectedHash(client *clientv3.Client, revision int64) uint32 {
+	keys := must(client.Get(ctx, dataPrefix, uncachedRange(dataPrefix), clientv3.WithKeysOnly(), clientv3.WithRev(revision)))
+	indexes := make([]int, revision+1)
+	for index, kv := range keys.Kvs {
+		indexes[kv.ModRevision] = index
+	}
+	hash := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	hash.Write([]byte("key"))
+	for written := int64(2); written <= revision; written++ {
+		kv := keys.Kvs[indexes[written]]
+		row := binary.BigEndian.AppendUint64(append(binary.BigEndian.AppendUint64(nil, uint64(written)), '_'), 0)
+		value := []byte(valueOf(indexes[written], 0))
+		stored := &mvccpb.KeyValue{Key: kv.Key, CreateRevision: written, ModRevision: written, Version: 1, Value: value}
+		hash.Write(must(proto.MarshalOptions{}.MarshalAppend(row, stored)))
+	}
+	return hash.Sum32()
 }
 
 func deletePrefix(client *clientv3.Client, prefix string, keys int) {

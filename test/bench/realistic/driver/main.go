@@ -28,7 +28,7 @@ var (
 	keyCount   = flag.Int("keys", 200_000, "keys in the data set, a multiple of 200")
 	valueBytes = flag.Int("value-bytes", 1024, "size of a value, a multiple of 8")
 	window     = flag.Duration("window", 1500*time.Millisecond, "measured time of the steps that repeat a small request")
-	warmUp     = flag.Duration("warm-up", time.Second, "time before the window; 0 also skips the warm-up of lists")
+	warmUp     = flag.Duration("warm-up", 2*time.Second, "time before the window; 0 also skips the warm-up of lists")
 	hasProbe   = flag.Bool("probe", false, "report the latency of another client, which slows the step itself")
 	peerURLs   = flag.String("peer-urls", "", "for the step join: the peer URLs of the existing and of the new member")
 )
@@ -45,6 +45,7 @@ var steps = map[string]func() result{
 	"get":            get,
 	"cas":            compareAndPut,
 	"list-prefix":    listPrefixes,
+	"list-cached":    listCached,
 	"list-all":       func() result { return listAll(false) },
 	"list-keys":      func() result { return listAll(true) },
 	"list-paged":     listPaged,
@@ -112,7 +113,7 @@ func endpointList() []string { return strings.Split(*endpoints, ",") }
 
 // connect returns a client with default settings, which has one connection per endpoint.
 func connect(user string) (*clientv3.Client, error) {
-	config := clientv3.Config{Endpoints: endpointList(), DialTimeout: 30 * time.Second, Logger: zap.NewNop()}
+	config := clientv3.Config{Endpoints: endpointList(), DialTimeout: 3 * time.Minute, Logger: zap.NewNop()}
 	if *caFile != "" {
 		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 		config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(*caFile)))

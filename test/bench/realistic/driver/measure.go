@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 )
 
@@ -105,9 +106,11 @@ func timeOnce(do func()) result {
 	return observe(func() result { return result{"value": milliseconds(timeOf(do))} })
 }
 
+const minWarmUpConcurrency = 50
+
 // timeRepeated runs a closed loop. `value` and `cpuMs` are per operation.
 func timeRepeated(concurrency int, operation func(worker int)) result {
-	loop := func(duration time.Duration) []time.Duration {
+	loop := func(concurrency int, duration time.Duration) []time.Duration {
 		latencies := make([][]time.Duration, concurrency)
 		end := time.Now().Add(duration)
 		forEach(concurrency, concurrency, func(worker int) {
@@ -118,9 +121,11 @@ func timeRepeated(concurrency int, operation func(worker int)) result {
 		})
 		return slices.Concat(latencies...)
 	}
-	loop(*warmUp)
+	// A JIT compiler needs a number of requests that a lone client would not reach in time.
+	loop(max(concurrency, minWarmUpConcurrency), *warmUp/2)
+	loop(concurrency, *warmUp/2)
 	var latencies []time.Duration
-	figures := timeOnce(func() { latencies = loop(*window) })
+	figures := timeOnce(func() { latencies = loop(concurrency, *window) })
 	figures["value"] /= float64(len(latencies))
 	figures["cpuMs"] /= float64(len(latencies))
 	figures["p50Ms"], figures["p99Ms"] = quantileMs(latencies, 0.5), quantileMs(latencies, 0.99)
@@ -172,12 +177,15 @@ func probe() result {
 	const key = rootPrefix + "probe"
 	client := clientOf(benchUser)
 	send := func(n int) {
+		var err error
+		var response *clientv3.GetResponse
 		if n%3 == 0 {
-			must(client.Put(ctx, key, key))
-		} else {
-			kvs := must(client.Get(ctx, key)).Kvs
-			expect(len(kvs) == 1 && string(kvs[0].Value) == key, "the probe read a wrong value")
+			_, err = client.Put(ctx, key, key)
+		} else if response, err = client.Get(ctx, key); err == nil {
+			expect(len(response.Kvs) == 1 && string(response.Kvs[0].Value) == key, "the probe read a wrong value")
 		}
+		// A request that timed out counts with the time it took.
+		expect(err == nil || strings.Contains(err.Error(), "request timed out"), "the probe failed: %v", err)
 	}
 	for n := range 150 {
 		send(n)

@@ -14,7 +14,7 @@ func putNewKeys(concurrency int) result {
 	client := clientOf(benchUser)
 	prefix := fmt.Sprintf("%snew/%04x/", rootPrefix, rand.N(1<<16))
 	var puts atomic.Int64
-	revisions := make([]int64, concurrency)
+	revisions := make([]int64, max(concurrency, minWarmUpConcurrency))
 	figures := timeRepeated(concurrency, func(worker int) {
 		index := rand.Int()
 		key := fmt.Sprintf("%sp%03d/%016x", prefix, index%prefixCount, index)
