@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -43,18 +41,11 @@ func status() result {
 	}
 }
 
-// firstResponse reports when a member that is about to start answers a linearizable read. It polls the port first,
-// because gRPC would wait a second before it dials again.
+// firstResponse reports when a member answers a linearizable read. The caller starts it on "ready", and closes the input
+// once it serves clients. After a dial that came too early, gRPC would wait for a second.
 func firstResponse() result {
-	address := must(url.Parse(endpointList()[0])).Host
 	report("ready", nil)
-	for ; ; time.Sleep(2 * time.Millisecond) {
-		if connection, err := net.Dial("tcp", address); err == nil {
-			connection.Close()
-			break
-		}
-		expect(ctx.Err() == nil, "failed to connect to %s", address)
-	}
+	must(io.Copy(io.Discard, os.Stdin))
 	clientOf(benchUser)
 	return result{"atMs": monotonicMs()}
 }
