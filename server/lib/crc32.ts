@@ -14,8 +14,9 @@ export const crcTableFor =
       return c;
     });
 
-const table = crcTableFor(0xedb88320);
-const [table0, table1, table2, table3] = [table(0), table(1), table(2), table(3)];
+/** The tables for slicing-by-8, in one array, so that a loop needs only one bounds limit and base address. */
+const tables = new Int32Array(8 * 256);
+for (let slice = 0; slice < 8; slice++) tables.set(crcTableFor(0xedb88320)(slice), slice * 256);
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
@@ -24,19 +25,18 @@ export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, 
   }
   let c = ~seed;
   let at = start;
-  for (; at + 4 <= end; at += 4) {
-    c ^=
-      (bytes[at] as number) |
-      ((bytes[at + 1] as number) << 8) |
-      ((bytes[at + 2] as number) << 16) |
-      ((bytes[at + 3] as number) << 24);
+  for (; at + 8 <= end; at += 8) {
     c =
-      (table3[c & 0xff] as number) ^
-      (table2[(c >>> 8) & 0xff] as number) ^
-      (table1[(c >>> 16) & 0xff] as number) ^
-      (table0[c >>> 24] as number);
+      (tables[0x700 + ((c ^ (bytes[at] as number)) & 0xff)] as number) ^
+      (tables[0x600 + (((c >>> 8) ^ (bytes[at + 1] as number)) & 0xff)] as number) ^
+      (tables[0x500 + (((c >>> 16) ^ (bytes[at + 2] as number)) & 0xff)] as number) ^
+      (tables[0x400 + ((c >>> 24) ^ (bytes[at + 3] as number))] as number) ^
+      (tables[0x300 + (bytes[at + 4] as number)] as number) ^
+      (tables[0x200 + (bytes[at + 5] as number)] as number) ^
+      (tables[0x100 + (bytes[at + 6] as number)] as number) ^
+      (tables[bytes[at + 7] as number] as number);
   }
-  for (; at < end; at++) c = (table0[(c ^ (bytes[at] as number)) & 0xff] as number) ^ (c >>> 8);
+  for (; at < end; at++) c = (tables[(c ^ (bytes[at] as number)) & 0xff] as number) ^ (c >>> 8);
   return ~c >>> 0;
 }
 
@@ -49,8 +49,14 @@ export const crc32Residue = 0x2144df1c;
 /** Returns the checksum of a byte string, continuing from `seed`. */
 export function crc32OfByteString(text: string, seed = 0): number {
   let c = ~seed;
-  for (let at = 0; at < text.length; at++) {
-    c = (table0[(c ^ text.charCodeAt(at)) & 0xff] as number) ^ (c >>> 8);
+  let at = 0;
+  for (; at + 4 <= text.length; at += 4) {
+    c =
+      (tables[0x300 + ((c ^ text.charCodeAt(at)) & 0xff)] as number) ^
+      (tables[0x200 + (((c >>> 8) ^ text.charCodeAt(at + 1)) & 0xff)] as number) ^
+      (tables[0x100 + (((c >>> 16) ^ text.charCodeAt(at + 2)) & 0xff)] as number) ^
+      (tables[((c >>> 24) ^ text.charCodeAt(at + 3)) & 0xff] as number);
   }
+  for (; at < text.length; at++) c = (tables[(c ^ text.charCodeAt(at)) & 0xff] as number) ^ (c >>> 8);
   return ~c >>> 0;
 }

@@ -4,11 +4,7 @@
 /** Returns the varint size in bytes of an integer in [0, 2^53]. */
 export function varintLength(value: number): number {
   let length = 1;
-  let rest = value;
-  while (rest >= 0x80) {
-    rest = Math.floor(rest / 0x80);
-    length++;
-  }
+  for (let limit = 0x80; value >= limit; limit *= 0x80) length++;
   return length;
 }
 
@@ -92,6 +88,14 @@ export function putRange(target: Uint8Array, at: number, source: Uint8Array, sta
   const length = end - start;
   if (length > maxShortBytes) target.set(new Uint8Array(source.buffer, source.byteOffset + start, length), at);
   else for (let i = 0; i < length; i++) target[at + i] = source[start + i] as number;
+  return at + length;
+}
+
+/** Like {@link putRange}, if either buffer may be shared between threads. V8 copies those byte by byte; `fill` does not. */
+export function putSharedRange(target: Buffer, at: number, source: Buffer, start: number, end: number): number {
+  const length = end - start;
+  if (length <= maxShortBytes) return putRange(target, at, source, start, end);
+  target.fill(source.subarray(start, end), at, at + length);
   return at + length;
 }
 

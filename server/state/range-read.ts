@@ -8,7 +8,9 @@ import { IncrementalRead } from "./incremental-read.ts";
 import { encodeKeyValue, keyValueLength, withoutValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
+import type { RangeScan } from "./mvcc/range-scan.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
+import { VersionBatch } from "./mvcc/version-batch.ts";
 import { SortedRange } from "./sorted-range.ts";
 import { TopN } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
@@ -139,12 +141,8 @@ export class RangeRead {
       return this.#result([], scan.count);
     }
     const keyValues = new KeyValueBlocks(keyValuesField, budget);
-    if (isInKeyOrder(this.#operation)) {
-      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
-        yield* this.#copy(this.#filter(part), keyValues, budget);
-        if (this.#hasMore && !this.#isCounted) break;
-      }
-    } else {
+    if (isInKeyOrder(this.#operation)) yield* this.#copyAll(scan, keyValues, budget);
+    else {
       const Sorted = TopN.suits(this.#operation) ? TopN : SortedRange;
       const sorted = new Sorted(this.#store, this.#operation);
       for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
@@ -156,38 +154,49 @@ export class RangeRead {
     return this.#result(keyValues, scan.count);
   }
 
-  /** Appends versions to the result, up to the limits. */
-  *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    for (let next = 0; next < versions.length && !this.#hasMore; ) {
-      next = this.#copyStep(versions, next, keyValues, budget);
-      if (next < versions.length && !this.#hasMore) yield;
+  /** Appends the scanned versions to the result, up to the limits. */
+  *#copyAll(scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
+    let batch = yield* this.#nextBatch(scan, budget);
+    while (batch !== undefined && (this.#isCounted || !this.#hasMore)) {
+      // Scan one batch ahead, so that its values are looked up while this one is copied.
+      const following = yield* this.#nextBatch(scan, budget);
+      for (let next = 0; next < batch.versions.length && !this.#hasMore; ) {
+        next = this.#copyStep(batch, next, keyValues, budget);
+        if (budget.spend(0) && (next < batch.versions.length || following !== undefined)) yield;
+      }
+      batch = following;
     }
+  }
+
+  *#nextBatch(scan: RangeScan, budget: WorkBudget): Steps<VersionBatch | undefined> {
+    const part = yield* scan.part(budget);
+    return part && new VersionBatch(this.#store, this.#filter(part), !this.#operation.isKeysOnly && !this.#hasMore);
   }
 
   /**
    * Appends versions from index `from` on until the budget is exhausted, and returns the next index. This loop is kept
    * out of the generator, where V8 optimizes it later and less well.
    */
-  #copyStep(versions: readonly KeyVersion[], from: number, keyValues: KeyValueBlocks, budget: WorkBudget): number {
+  #copyStep(batch: VersionBatch, from: number, keyValues: KeyValueBlocks, budget: WorkBudget): number {
     const { limit } = this.#operation;
     let next = from;
-    while (next < versions.length) {
+    while (next < batch.versions.length) {
       const bytesBefore = keyValues.sizeBytes;
-      this.#hasMore =
-        (limit > 0 && keyValues.length >= limit) || !this.#append(versions[next++] as KeyVersion, keyValues);
+      this.#hasMore = (limit > 0 && keyValues.length >= limit) || !this.#append(batch, next++, keyValues);
       if (this.#hasMore || budget.spend(1, keyValues.sizeBytes - bytesBefore)) break;
     }
     return next;
   }
 
   /** Returns false, and appends nothing, if the result would exceed `maxBytes`. */
-  #append(version: KeyVersion, keyValues: KeyValueBlocks): boolean {
+  #append(batch: VersionBatch, index: number, keyValues: KeyValueBlocks): boolean {
     if (this.#operation.isKeysOnly) {
-      const keyValue = withoutValue(version);
-      if (!keyValues.fits(keyValueLength(keyValue), this.#maxBytes)) return false;
-      keyValues.encode(keyValue);
+      const keyValue = withoutValue(batch.versions[index] as KeyVersion);
+      const length = keyValueLength(keyValue);
+      if (!keyValues.fits(length, this.#maxBytes)) return false;
+      keyValues.encode(keyValue, length);
     } else {
-      const keyValue = this.#store.locateKeyValue(version);
+      const keyValue = batch.locateKeyValue(index);
       if (!keyValues.fits(keyValue.length, this.#maxBytes)) return false;
       keyValues.add(keyValue);
     }

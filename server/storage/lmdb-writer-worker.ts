@@ -9,15 +9,18 @@ import { assert } from "../lib/assert.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
-import type { StorageErrorCode } from "./backend.ts";
+import type { RowSpan, StorageErrorCode } from "./backend.ts";
 import type { BatchEncoder } from "./batch-codec.ts";
 import { applyChanges } from "./lmdb-apply.ts";
+import { spanOf } from "./lmdb-cursor.ts";
 import { LmdbDump } from "./lmdb-dump.ts";
 import { openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
+import { ReadAhead, type ReadAheadRequest } from "./read-ahead.ts";
 import type { TableName } from "./tables.ts";
 
 export interface WriterWorkerData {
   readonly dir: string;
+  readonly readAheadMemory: SharedArrayBuffer;
 }
 
 /** Each request gets one response, in request order. */
@@ -48,7 +51,7 @@ class Aborted extends Error {}
 const port = parentPort;
 if (port !== null) {
   lowerThreadPriority();
-  const { dir } = workerData as WriterWorkerData;
+  const { dir, readAheadMemory } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(dir);
   const freeBytes = (): number => systemDisk.freeBytes(dir);
   const dumps = new Map<number, LmdbDump>();
@@ -136,5 +139,17 @@ if (port !== null) {
       port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterResponse);
     }
   };
-  port.on("message", (request: WriterRequest) => void respond(request));
+
+  const readAhead = new ReadAhead(readAheadMemory);
+  const locate = (table: TableName, key: string): RowSpan | undefined => {
+    const value = tables[table].getBinaryFast(key);
+    return value && spanOf(value);
+  };
+
+  port.on("message", (request: WriterRequest | ReadAheadRequest) => {
+    if (request.kind !== "read-ahead") return void respond(request);
+    readAhead.serve(request, locate);
+    // An open read transaction would keep the next batch from reusing pages.
+    root.resetReadTxn();
+  });
 }

@@ -2,10 +2,13 @@
 // request.
 import type { Worker } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
+import type { ByteString } from "../lib/byte-string.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
-import { startThread } from "../lib/system-thread.ts";
-import { StorageError } from "./backend.ts";
+import { hasSpareCore, startThread } from "../lib/system-thread.ts";
+import { type RowsAhead, StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
+import { ReadAhead } from "./read-ahead.ts";
+import type { TableName } from "./tables.ts";
 
 /** A part of a batch, in a transferable buffer. */
 export interface Chunk {
@@ -19,6 +22,7 @@ type Success = Exclude<WriterResponse, { kind: "failed" }>;
 export class LmdbWriter {
   readonly #dir: string;
   readonly #waiting: Deferred<Success>[] = [];
+  readonly #readAhead = new ReadAhead();
   #isBatchOpen = false;
   #worker: Worker | undefined;
   #isClosed = false;
@@ -81,6 +85,12 @@ export class LmdbWriter {
     return this.#request(request);
   }
 
+  /** See {@link TableStore.readAhead}. The worker serves these requests between batches, and sends no response. */
+  readAhead(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined {
+    if (this.#isClosed || this.#isBatchOpen || !hasSpareCore) return undefined;
+    return this.#readAhead.request(table, keys, (request) => this.#startedWorker().postMessage(request));
+  }
+
   /** Sends a request. Its buffer, if any, is transferred to the worker. */
   async #request(request: WriterRequest): Promise<Success> {
     if (this.#isClosed) throw new StorageError("io", "the store is closed");
@@ -94,7 +104,7 @@ export class LmdbWriter {
   #startedWorker(): Worker {
     if (this.#worker !== undefined) return this.#worker;
     const worker = startThread(import.meta.url, "lmdb-writer-worker", {
-      workerData: { dir: this.#dir } satisfies WriterWorkerData,
+      workerData: { dir: this.#dir, readAheadMemory: this.#readAhead.memory } satisfies WriterWorkerData,
       // The worker handles one chunk at a time and retains nothing, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });

@@ -115,13 +115,12 @@ export class RangeScan {
 
   /** Returns the next batch of versions, or undefined at the end. Batches are small, which bounds memory use. */
   *part(budget: WorkBudget): Steps<KeyVersion[] | undefined> {
-    while (this.#versions.length === 0) {
-      if (this.#isDone) return undefined;
+    while (this.#versions.length < maxPartRows && !this.#isDone) {
       const before = this.#rowsSeen;
-      this.step(Math.min(budget.rowsLeft, maxPartRows));
+      this.step(Math.min(budget.rowsLeft, this.#isFull() ? maxPartRows : maxPartRows - this.#versions.length));
       if (budget.spend(this.#rowsSeen - before) && !this.#isDone) yield;
     }
-    return this.take();
+    return this.#versions.length === 0 ? undefined : this.take();
   }
 
   /** Runs the scan to completion. */
