@@ -37,9 +37,10 @@ export interface ReadyLoopOptions {
 
 /**
  * How long a commit index may wait to be piggybacked on an append, for followers that are not waiting for it. Under
- * load, the next append comes sooner.
+ * load, the next append comes sooner. Timers count whole milliseconds and may be almost one early, so a delay of 1 would
+ * usually end before even a client that writes in a loop has sent its next request.
  */
-const commitDelayMs = 1;
+const commitDelayMs = 2;
 
 export class ReadyLoop {
   readonly #options: ReadyLoopOptions;
