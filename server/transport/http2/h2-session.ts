@@ -2,7 +2,7 @@
 // `receive`, and output goes to the Sender. This class handles connection-level state: the preface, SETTINGS, PING,
 // GOAWAY, flow control and graceful shutdown.
 
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import { readUint32 } from "../../lib/wire-get.ts";
 import { writeGoaway, writePing, writeSettings, writeSettingsAck, writeWindowUpdate } from "../frame-writer.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
@@ -52,6 +52,7 @@ const keepalivePing = Buffer.from("liveness", "latin1");
 
 /** Time to wait for the PING acknowledgement after the first GOAWAY before sending the final GOAWAY. */
 const drainPingTimeoutMs = 1_000;
+const maxPingAckDelayMs = 10;
 /**
  * WINDOW_UPDATE frames allowed per DATA frame sent: one for the stream, one for the connection, and some slack. Each
  * new stream gets the same allowance, because gRPC's C core increases a stream's window right after opening it.
@@ -72,6 +73,9 @@ export class H2Session implements FrameSink {
   #prefaceBytes = 0;
   #hasSettings = false;
   #windowUpdates = 0;
+  /** The number of DATA frames that had been sent when the last PING arrived. */
+  #dataFramesAtPing = 0;
+  #pingAckTimer: Timer | undefined;
   /** The frame or header block that was incomplete at the last sweep, and when it was first seen. */
   #incomplete: { readonly what: number; readonly sinceMs: number } | undefined;
   /** Graceful shutdown state. Set when the first GOAWAY is sent; `isFinal` is set with the second. */
@@ -310,7 +314,7 @@ export class H2Session implements FrameSink {
       return;
     }
     writePing(this.sender.output, opaque, true);
-    this.sender.scheduleFlush();
+    this.#flushPingAck();
     if (this.sender.hasSent) {
       this.sender.hasSent = false;
       this.#keepalive.hasSent = true;
@@ -318,6 +322,25 @@ export class H2Session implements FrameSink {
     if (!this.#keepalive.onPing(this.#clock.nowMs(), this.streams.openCount > 0)) {
       throw new ConnectionError(errorCode.enhanceYourCalm, "too_many_pings");
     }
+  }
+
+  /**
+   * grpc-go pings after every response, to estimate the bandwidth. For a client that makes one small call at a time,
+   * immediate acknowledgements would double the socket writes, so they wait briefly for the next response. After more
+   * than one DATA frame the client's window may be too small, and it needs an accurate estimate.
+   */
+  #flushPingAck(): void {
+    const { sender } = this;
+    const followsSmallResponse = sender.dataFramesSent === this.#dataFramesAtPing + 1;
+    this.#dataFramesAtPing = sender.dataFramesSent;
+    if (!followsSmallResponse) {
+      sender.scheduleFlush();
+      return;
+    }
+    this.#pingAckTimer ??= this.#clock.setTimer(maxPingAckDelayMs, () => {
+      this.#pingAckTimer = undefined;
+      if (!this.#isFinished && sender.output.waitingBytes > 0) sender.scheduleFlush();
+    });
   }
 
   /** Priorities are ignored, but a malformed PRIORITY frame is still an error (RFC 9113 section 6.3). */

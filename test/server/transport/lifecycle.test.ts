@@ -83,6 +83,29 @@ test("keepalive: sending data resets the ping strikes", async () => {
   }
 });
 
+test("a ping after one small response is acknowledged with the next response, or after 10 ms", async () => {
+  const link = open();
+  const call = async (id: number): Promise<void> => {
+    link.send(request(id));
+    await link.settle();
+  };
+  await call(1);
+  link.send(ping);
+  assert.equal(answeredPings(link), 0);
+  await call(3);
+  assert.equal(answeredPings(link), 1);
+  link.send(ping);
+  link.advance(10);
+  assert.equal(answeredPings(link), 2);
+  // There is no delay after several DATA frames, or after none.
+  await call(5);
+  await call(7);
+  link.send(ping);
+  assert.equal(answeredPings(link), 3);
+  link.send(ping);
+  assert.equal(answeredPings(link), 4);
+});
+
 test("keepalive: an idle client is pinged, and closed if it does not respond", () => {
   const keepalive = { serverPingAfterMs: 60_000, serverPingTimeoutMs: 20_000 };
   const link = open(createJournal(), { keepalive });
