@@ -4,22 +4,25 @@ import { parseArgs } from "node:util";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
-import { peakMemoryBytes } from "../lib/process-usage.ts";
+import { anonymousMemoryBytes, peakMemoryBytes } from "../lib/process-usage.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
 
 export const growthUsage = `Usage: npm run bench -- growth [options]
 
 Writes keys in transactions of 100, ends the server in order, starts it again and asks for one key. Prints the time and the
-largest memory of each, for our member and, where it is found, for etcd.
+largest memory of each, for our member and, where it is found, for etcd. That memory includes cached pages of the mapped store;
+"anonymous" excludes them, and is read when the writes end.
   --keys N    default 1000000; 10000000 take some 8 GB of disk and 10 minutes
   --bytes N   size of each value; default 256
+  --only NAME measure quorate or etcd alone
   --help
 `;
 
 interface Growth {
   readonly writeSeconds: number;
   readonly writeMemoryBytes: number;
+  readonly writeAnonymousBytes: number;
   readonly firstReadSeconds: number;
   readonly startMemoryBytes: number;
 }
@@ -37,12 +40,13 @@ export async function runGrowth(args: readonly string[]): Promise<number> {
     return 0;
   }
   const rows: string[][] = [];
-  for (const target of targets()) {
+  for (const target of targets().filter(({ name }) => name === (options.only ?? name))) {
     const growth = await grow(target, options.keys, options.bytes);
     rows.push([
       target.name,
       `${growth.writeSeconds.toFixed(0)} s`,
       mebibytes(growth.writeMemoryBytes),
+      mebibytes(growth.writeAnonymousBytes),
       `${growth.firstReadSeconds.toFixed(1)} s`,
       mebibytes(growth.startMemoryBytes),
     ]);
@@ -51,6 +55,7 @@ export async function runGrowth(args: readonly string[]): Promise<number> {
     { title: `${options.keys.toLocaleString("en")} keys of ${options.bytes} bytes`, align: "left" as const },
     { title: "write time" },
     { title: "memory" },
+    { title: "anonymous" },
     { title: "restart to first read" },
     { title: "memory" },
   ];
@@ -68,13 +73,15 @@ async function grow(target: Target, keys: number, bytes: number): Promise<Growth
   await write(client, keys, bytes, progress);
   const writeSeconds = (performance.now() - startMs) / 1000;
   const writeMemoryBytes = peakMemoryBytes(server.pid!);
+  const writeAnonymousBytes = anonymousMemoryBytes(server.pid!);
   await client.close();
   await server.stop();
   progress.update(1, "restarting");
   startMs = performance.now();
   await server.start();
   const firstReadSeconds = (await firstRead(server, keys)) - startMs / 1000;
-  return { writeSeconds, writeMemoryBytes, firstReadSeconds, startMemoryBytes: peakMemoryBytes(server.pid!) };
+  const startMemoryBytes = peakMemoryBytes(server.pid!);
+  return { writeSeconds, writeMemoryBytes, writeAnonymousBytes, firstReadSeconds, startMemoryBytes };
 }
 
 const keyOf = (index: number): string => `growth/${String(index).padStart(10, "0")}`;
@@ -108,12 +115,15 @@ async function firstRead(server: ServerUnderTest, keys: number): Promise<number>
 
 function parseGrowthOptions(args: readonly string[]) {
   const text = { type: "string" } as const;
-  const flags = { keys: text, bytes: text, help: { type: "boolean" } } as const;
+  const flags = { keys: text, bytes: text, only: text, help: { type: "boolean" } } as const;
   try {
     const { values } = parseArgs({ args: [...args], options: flags });
+    if (values.only !== undefined && values.only !== "quorate" && values.only !== "etcd")
+      throw new UsageError(`--only ${values.only}: quorate or etcd`);
     return {
       keys: numberOf("keys", values.keys ?? "1000000", 1),
       bytes: numberOf("bytes", values.bytes ?? "256", 1),
+      only: values.only,
       help: values.help ?? false,
     };
   } catch (cause) {

@@ -86,6 +86,15 @@ export function peakMemoryBytes(pid: number): number {
   }
 }
 
+/** Returns the resident memory that is not backed by a file, or NaN if the process or /proc does not exist. */
+export function anonymousMemoryBytes(pid: number): number {
+  try {
+    return Number(/^RssAnon:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"))?.[1]) * 1024;
+  } catch {
+    return Number.NaN;
+  }
+}
+
 export function parsePeakMemory(status: string): number {
   const kibibytes = /^VmHWM:\s+(\d+) kB$/m.exec(status)?.[1];
   return kibibytes === undefined ? Number.NaN : Number(kibibytes) * 1024;
