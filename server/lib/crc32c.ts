@@ -27,35 +27,39 @@ const distances = [65, 155, 170, 195, 209];
 const tailWords = 209;
 const minFoldBytes = 8 * 1024;
 const maxFoldBytes = 128 * 1024;
-/** The input follows `tailWords` zero words. V8 compiles XORs of these elements to machine words, without allocating. */
-const words = new BigInt64Array(tailWords + maxFoldBytes / 8);
-const wordBytes = Buffer.from(words.buffer);
+const crcByFolding = createFolder();
 
-/** The length of `bytes` must be a multiple of 8, between `minFoldBytes` and `maxFoldBytes`. */
-function crcByFolding(bytes: Uint8Array, seed: number): number {
-  const startAt = tailWords * 8;
-  wordBytes.set(bytes, startAt);
-  // A seed is equivalent to a change of the first four bytes.
-  wordBytes.writeInt32LE(wordBytes.readInt32LE(startAt) ^ ~seed, startAt);
-  const tail = bytes.length / 8;
-  foldUpTo(tail);
-  for (const distance of distances) {
-    for (let i = tail; i < tail + distance; i++) words[i] = (words[i] as bigint) ^ (words[i - distance] as bigint);
-  }
-  return crcByTable(wordBytes, tail * 8, (tail + tailWords) * 8, ~0);
-}
-
-/** The loop over `distances` is written out, which V8 does not do by itself. */
-function foldUpTo(end: number): void {
-  for (let i = tailWords; i < end; i++) {
-    words[i] =
-      (words[i] as bigint) ^
-      (words[i - 65] as bigint) ^
-      (words[i - 155] as bigint) ^
-      (words[i - 170] as bigint) ^
-      (words[i - 195] as bigint) ^
-      (words[i - 209] as bigint);
-  }
+/**
+ * Returns a function for inputs whose length is a multiple of 8, between `minFoldBytes` and `maxFoldBytes`. Its buffer is
+ * a local constant, because the bundler turns those of a module into variables, which makes the loop three times slower.
+ */
+function createFolder(): (bytes: Uint8Array, seed: number) => number {
+  // The input follows `tailWords` zero words. V8 compiles XORs of these elements to machine words, without allocating.
+  const words = new BigInt64Array(tailWords + maxFoldBytes / 8);
+  const wordBytes = Buffer.from(words.buffer);
+  const foldUpTo = (end: number): void => {
+    for (let i = tailWords; i < end; i++) {
+      words[i] =
+        (words[i] as bigint) ^
+        (words[i - 65] as bigint) ^
+        (words[i - 155] as bigint) ^
+        (words[i - 170] as bigint) ^
+        (words[i - 195] as bigint) ^
+        (words[i - 209] as bigint);
+    }
+  };
+  return (bytes, seed) => {
+    const startAt = tailWords * 8;
+    wordBytes.set(bytes, startAt);
+    // A seed is equivalent to a change of the first four bytes.
+    wordBytes.writeInt32LE(wordBytes.readInt32LE(startAt) ^ ~seed, startAt);
+    const tail = bytes.length / 8;
+    foldUpTo(tail);
+    for (const distance of distances) {
+      for (let i = tail; i < tail + distance; i++) words[i] = (words[i] as bigint) ^ (words[i - distance] as bigint);
+    }
+    return crcByTable(wordBytes, tail * 8, (tail + tailWords) * 8, ~0);
+  };
 }
 
 function crcByTable(bytes: Uint8Array, start: number, end: number, seed: number): number {
