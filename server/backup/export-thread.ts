@@ -4,6 +4,7 @@ import type { Worker } from "node:worker_threads";
 import { CodedError } from "../lib/coded-error.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
+import type { TableDump } from "../storage/backend.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;
@@ -23,6 +24,7 @@ export class ExportThread {
   constructor(product: ExportWorkerData["product"]) {
     this.#worker = startThread(import.meta.url, "export-worker", {
       workerData: { product } satisfies ExportWorkerData,
+      trackUnmanagedFds: true,
       // The worker retains no rows, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
@@ -45,8 +47,8 @@ export class ExportThread {
    * Returns the hash of the rows. Only for the product `hash`.
    * @throws ExportError
    */
-  async hash(rows: AsyncIterable<Uint8Array>): Promise<number> {
-    for await (const _ of this.#convert(rows));
+  async hash(dump: TableDump): Promise<number> {
+    for await (const _ of this.#convert(dump));
     return (await this.#request<"hashed">({ kind: "rows-end" })).hash;
   }
 
@@ -54,8 +56,8 @@ export class ExportThread {
    * Runs the first pass, and returns the file size, excluding the digest.
    * @throws ExportError
    */
-  async measure(rows: AsyncIterable<Uint8Array>): Promise<number> {
-    for await (const _ of this.#convert(rows));
+  async measure(dump: TableDump): Promise<number> {
+    for await (const _ of this.#convert(dump));
     return (await this.#request<"measured">({ kind: "rows-end" })).sizeBytes;
   }
 
@@ -64,33 +66,42 @@ export class ExportThread {
    * then its SHA-256.
    * @throws ExportError
    */
-  async *export(rows: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
-    yield* this.#convert(rows);
+  async *export(dump: TableDump): AsyncIterable<Uint8Array> {
+    yield* this.#convert(dump);
     const { buffer, length, digest } = await this.#request<"finished">({ kind: "rows-end" });
     yield new Uint8Array(buffer, 0, length);
     yield digest;
   }
 
-  /** Sends the chunks of a dump and yields the output. The worker always has the next chunk queued. */
-  async *#convert(rows: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  /** Passes the rows of a dump through the worker and yields the output. The worker always has a request queued. */
+  async *#convert(dump: TableDump): AsyncIterable<Uint8Array> {
     let previous: Promise<ResponseOf<"output">> | undefined;
-    for await (const chunk of rows) {
-      const next = this.#send(chunk);
-      // The promise is awaited after the next chunk; a rejection before then must not count as unhandled.
+    for await (const request of this.#requestsFor(dump)) {
+      const next = this.#request<"output">(request);
+      // The promise is awaited after the next request; a rejection before then must not count as unhandled.
       next.catch(() => undefined);
-      if (previous !== undefined) yield* this.#outputOf(await previous);
+      const output = await previous;
       previous = next;
+      if (output === undefined) continue;
+      yield* this.#outputOf(output);
+      if (request.kind === "pages" && output.length === 0) break;
     }
     if (previous !== undefined) yield* this.#outputOf(await previous);
   }
 
-  #send(chunk: Uint8Array): Promise<ResponseOf<"output">> {
-    const { length } = chunk;
-    let buffer = this.#spares.pop();
-    // The worker reuses the buffer for its output, which is a little larger.
-    if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(length + (length >>> 1));
-    new Uint8Array(buffer).set(chunk);
-    return this.#request<"output">({ kind: "rows", buffer, length });
+  async *#requestsFor(dump: TableDump): AsyncIterable<ExportRequest> {
+    const { pages } = dump;
+    while (pages !== undefined) yield { kind: "pages", buffer: this.#bufferOf(0), pages };
+    for await (const chunk of dump.chunks()) {
+      const buffer = this.#bufferOf(chunk.length);
+      new Uint8Array(buffer).set(chunk);
+      yield { kind: "rows", buffer, length: chunk.length };
+    }
+  }
+
+  #bufferOf(minBytes: number): ArrayBuffer {
+    const spare = this.#spares.pop();
+    return spare !== undefined && spare.byteLength >= minBytes ? spare : new ArrayBuffer(minBytes);
   }
 
   *#outputOf({ buffer, length }: ResponseOf<"output">): Iterable<Uint8Array> {

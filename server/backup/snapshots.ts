@@ -67,9 +67,9 @@ export class Snapshots {
     const startedMs = clock.nowMs();
     try {
       const dump = await openDump();
-      const sizeBytes = await thread.measure(dump.chunks());
+      const sizeBytes = await thread.measure(dump);
       logger.log("info", "exporting snapshot", { sizeBytes, tookMs: Math.round(clock.nowMs() - startedMs) });
-      const source = spool(thread.export(dump.chunks()));
+      const source = spool(thread.export(dump));
       return { sizeBytes, chunks: () => this.#chunks(source, signal, close), close };
     } catch (error) {
       await close();
@@ -85,7 +85,7 @@ export class Snapshots {
   async hash(signal: AbortSignal): Promise<number> {
     const { thread, openDump, close } = this.#begin("hash", signal);
     try {
-      return await thread.hash((await openDump()).chunks());
+      return await thread.hash(await openDump());
     } catch (error) {
       throw this.#failureOf(error, signal);
     } finally {
@@ -115,7 +115,7 @@ export class Snapshots {
     };
     const spool = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => {
       const path = join(dir, `client-${randomUUID()}.snapshot`);
-      output = new Spool({ chunks, release }, { disk: systemDisk, path, clock });
+      output = new Spool({ chunks, release }, { disk: systemDisk, dir, path, clock });
       return output.chunks();
     };
     /** Makes the work in progress fail. Its caller then calls `close`. */

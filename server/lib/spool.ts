@@ -1,7 +1,6 @@
 // Streams chunks from a source that must not stay open for long, such as a read transaction, to a reader that may be
 // slow. At first the reader gets the chunks directly, with backpressure. After a delay the rest of the source is
 // drained into a temporary file, from which the reader continues. Without disk space, backpressure stays in effect.
-import { dirname } from "node:path";
 import type { Clock, Timer } from "./clock.ts";
 import { createDeferred } from "./deferred.ts";
 import { type Disk, type DiskFile, isNoSpaceError } from "./disk.ts";
@@ -15,6 +14,8 @@ export interface SpoolSource {
 
 export interface SpoolOptions {
   readonly disk: Disk;
+  /** The directory that contains `path`. */
+  readonly dir: string;
   /** Where to create the file. It is unlinked at once, so that it disappears however the process exits. */
   readonly path: string;
   readonly clock: Clock;
@@ -78,8 +79,8 @@ export class Spool {
 
   /** Returns false if the disk has no space for the chunk. */
   async #spill(chunk: Uint8Array): Promise<boolean> {
-    const { disk, path } = this.#options;
-    if (disk.freeBytes(dirname(path)) < reserveBytes + chunk.length) return false;
+    const { disk, dir, path } = this.#options;
+    if (disk.freeBytes(dir) < reserveBytes + chunk.length) return false;
     try {
       if (this.#file === undefined) {
         this.#file = disk.open(path, "create");

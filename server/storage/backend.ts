@@ -153,8 +153,18 @@ export interface TableDump {
    * next is requested.
    */
   chunks(): AsyncIterable<Uint8Array>;
+  /** Present if another thread can read the same chunks from a file (lmdb-dump.ts), until the view is released. */
+  readonly pages?: DumpPages;
   /** Releases the view. Idempotent. */
   close(): Promise<void>;
+}
+
+/** The location of a view in LMDB's file. */
+export interface DumpPages {
+  readonly path: string;
+  readonly pageBytes: number;
+  /** The tables in output order, each with its row of the root database. */
+  readonly trees: readonly { readonly table: TableName; readonly root: Uint8Array | undefined }[];
 }
 
 /** One change in a batch. An undefined value deletes the row. */

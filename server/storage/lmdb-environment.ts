@@ -3,6 +3,7 @@
 // Every commit is fsynced before it becomes visible (no overlappingSync, noSync or noMetaSync). Commits run on a worker
 // thread, so the fsync adds no request latency, and a failed fsync just fails the batch. The memory map is read-only
 // (no useWritemap), so that a full disk causes an error instead of SIGBUS.
+import { join } from "node:path";
 import * as library from "lmdb";
 import {
   type Database,
@@ -13,7 +14,7 @@ import {
   type Transaction,
 } from "lmdb";
 import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
-import { type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
+import { type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** A read transaction: a snapshot of the store that is valid until `done` is called. */
@@ -147,6 +148,20 @@ export function sizeOf({ root, tables }: LmdbEnvironment): { readonly total: num
   const { lastPageNumber, pageSize } = root.getStats() as TableStats;
   const total = (lastPageNumber + 1) * pageSize;
   return { total, inUse: Math.min(total, pages * pageSize) };
+}
+
+/** Locates tables in the file of the environment in `dir`, as of a read transaction. */
+export function pagesOf(
+  { root }: LmdbEnvironment,
+  dir: string,
+  transaction: LmdbView,
+  tables: readonly TableName[],
+): DumpPages {
+  const roots = new Map<string, Uint8Array>();
+  for (const { key, value } of root.getRange({ start: "", transaction })) roots.set(key, Uint8Array.from(value));
+  // A table's name is stored with a terminating zero.
+  const trees = tables.map((table) => ({ table, root: roots.get(`${table}\0`) }));
+  return { path: join(dir, "data.mdb"), pageBytes: (root.getStats() as TableStats).pageSize, trees };
 }
 
 const noSpaceCodes = new Set<unknown>([28, "ENOSPC", -30792, 122, "EDQUOT", 27, "EFBIG"]);

@@ -35,7 +35,28 @@ export interface PageFile {
 }
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-const uint64At = (view: DataView, at: number): number => Number(view.getBigUint64(at, isLittleEndian));
+
+function uint64At(view: DataView, at: number): number {
+  const first = view.getUint32(at, isLittleEndian);
+  const second = view.getUint32(at + 4, isLittleEndian);
+  return isLittleEndian ? first + second * 2 ** 32 : first * 2 ** 32 + second;
+}
+
+/** Consecutive pages. */
+interface Run {
+  readonly first: number;
+  count: number;
+}
+
+function runsOf(pages: readonly number[], maxCount: number): Run[] {
+  const runs: Run[] = [];
+  for (const page of pages) {
+    const last = runs.at(-1);
+    if (last !== undefined && last.first + last.count === page && last.count < maxCount) last.count++;
+    else runs.push({ first: page, count: 1 });
+  }
+  return runs;
+}
 
 /** Reads the rows of one table in key order. */
 export class TableScan {
@@ -46,8 +67,12 @@ export class TableScan {
   #rows = 0;
   readonly #run: Buffer;
   readonly #runView: DataView;
-  /** Yields the offset of each leaf in `#run`. */
-  readonly #leaves: Iterator<number>;
+  /** The runs of leaves, in key order. */
+  readonly #runs: Iterator<Run>;
+  /** The page number of the current leaf, and of the last one in `#run`. */
+  #leaf = 0;
+  #lastLeaf = 0;
+  /** The offset of the current leaf in `#run`. */
   #leafAt = 0;
   #nodeCount = 0;
   #nextNode = 0;
@@ -66,7 +91,7 @@ export class TableScan {
     this.#expectedRows = uint64At(view, 32);
     this.#run = Buffer.allocUnsafe(depth > 1 ? Math.max(runBytes, file.pageBytes) : file.pageBytes);
     this.#runView = viewOf(this.#run);
-    this.#leaves = this.#leavesBelow(depth === 0 ? [] : [uint64At(view, 40)], depth);
+    this.#runs = this.#runsBelow(depth === 0 ? [] : [uint64At(view, 40)], depth);
   }
 
   /**
@@ -82,16 +107,27 @@ export class TableScan {
   }
 
   #moveToNextLeaf(): boolean {
-    const leaf = this.#leaves.next();
-    if (leaf.done !== true) {
-      this.#leafAt = leaf.value;
-      this.#nodeCount = this.#runView.getUint16(leaf.value + 20, isLittleEndian) >>> 1;
-      this.#nextNode = 0;
-      this.#rows += this.#nodeCount;
-    }
-    if (leaf.done ? this.#rows !== this.#expectedRows : this.#rows > this.#expectedRows)
+    if (this.#leaf < this.#lastLeaf) {
+      this.#leaf++;
+      this.#leafAt += this.#file.pageBytes;
+    } else if (!this.#readNextRun()) return false;
+    this.#nodeCount = this.#checkPage(this.#runView, this.#leafAt, this.#leaf, pageFlags.leaf);
+    this.#nextNode = 0;
+    this.#rows += this.#nodeCount;
+    return true;
+  }
+
+  #readNextRun(): boolean {
+    const run = this.#runs.next();
+    if (run.done ? this.#rows !== this.#expectedRows : this.#rows > this.#expectedRows)
       throw this.#corrupt(`expected ${this.#expectedRows} rows, found ${this.#rows}`);
-    return leaf.done !== true;
+    if (run.done) return false;
+    const { first, count } = run.value;
+    this.#read(this.#run, 0, count * this.#file.pageBytes, first * this.#file.pageBytes);
+    this.#leaf = first;
+    this.#lastLeaf = first + count - 1;
+    this.#leafAt = 0;
+    return true;
   }
 
   #addRow(encoder: BatchEncoder, index: number): void {
@@ -114,22 +150,9 @@ export class TableScan {
   }
 
   /** @param depth 1 if `pages` are leaves. */
-  *#leavesBelow(pages: readonly number[], depth: number): Generator<number> {
-    const { pageBytes } = this.#file;
-    if (depth > 1) {
-      for (const page of pages) yield* this.#leavesBelow(this.#childrenOf(page), depth - 1);
-      return;
-    }
-    for (let index = 0, count = 1; index < pages.length; index += count) {
-      const first = pages[index] as number;
-      count = 1;
-      while (pages[index + count] === first + count && (count + 1) * pageBytes <= this.#run.length) count++;
-      this.#read(this.#run, 0, count * pageBytes, first * pageBytes);
-      for (let i = 0; i < count; i++) {
-        this.#checkPage(this.#runView, i * pageBytes, first + i, pageFlags.leaf);
-        yield i * pageBytes;
-      }
-    }
+  *#runsBelow(pages: readonly number[], depth: number): Generator<Run> {
+    if (depth <= 1) yield* runsOf(pages, this.#run.length / this.#file.pageBytes);
+    else for (const page of pages) yield* this.#runsBelow(this.#childrenOf(page), depth - 1);
   }
 
   #childrenOf(page: number): number[] {

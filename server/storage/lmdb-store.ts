@@ -4,6 +4,7 @@
 import { mkdirSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { assert } from "../lib/assert.ts";
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
@@ -174,11 +175,13 @@ export class LmdbStore implements TableStore {
   async openDump(tables: readonly TableName[] = tableNames): Promise<TableDump> {
     const dumpId = ++this.#lastDumpId;
     const writer = this.#writer;
-    await writer.read({ kind: "dump-open", dumpId, tables });
+    const opened = await writer.read({ kind: "dump-open", dumpId, tables });
+    assert(opened.kind === "opened", "unexpected response from the writer thread");
     let isClosed = false;
     const closed = createDeferred<void>();
     this.#dumps.add(closed.promise);
     return {
+      pages: opened.pages,
       async *chunks() {
         const read = (isFirst: boolean, buffer: ArrayBuffer) => {
           const response = writer.read({ kind: "dump-next", dumpId, isFirst, buffer });

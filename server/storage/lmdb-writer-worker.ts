@@ -9,12 +9,18 @@ import { assert } from "../lib/assert.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
-import type { RowSpan, StorageErrorCode } from "./backend.ts";
-import type { BatchEncoder } from "./batch-codec.ts";
+import type { DumpPages, RowSpan, StorageErrorCode } from "./backend.ts";
 import { applyChanges } from "./lmdb-apply.ts";
 import { spanOf } from "./lmdb-cursor.ts";
 import { LmdbDump } from "./lmdb-dump.ts";
-import { openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
+import {
+  type LmdbView,
+  openLmdbEnvironment,
+  pagesOf,
+  sizeOf,
+  synchronousCommit,
+  toStorageError,
+} from "./lmdb-environment.ts";
 import { ReadAhead, type ReadAheadRequest } from "./read-ahead.ts";
 import type { TableName } from "./tables.ts";
 
@@ -37,9 +43,16 @@ export type WriterRequest =
 export type WriterResponse =
   /** `spare` returns the request's buffer for reuse. */
   | { readonly kind: "done"; readonly seconds: number; readonly spare: ArrayBuffer | undefined }
+  | { readonly kind: "opened"; readonly pages: DumpPages }
   /** A chunk of a dump. An empty chunk marks the end. */
   | { readonly kind: "chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   | { readonly kind: "failed"; readonly code: StorageErrorCode; readonly message: string };
+
+interface Dump {
+  /** Keeps LMDB from reusing the pages of the view. */
+  readonly transaction: LmdbView;
+  readonly reader: LmdbDump;
+}
 
 interface Writing {
   readonly end: Deferred<void>;
@@ -54,7 +67,7 @@ if (port !== null) {
   const { dir, readAheadMemory } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(dir);
   const freeBytes = (): number => systemDisk.freeBytes(dir);
-  const dumps = new Map<number, LmdbDump>();
+  const dumps = new Map<number, Dump>();
   let writing: Writing | undefined;
 
   const beginWrite = (): void => {
@@ -93,7 +106,20 @@ if (port !== null) {
     }
   };
 
-  const execute = async (request: WriterRequest): Promise<BatchEncoder | undefined> => {
+  const openDump = (dumpId: number, names: readonly TableName[]): DumpPages => {
+    const transaction = root.useReadTransaction();
+    try {
+      const pages = pagesOf({ root, tables }, dir, transaction, names);
+      dumps.set(dumpId, { transaction, reader: new LmdbDump(pages) });
+      return pages;
+    } catch (error) {
+      transaction.done();
+      throw error;
+    }
+  };
+
+  /** Returns undefined for a request whose response is `done`. */
+  const execute = async (request: WriterRequest): Promise<WriterResponse | undefined> => {
     switch (request.kind) {
       case "write-begin":
         beginWrite();
@@ -107,15 +133,15 @@ if (port !== null) {
         await endWrite(request.isComplete);
         return undefined;
       case "dump-open":
-        dumps.set(request.dumpId, new LmdbDump(root, dir, request.tables));
-        return undefined;
+        return { kind: "opened", pages: openDump(request.dumpId, request.tables) };
       case "dump-next": {
-        const dump = dumps.get(request.dumpId) as LmdbDump;
-        if (request.isFirst) dump.rewind();
-        return dump.read(request.buffer);
+        const { reader } = dumps.get(request.dumpId) as Dump;
+        if (request.isFirst) reader.rewind();
+        return { kind: "chunk", ...reader.read(request.buffer).finish() };
       }
       case "dump-close":
-        dumps.get(request.dumpId)?.close();
+        dumps.get(request.dumpId)?.transaction.done();
+        dumps.get(request.dumpId)?.reader.close();
         dumps.delete(request.dumpId);
         return undefined;
     }
@@ -124,15 +150,14 @@ if (port !== null) {
   const respond = async (request: WriterRequest): Promise<void> => {
     const startedMs = performance.now();
     try {
-      const chunk = await execute(request);
-      if (chunk === undefined) {
+      const response = await execute(request);
+      if (response === undefined) {
         const seconds = (performance.now() - startedMs) / 1000;
         const spare = request.kind === "write-chunk" ? request.buffer : undefined;
         port.postMessage({ kind: "done", seconds, spare } satisfies WriterResponse, spare === undefined ? [] : [spare]);
         return;
       }
-      const { buffer, length } = chunk.finish();
-      port.postMessage({ kind: "chunk", buffer, length } satisfies WriterResponse, [buffer]);
+      port.postMessage(response, "buffer" in response ? [response.buffer] : []);
     } catch (cause) {
       const { code, message } = toStorageError(cause, `failed to access the store (${request.kind})`, freeBytes);
       const remark = code === "no-space" && request.kind === "write-end" ? trimFile() : "";

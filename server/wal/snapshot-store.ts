@@ -108,7 +108,7 @@ export class SnapshotStore {
   /** Starts encoding a snapshot for another member. A slow link does not keep the source open (lib/spool.ts). */
   send(source: SpoolSource, estimatedBytes: number): OutgoingSnapshot {
     const path = join(this.#dir, `${++this.#count}${fileEnding}`);
-    const spool = new Spool(source, { disk: this.#disk, path, clock: this.#clock });
+    const spool = new Spool(source, { disk: this.#disk, dir: this.#dir, path, clock: this.#clock });
     let sentBytes = 0;
     return {
       estimatedBytes,

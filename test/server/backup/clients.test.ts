@@ -1,15 +1,18 @@
 // Many, slow or disconnected snapshot clients must not hold read transactions, disk space or other clients' slots.
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { Snapshots, type SnapshotsOptions } from "../../../server/backup/snapshots.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
 import { spoolDelayMs } from "../../../server/lib/spool.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -118,6 +121,27 @@ test("a snapshot of a corrupt row fails before its digest is sent", async (t) =>
   await assert.rejects(sizeOf(snapshot.chunks()), { name: "StateError", code: "corrupt" });
   assert.equal(views.open, 0);
   await snapshot.close();
+});
+
+test("a snapshot that is read from LMDB's pages equals one that is made from chunks", async (t) => {
+  const backend = new BufferedBackend(new LmdbStore({ dir: tempDir(t), clock: systemClock, metrics: noMetrics }));
+  t.after(() => backend.close());
+  const txn = new MvccStore(backend).beginWrite();
+  for (let key = 0; key < 1000; key++) txn.put(`key ${key}`, Buffer.alloc(key * 5, key), 0n, undefined);
+  txn.end();
+  const digests: string[] = [];
+  for (const hidden of ["pages", "chunks"]) {
+    const openDump = async (tables: readonly TableName[]) => ({
+      ...(await backend.dump(() => undefined, undefined, tables)),
+      [hidden]: undefined,
+    });
+    const snapshot = await setUp(t, { openDump }).snapshots.take(neverAborted);
+    const hash = createHash("sha256");
+    for await (const chunk of snapshot.chunks()) hash.update(chunk);
+    digests.push(hash.digest("hex"));
+    await snapshot.close();
+  }
+  assert.equal(digests[0], digests[1]);
 });
 
 test("shutdown does not wait for snapshot clients", async (t) => {

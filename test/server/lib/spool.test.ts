@@ -22,7 +22,7 @@ function setUp(diskOptions: Partial<MemoryDiskOptions> = {}, failure?: Error) {
     if (failure !== undefined) throw failure;
   }
   const release = async (): Promise<void> => void source.releases++;
-  const spool = new Spool({ chunks: chunks(), release }, { disk, path: "/spool", clock });
+  const spool = new Spool({ chunks: chunks(), release }, { disk, dir: "/", path: "/spool", clock });
   const reader = spool.chunks()[Symbol.asyncIterator]();
   const read = async (count = Number.POSITIVE_INFINITY): Promise<string[]> => {
     const found: string[] = [];
