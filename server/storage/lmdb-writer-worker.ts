@@ -38,7 +38,8 @@ export type WriterRequest =
   | { readonly kind: "dump-open"; readonly dumpId: number; readonly tables: readonly TableName[] }
   /** Reads the next chunk into `buffer`, or into a larger one if it does not fit. */
   | { readonly kind: "dump-next"; readonly dumpId: number; readonly isFirst: boolean; readonly buffer: ArrayBuffer }
-  | { readonly kind: "dump-close"; readonly dumpId: number };
+  | { readonly kind: "dump-close"; readonly dumpId: number }
+  | { readonly kind: "ping" };
 
 export type WriterResponse =
   /** `spare` returns the request's buffer for reuse. */
@@ -143,6 +144,8 @@ if (port !== null) {
         dumps.get(request.dumpId)?.transaction.done();
         dumps.get(request.dumpId)?.reader.close();
         dumps.delete(request.dumpId);
+        return undefined;
+      case "ping":
         return undefined;
     }
   };

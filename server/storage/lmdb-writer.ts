@@ -128,6 +128,8 @@ export class LmdbWriter {
 
   /** Waits for pending requests and terminates the worker. Idempotent. */
   async close(): Promise<void> {
+    // Read-ahead requests have no response. Do not terminate the worker while it opens or reads the store for one.
+    if (this.#worker !== undefined) this.#request({ kind: "ping" }).catch(() => undefined);
     this.#isClosed = true;
     while (this.#waiting.length > 0) await this.#waiting[0]?.promise.catch(() => undefined);
     await this.#worker?.terminate();

@@ -153,3 +153,18 @@ test("lmdb: the writer thread delivers rows, also after a defragmentation", { sk
     await backend.close();
   }
 });
+
+test("lmdb: a store can be closed and written again while its thread starts for a read", async (t) => {
+  const dir = tempDir(t);
+  const open = () => new BufferedBackend(new LmdbStore({ dir, clock: systemClock, metrics: noMetrics }));
+  const first = open();
+  first.readAhead("events", [eventKeyOf(2, 0)]);
+  await first.close();
+  assert.equal(first.readAhead("events", [eventKeyOf(2, 0)]), undefined);
+  const second = open();
+  try {
+    assertValues(await load(second, 100), 100);
+  } finally {
+    await second.close();
+  }
+});
