@@ -13,6 +13,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["state/revision-log-survives-snapshot", "server/state/revision-log", "a Raft snapshot replaces the metadata"],
   ["state/delayed-stamp-lowers-times", "server/state/revision-log", "skewed, delayed and reset clocks"],
+  ["replica/deletion-made-again", "server/replica/large-commands", "an incremental delete that ends after entries"],
   ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
   [

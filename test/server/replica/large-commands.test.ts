@@ -203,3 +203,24 @@ test("revisions pinned by a read are removed after the read finishes", async () 
   assert.equal(mvcc.position.sweptRevision, revision);
   await world.close();
 });
+
+test("an incremental delete that ends after entries of a newer term is not proposed again", async () => {
+  const world = await World.start(3, {
+    commandSteps: { incrementalDeleteThreshold: 8, stepRows: 4, turnSteps: 1, maxEventsKept: 100 },
+  });
+  const leader = world.leader as WorldMember;
+  const [proposer, other] = world.followers as [WorldMember, WorldMember];
+  await world.value(Promise.all(Array.from({ length: 20 }, (_, i) => proposer.put(`many/${i}`, "x"))));
+  proposer.pauseApply();
+  const deletion = deleteAll(proposer);
+  await world.until(() => countOf(leader) === 0 && countOf(other) === 0);
+  world.cut(leader, proposer, other);
+  await world.until(() => (world.leader ?? leader) !== leader);
+  await world.value(other.put("many/1", "after"));
+  proposer.resumeApply();
+  await world.value(deletion);
+  // A second delete would be in the log before this put.
+  await world.value(proposer.put("last", "x"));
+  assert.equal(proposer.local("many/1"), "after");
+  await world.close();
+});
