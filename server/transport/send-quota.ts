@@ -17,6 +17,8 @@ export interface ClientSendQuota {
   readonly isCongested: boolean;
   /** Whether so many small responses are buffered that no response at all should be started. */
   readonly isSaturated: boolean;
+  /** Returns whether a message of this size could be buffered now, with as much to spare. */
+  hasSpaceFor(bytes: number): boolean;
   /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
   /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
@@ -57,6 +59,10 @@ export class SendQuota implements ClientSendQuota {
 
   get isSaturated(): boolean {
     return this.#small.isUnderPressure;
+  }
+
+  hasSpaceFor(bytes: number): boolean {
+    return this.budgetFor(bytes).availableBytes >= 2 * bytes;
   }
 
   onceUncongested(callback: () => void): void {

@@ -12,6 +12,7 @@ import {
 import type { Snapshots } from "../../backup/snapshots.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
+import type { ClientSendQuota } from "../../transport/send-quota.ts";
 import type { Caller } from "../auth/caller.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
 import type { Header } from "./header.ts";
@@ -135,9 +136,13 @@ function alarmText({ memberId, type }: Alarm): string {
   return `memberID:${memberId} alarm:${type === "no-space" ? "NOSPACE" : "CORRUPT"} `;
 }
 
-// Implements Maintenance.Snapshot. As in etcd, the file is streamed in small messages, followed by its SHA-256 digest.
+// Implements Maintenance.Snapshot. As in etcd, the file is streamed in messages, followed by its SHA-256 digest.
 
-const blobBytes = 32 * 1024;
+/**
+ * Large messages take less CPU time on both sides. One of etcd's size fits the memory that every connection is
+ * guaranteed, so a snapshot does not fail when other clients have filled the pool.
+ */
+const blobBytes = { large: 768 * 1024, small: 32 * 1024 } as const;
 
 export async function* streamSnapshot(
   { snapshots, apiVersion }: Pick<MaintenanceServiceOptions, "snapshots" | "apiVersion">,
@@ -145,14 +150,19 @@ export async function* streamSnapshot(
   caller: Caller,
 ): AsyncIterable<SnapshotResponse> {
   const snapshot = await snapshots.take(context.signal);
+  const { sendQuota } = context as { readonly sendQuota?: ClientSendQuota };
   let remainingBytes = snapshot.sizeBytes;
   try {
     for await (const piece of snapshot.chunks()) {
-      for (let at = 0; at < piece.length; at += blobBytes) {
+      for (let at = 0; at < piece.length; ) {
         // Authorize each message, because the caller may lose the root role while the snapshot is taken or
         // downloaded.
         caller.check("root");
-        const blob = piece.subarray(at, at + blobBytes);
+        const blob = piece.subarray(
+          at,
+          at + (sendQuota?.hasSpaceFor(blobBytes.large) ? blobBytes.large : blobBytes.small),
+        );
+        at += blob.length;
         // The trailing digest is not included in the size.
         remainingBytes = Math.max(0, remainingBytes - blob.length);
         // etcd's response has no header.

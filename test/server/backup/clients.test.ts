@@ -7,14 +7,18 @@ import { type TestContext, test } from "node:test";
 import { Snapshots, type SnapshotsOptions } from "../../../server/backup/snapshots.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
+import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { spoolDelayMs } from "../../../server/lib/spool.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
+import { streamSnapshot } from "../../../server/services/grpc/maintenance-service.ts";
 import { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
+import { defaultLimits, guaranteedConnectionBytes } from "../../../server/transport/limits.ts";
+import { SendQuota, ServerSendQuota } from "../../../server/transport/send-quota.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -142,6 +146,18 @@ test("a snapshot that is read from LMDB's pages equals one that is made from chu
     await snapshot.close();
   }
   assert.equal(digests[0], digests[1]);
+});
+
+test("messages are small while the send quota has no space for large ones", async (t) => {
+  const pool = new MemoryBudget(8 * 2 ** 20);
+  const context = { signal: neverAborted, sendQuota: new SendQuota(defaultLimits, new ServerSendQuota(pool, pool)) };
+  const options = { snapshots: setUp(t).snapshots, apiVersion: "" };
+  const sizes: number[] = [];
+  for await (const { blob } of streamSnapshot(options, context as never, { check: () => undefined } as never)) {
+    if (sizes.push(blob.length) === 1) assert(pool.tryReserve(pool.availableBytes));
+  }
+  assert(sizes[0]! > guaranteedConnectionBytes);
+  assert(sizes.slice(1).every((size) => size <= guaranteedConnectionBytes / 2));
 });
 
 test("shutdown does not wait for snapshot clients", async (t) => {
