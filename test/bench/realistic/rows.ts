@@ -43,6 +43,7 @@ export const rows: readonly Row[] = [
     ...replicated,
     target: { minRatio: 1.2, minP99Ratio: 1 },
   },
+  { name: "put-lone-3-warm", title: "the same after 6 more seconds of warm-up", ...replicated },
   { name: "list-prefix", title: "list each prefix of 1,000 keys once", ...large, target: { minRatio: 1.5 } },
   { name: "list-cached", title: "list one prefix 200 times (cached)", scenario: "loaded", unit: "ms" },
   { name: "list-all", title: "list all", ...large, target: { minRatio: 1.5 } },

@@ -78,9 +78,14 @@ async function runReplicated(run: Run): Promise<void> {
   await using cluster = await Cluster.plan(run, 3);
   await Promise.all(cluster.members.map((member) => member.start()));
   await cluster.secure();
-  if (run.rows.has("put-lone-3")) {
-    const flags = [...run.driverFlags, "-value-bytes=256"];
-    run.record("put-lone-3", await cluster.step("put-lone", flags, [await cluster.leader()]));
+  for (const [row, warmUp] of [
+    ["put-lone-3", []],
+    // Three JIT compilers on the same cores take longer than the usual warm-up.
+    ["put-lone-3-warm", ["-warm-up=6s"]],
+  ] as const) {
+    if (!run.rows.has(row)) continue;
+    const flags = [...run.driverFlags, ...warmUp, "-value-bytes=256"];
+    run.record(row, await cluster.step("put-lone", flags, [await cluster.leader()]));
   }
   for (const [row, how, count] of [
     ["failover", "kill", run.kills],
