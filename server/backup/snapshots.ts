@@ -146,7 +146,7 @@ export class Snapshots {
     let timer: Timer | undefined;
     const onTimeout = (): void => {
       logger.log("warn", "failed to send snapshot: the client stopped reading", { sendTimeoutMs });
-      void close();
+      close().catch((error: unknown) => logger.log("warn", "failed to close snapshot", { error: String(error) }));
     };
     try {
       for await (const bytes of source) {
