@@ -7,7 +7,7 @@ import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
 import type { Message, PreVoteRequestMessage, VoteRequestMessage } from "./message.ts";
 import { isWellFormed } from "./message-check.ts";
 import type { RaftState } from "./raft-state.ts";
-import { campaign, countOwnVote, stepCandidate } from "./step-candidate.ts";
+import { campaign, countOwnVote, noteRivalCandidate, stepCandidate } from "./step-candidate.ts";
 import { stepFollower, stepFromLeader } from "./step-follower.ts";
 import { countOwnSave, receiveForwarded, stepLeader, tickLeader } from "./step-leader.ts";
 import type { MemberId } from "./types.ts";
@@ -115,6 +115,7 @@ function rejection(raft: RaftState, request: VoteRequestMessage | PreVoteRequest
 function handleVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
   const { from: to, last } = message;
   const isPreVote = message.type === "pre-vote-request";
+  if (!isPreVote) noteRivalCandidate(raft, message);
   const isFree = isPreVote ? message.term > raft.term && !precedesRival(raft, message) : isVoteFree(raft, to);
   if (!isFree || !raft.log.isUpToDate(last)) {
     raft.send(rejection(raft, message));

@@ -1,5 +1,5 @@
 // Elections: requesting pre-votes and votes, and counting the responses.
-import type { Message } from "./message.ts";
+import type { Message, VoteRequestMessage } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import type { EntryId } from "./types.ts";
 
@@ -92,6 +92,17 @@ function countPreVotes(raft: RaftState): void {
   const result = raft.tracker.voteResult();
   if (result === "won") startElection(raft, false);
   else if (result === "lost") raft.becomeFollower(raft.term, undefined);
+}
+
+/**
+ * Shortens the election timeout of a candidate that has a rival in its term, because the vote may be split. Only the one
+ * with the newer log, or else the lower ID, retries early, so that the two do not collide again.
+ */
+export function noteRivalCandidate(raft: RaftState, { from, last }: VoteRequestMessage): void {
+  const isTied = last.term === raft.log.lastTerm && last.index === raft.log.lastIndex;
+  if (raft.role !== "candidate" || (isTied ? from < raft.id : raft.log.isUpToDate(last))) return;
+  const retryTicks = raft.electionElapsed + Math.ceil(raft.options.electionTicks / 5);
+  raft.electionTimeoutTicks = Math.min(raft.electionTimeoutTicks, retryTicks);
 }
 
 /** Counts the candidate's own vote, which has become durable. */

@@ -144,6 +144,13 @@ export const raftMutants: readonly Mutant[] = [
     broken: "",
   },
   {
+    name: "raft/split-vote-awaited",
+    description: "Both candidates of a split vote wait for the election timeout.",
+    file: "server/raft/raft.ts",
+    line: "if (!isPreVote) noteRivalCandidate(raft, message);",
+    broken: "",
+  },
+  {
     name: "raft/read-by-lease",
     description:
       "A leader confirms reads by recent contact with a quorum, assuming that no election precedes the timeout.",

@@ -77,6 +77,32 @@ export const earlyElectionRules: readonly Rule[] = [
     }
   }),
 
+  rule("early election: after a split vote, the first candidate retries well before the timeout", () => {
+    for (const [behind, expected] of [
+      [[], 2n],
+      [[2n, 4n, 5n], 3n],
+    ] as const) {
+      const group = groupOf(5);
+      for (const each of behind) group.cut(1n, each);
+      group.propose(1n, "a");
+      group.host(1n).crash();
+      // Member 4 votes for member 2 and member 5 for member 3. The two learn of each other only as candidates.
+      group.intercept = (sent) => {
+        const link = `${sent.from}>${sent.to}`;
+        if (sent.type === "pre-vote-request" && (sent.from > 3n || sent.to <= 3n)) return undefined;
+        return sent.type === "vote-request" && ["2>5", "3>4"].includes(link) ? undefined : sent;
+      };
+      hint(group, 2n, 3n, 4n, 5n);
+      for (let ticks = 0; ticks < 2; ticks++) group.host(3n).node.tick();
+      group.settle();
+      const roles = [2n, 3n].map((each) => group.host(each).node.status().role);
+      assert.deepEqual(roles, ["candidate", "candidate"]);
+      group.intercept = (sent) => sent;
+      group.tick(raft.electionTicks / 5);
+      assert.deepEqual([group.leaders, group.host(expected).node.status().term], [[expected], 4]);
+    }
+  }),
+
   rule("early election: voters take turns, not counting the leader and learners", () => {
     const group = new Group({ voters: [2n, 3n, 4n, 5n], learners: [1n], raft });
     group.elect(2n);
