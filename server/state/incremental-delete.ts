@@ -20,6 +20,8 @@ const chunkKeys = 128;
 /** Memory for keys that were removed ahead of their turn, enough for about 15,000. Further writes wait. */
 const maxEarlyBytes = 4 * 1024 * 1024;
 const earlyOverheadBytes = 256;
+/** A txn that may write more keys waits, because they would all be removed in one event loop turn. */
+const maxTxnKeys = 256;
 
 /** Returns the next stored versions in key order, or undefined at the end. */
 type NextChunk = () => readonly KeyVersion[] | undefined;
@@ -218,7 +220,7 @@ function collectWrittenKeys(operation: Operation, keys: ByteString[]): boolean {
       return (
         success.length + failure.length <= chunkKeys &&
         compares.every(({ range }) => range.kind === "key") &&
-        [...success, ...failure].every((inner) => collectWrittenKeys(inner, keys))
+        [...success, ...failure].every((inner) => collectWrittenKeys(inner, keys) && keys.length <= maxTxnKeys)
       );
     }
     default:

@@ -1,7 +1,7 @@
 // Incremental deletes with concurrent and blocked commands.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Command } from "../../../server/state/command.ts";
+import type { Command, Operation, TxnOperation } from "../../../server/state/command.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
@@ -88,4 +88,19 @@ test("a write waits once the keys that were removed ahead of their turn reach th
   assert(written > 3000, `blocked after ${written} puts`);
   while (machine.stepDeletion() === undefined);
   assert.equal(bench.backend.rowCount("current"), written);
+});
+
+test("a nested txn with many writes waits, instead of removing all of its keys in one step", () => {
+  const bench = new StoreBench();
+  const { machine, backend } = bench;
+  const txnOf = (success: readonly Operation[]): TxnOperation => ({ kind: "txn", compares: [], success, failure: [] });
+  const inner = Array.from({ length: 20 }, (_, i) =>
+    txnOf(Array.from({ length: 64 }, (_, j) => putOf(`key ${i} ${j}`))),
+  );
+  bench.apply(txnOf(inner));
+  const begin = (command: Command) => machine.begin(machine.appliedIndex + 1, 1, command, undefined, 10_000);
+  assert.equal(begin(deleteAll), "deleting");
+  assert.equal(typeof begin(txnOf(inner.slice(0, 2))), "object");
+  assert.equal(begin(txnOf(inner)), "blocked");
+  assert.equal(backend.rowCount("current"), 20 * 64);
 });
