@@ -4,6 +4,7 @@
 // thread, so the fsync adds no request latency, and a failed fsync just fails the batch. The memory map is read-only
 // (no useWritemap), so that a full disk causes an error instead of SIGBUS.
 import { join } from "node:path";
+import { isMainThread } from "node:worker_threads";
 import * as library from "lmdb";
 import {
   type Database,
@@ -56,9 +57,10 @@ export const synchronousCommit = 2;
 /**
  * Values that fit the library's per-thread read buffer are copied into it. Larger ones are exposed through an ArrayBuffer
  * over the memory map, tracked in a table that threads share without a common lock. The buffer has 16 KiB in lmdb 2.9.4
- * and 16 MiB in 3.5; we use the latter size. Untouched pages of it take no memory.
+ * and 16 MiB in 3.5; we use the latter size. Workers read at the same time as the event loop, so theirs holds the
+ * largest value (`--max-request-bytes` is at most 32 MiB) and they never use that table. Untouched pages take no memory.
  */
-const readBufferBytes = 16 * 2 ** 20;
+const readBufferBytes = (isMainThread ? 16 : 34) * 2 ** 20;
 let hasReadBuffer = false;
 
 function allocateReadBuffer(root: LmdbEnvironment["root"]): void {

@@ -2,9 +2,11 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { writeOriginalIdentity } from "../../../server/datadir/identity.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -55,6 +57,26 @@ test("large values are copied into the read buffer instead of exposing the memor
   await put(store, "small");
   await put(store, "large", Buffer.alloc(4_000_000));
   assert(store.locate("current", "small")!.bytes.buffer === store.locate("current", "large")!.bytes.buffer);
+});
+
+test("a worker thread copies even the largest value into its read buffer", async (t) => {
+  const dir = tempDir(t);
+  const valueBytes = 33 * 2 ** 20;
+  await put(openStore(t, dir), "large", Buffer.alloc(valueBytes));
+  const script = `
+    const { parentPort, workerData } = require("node:worker_threads");
+    import(workerData.url).then(({ openLmdbEnvironment }) => {
+      const { tables } = openLmdbEnvironment(workerData.dir);
+      const [first, second] = [1, 2].map(() => tables.current.getBinaryFast("large"));
+      parentPort.postMessage({ length: first.length, isReadBuffer: first === second });
+    });`;
+  const url = new URL("../../../server/storage/lmdb-environment.js", import.meta.url).href;
+  const worker = new Worker(script, { eval: true, execArgv: [], workerData: { url, dir: join(dir, "gen-1") } });
+  try {
+    assert.deepEqual(await once(worker, "message"), [{ length: valueBytes, isReadBuffer: true }]);
+  } finally {
+    await worker.terminate();
+  }
 });
 
 test("aborting a defragmentation rolls it back", async (t) => {
