@@ -25,8 +25,12 @@ export interface TableReader {
    * write.
    */
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row>;
-  /** Zero-copy variant of {@link TableReader.scan}. The cursor must be closed before the next write. */
-  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor;
+  /**
+   * Zero-copy variant of {@link TableReader.scan}. The cursor must be closed before the next write.
+   * @param maxTombstones The cursor may end early after skipping this many removed rows; see
+   *   {@link RowCursor.stoppedAfter}. Default: no limit.
+   */
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined, maxTombstones?: number): RowCursor;
   /** Returns the first row in [from, to). */
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined;
   /**
@@ -52,6 +56,8 @@ export interface RowSpan extends RowSpace {
  */
 export interface RowCursor extends RowSpan {
   readonly key: ByteString;
+  /** Set if the cursor ended at its limit of tombstones: the key of the last one. More rows may follow it. */
+  readonly stoppedAfter?: ByteString | undefined;
   /** Moves to the next row. Returns false at the end. */
   next(): boolean;
   /** Returns the current value as bytes that the caller may keep. Call it while the span is valid. */

@@ -200,17 +200,22 @@ export class BufferedBackend implements Backend {
     return scanRows(this, table, from, to);
   }
 
-  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
+  cursor(
+    table: TableName,
+    from: ByteString,
+    to: ByteString | undefined,
+    maxTombstones = Number.POSITIVE_INFINITY,
+  ): RowCursor {
     const ranges = this.#deletedRanges[table];
-    if (ranges.hasNone) return this.#mergedCursor(table, from, to);
-    return new SkippingCursor(ranges, from, to, (start, end) => this.#mergedCursor(table, start, end));
+    if (ranges.hasNone) return this.#mergedCursor(table, from, to, maxTombstones);
+    return new SkippingCursor(ranges, from, to, (start, end) => this.#mergedCursor(table, start, end, maxTombstones));
   }
 
-  #mergedCursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
+  #mergedCursor(table: TableName, from: ByteString, to: ByteString | undefined, maxTombstones: number): RowCursor {
     const layers = this.#layersWith(table, from, to).map((rows) => rows.walk(from, to));
     const stored = this.#store.cursor(table, from, to);
     if (layers.length === 0) return stored;
-    return new MergeCursor(layers, stored, (last, next) => {
+    return new MergeCursor(layers, stored, maxTombstones, (last, next) => {
       this.#deletedRanges[table].note(last === undefined ? from : `${last}\0`, next ?? to);
     });
   }

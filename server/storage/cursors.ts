@@ -48,6 +48,7 @@ export abstract class BaseCursor implements RowCursor {
 
 /** Merges memtables with the store. For each key, the newest change wins. */
 export class MergeCursor extends BaseCursor {
+  stoppedAfter: ByteString | undefined;
   readonly #layers: readonly MemtableCursor[];
   readonly #stored: RowCursor;
   readonly #onGap: (last: ByteString | undefined, next: ByteString | undefined) => void;
@@ -58,19 +59,22 @@ export class MergeCursor extends BaseCursor {
   /** Whether `bytes` is the store's own buffer. */
   #isBorrowed = false;
   #lastKey: ByteString | undefined;
+  #tombstonesLeft: number;
 
   /**
    * @param layers Newest first.
-   * @param onGap Called after a long run of tombstones, with the keys of the live rows before and after it.
+   * @param onGap Called after a long run of tombstones, with the keys just before and after it.
    */
   constructor(
     layers: readonly MemtableCursor[],
     stored: RowCursor,
+    maxTombstones: number,
     onGap: (last: ByteString | undefined, next: ByteString | undefined) => void,
   ) {
     super();
     this.#layers = layers;
     this.#stored = stored;
+    this.#tombstonesLeft = maxTombstones;
     this.#onGap = onGap;
   }
 
@@ -86,7 +90,12 @@ export class MergeCursor extends BaseCursor {
       const value = layer.table.locate(layer.row);
       for (const other of this.#layers) if (other.key === key) other.next();
       if (storedKey === key) this.#storedState = "passed";
-      if (value === undefined) continue;
+      if (value === undefined) {
+        if (--this.#tombstonesLeft > 0) continue;
+        this.#endGap(tombstones + 1, `${key}\0`);
+        this.stoppedAfter = key;
+        return false;
+      }
       if (this.#storedState === "ahead") this.#storedCopy ??= asBuffer(this.#stored.value());
       this.#endGap(tombstones, key);
       this.#isBorrowed = false;
@@ -135,6 +144,7 @@ export class MergeCursor extends BaseCursor {
 
 /** Reads [from, to) with one cursor for each part between the ranges that are known to be empty. */
 export class SkippingCursor extends BaseCursor {
+  stoppedAfter: ByteString | undefined;
   readonly #ranges: DeletedRanges;
   readonly #to: ByteString | undefined;
   readonly #open: (from: ByteString, to: ByteString | undefined) => RowCursor;
@@ -157,6 +167,8 @@ export class SkippingCursor extends BaseCursor {
 
   next(): boolean {
     while (this.#part?.next() !== true) {
+      this.stoppedAfter = this.#part?.stoppedAfter;
+      if (this.stoppedAfter !== undefined) return false;
       this.close();
       const start = this.#resumeAt === undefined ? undefined : this.#ranges.begin(this.#resumeAt, this.#to);
       if (start === undefined) return false;

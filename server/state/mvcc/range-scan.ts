@@ -35,6 +35,9 @@ const maxChanges = 2_000;
 
 const maxPartRows = 256;
 
+/** After a large delete, one step skips at most about this many removed rows that are not flushed yet. */
+const maxTombstones = 256;
+
 export interface RangeScanOptions {
   /** Maximum number of versions to collect; 0 for no limit. */
   readonly limit: number;
@@ -185,7 +188,7 @@ export class RangeScan {
 
   #stepCurrent(span: KeySpan, budget: number): number {
     let rows = 0;
-    const row = this.#source.reader.cursor(span.currentTable, span.currentFrom, span.currentTo);
+    const row = this.#source.reader.cursor(span.currentTable, span.currentFrom, span.currentTo, maxTombstones);
     try {
       while (row.next()) {
         const key = span.keyOfCurrent(row.key);
@@ -198,6 +201,10 @@ export class RangeScan {
       }
     } finally {
       row.close();
+    }
+    if (row.stoppedAfter !== undefined) {
+      this.#span = after(span, span.keyOfCurrent(row.stoppedAfter));
+      return rows + maxTombstones;
     }
     this.#nextSpan();
     return rows + 1;
@@ -284,7 +291,7 @@ function collectCurrent(reader: TableReader, span: KeySpan, revision: number, ma
   const versions: KeyVersion[] = [];
   const superseded: ByteString[] = [];
   let rowsSeen = 0;
-  const row = reader.cursor(span.currentTable, span.currentFrom, span.currentTo);
+  const row = reader.cursor(span.currentTable, span.currentFrom, span.currentTo, maxTombstones);
   try {
     while (row.next()) {
       const version = decodeVersionAt(span.keyOfCurrent(row.key), row);
@@ -295,7 +302,8 @@ function collectCurrent(reader: TableReader, span: KeySpan, revision: number, ma
   } finally {
     row.close();
   }
-  return { versions, superseded, decidedTo: undefined, rowsSeen };
+  if (row.stoppedAfter === undefined) return { versions, superseded, decidedTo: undefined, rowsSeen };
+  return { versions, superseded, decidedTo: span.keyOfCurrent(row.stoppedAfter), rowsSeen: rowsSeen + maxTombstones };
 }
 
 /** Detects a lost history row: the key existed at the revision, but no version was found for it. */

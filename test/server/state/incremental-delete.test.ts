@@ -6,6 +6,7 @@ import { StateMachine } from "../../../server/state/state-machine.ts";
 import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { Memtable } from "../../../server/storage/memtable.ts";
 import { putOf, StoreBench } from "../../bench/micro/store.ts";
 
 class CountingBackend extends BufferedBackend {
@@ -104,3 +105,38 @@ test("a nested txn with many writes waits, instead of removing all of its keys i
   assert.equal(begin(txnOf(inner)), "blocked");
   assert.equal(backend.rowCount("current"), 20 * 64);
 });
+
+for (const prefix of ["key", "key".padEnd(950)]) {
+  test(`a range skips the tombstones of interleaved deletes in steps (${prefix.length}-byte prefix)`, async (t) => {
+    const keyOf = (i: number): string => prefix + String(i).padStart(4, "0");
+    const rewritten = [700, 701, 1499].map(keyOf);
+    for (const isMoved of [false, true]) {
+      const bench = new StoreBench();
+      for (let i = 0; i < 1500; i++) bench.put(keyOf(i));
+      await bench.flush();
+      const revisionBefore = bench.machine.mvcc.currentRevision;
+      // Deletes that are out of order leave no record of an empty range.
+      for (let i = 0; i < 1500; i++) bench.delete(keyOf((i * 749) % 1500));
+      for (const key of rewritten) bench.put(key);
+      const { mvcc } = bench.machine;
+      const everything = { kind: "interval", from: "", to: undefined } as const;
+      const scan = mvcc.scan(everything, mvcc.currentRevision, { limit: 0, isCounted: true });
+      if (isMoved) bench.delete(keyOf(700));
+      const locate = t.mock.method(Memtable.prototype, "locate");
+      for (let isDone = false; !isDone; locate.mock.resetCalls()) {
+        isDone = scan.step(100);
+        assert(locate.mock.callCount() < 600, `one step read ${locate.mock.callCount()} buffered rows`);
+      }
+      locate.mock.restore();
+      assert.deepEqual(
+        scan.take().map(({ key }) => key),
+        rewritten,
+      );
+      const earlier = mvcc.scan(everything, revisionBefore, { limit: 0, isCounted: true });
+      while (!earlier.step(100));
+      assert.equal(earlier.count, 1500);
+      const stored = mvcc.storedIn(everything, 10).map(({ key }) => key);
+      assert.deepEqual(stored, rewritten.slice(Number(isMoved)));
+    }
+  });
+}
