@@ -9,6 +9,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { isNoSpaceError } from "../lib/disk.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
@@ -88,7 +89,8 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
       () => "",
       (error: Error) => `; failed to remove the incomplete copy: ${error.message}`,
     );
-    const code = cause instanceof StorageError && cause.code !== "io" ? cause.code : "rolled-back";
+    const fallback = isNoSpaceError(cause) ? "no-space" : "rolled-back";
+    const code = cause instanceof StorageError && cause.code !== "io" ? cause.code : fallback;
     const message = `failed to rewrite the store in ${storeDir}: ${(cause as Error).message}${cleanup}`;
     throw new StorageError(code, message, { cause });
   }

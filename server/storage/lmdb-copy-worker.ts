@@ -3,6 +3,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { systemDisk } from "../lib/system-disk.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
+import { checkFreeSpace, maxReserveBytes, reserveBytesFor } from "./free-space.ts";
 import {
   closeLmdbEnvironment,
   type LmdbEnvironment,
@@ -31,10 +32,6 @@ export type CopyMessage =
 
 /** Bounds the dirty pages in memory, and how long one fsync of the copy can delay an fsync of the WAL. */
 const transactionBytes = 8 * 2 ** 20;
-/** Free space left for the WAL, which keeps growing during the copy. */
-const maxReserveBytes = 64 * 2 ** 20;
-/** A small store is copied quickly, and must be defragmentable within the reserve of a full disk. */
-const reserveBytesFor = (storeBytes: number): number => Math.min(maxReserveBytes, storeBytes / 4 + 2 ** 20);
 const progressIntervalMs = 5000;
 /** Appending fills each page completely, and fails for a key that is out of order. */
 const append = { append: true };
@@ -42,18 +39,6 @@ const append = { append: true };
 const { sourceDir, targetDir, isLegacy, aborted } = workerData as CopyWorkerData;
 const post = (message: CopyMessage): void => parentPort?.postMessage(message);
 const freeBytes = (): number => systemDisk.freeBytes(targetDir);
-
-function checkFreeSpace(source: LmdbEnvironment): void {
-  const { inUse } = sizeOf(source);
-  const required = inUse + (isLegacy ? maxReserveBytes : reserveBytesFor(inUse));
-  const free = freeBytes();
-  if (free >= required) return;
-  throw new StorageError(
-    "no-space",
-    `the copy requires ${Math.ceil(required / 2 ** 20)} MiB of free disk space, but only ` +
-      `${Math.floor(free / 2 ** 20)} MiB is available`,
-  );
-}
 
 /** Copies one row per step and yields its size in bytes. */
 function* copyRows(source: LmdbEnvironment, target: LmdbEnvironment): Generator<number, void> {
@@ -101,7 +86,8 @@ let source: LmdbEnvironment | undefined;
 let target: LmdbEnvironment | undefined;
 try {
   source = openLmdbEnvironment(sourceDir, { readOnly: isLegacy });
-  checkFreeSpace(source);
+  const { inUse } = sizeOf(source);
+  checkFreeSpace(targetDir, inUse + (isLegacy ? maxReserveBytes : reserveBytesFor(inUse)), "the copy");
   target = openLmdbEnvironment(targetDir);
   copy(source, target);
   post({ kind: "done" });

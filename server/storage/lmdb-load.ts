@@ -1,7 +1,9 @@
 // Loads the rows of a dump into a new LMDB environment, on a writer thread of its own. The environment is not a store
 // until it is moved into a generation, so the load needs no atomicity and can use small transactions.
-import { mkdir, rm } from "node:fs/promises";
+import { mkdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
 import { StorageError } from "./backend.ts";
+import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import { toStorageError } from "./lmdb-environment.ts";
 import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 
@@ -17,6 +19,7 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
   const source = chunks[Symbol.asyncIterator]();
   const spares: ArrayBuffer[] = [];
   let isDone = false;
+  let loadedBytes = 0;
   /** Copies each chunk, because transferring a buffer to the thread detaches it from its owner. */
   async function* nextBatch(): AsyncIterable<Chunk> {
     for (let bytes = 0; bytes < transactionBytes; ) {
@@ -24,15 +27,19 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
       isDone = next.done === true;
       if (next.done) return;
       const { length } = next.value;
+      bytes += length;
+      loadedBytes += length;
+      // Fail before the disk is full. Otherwise the transfer of the snapshot would fail too, and be repeated forever.
+      checkFreeSpace(dir, bytes + reserveBytesFor(loadedBytes), "the next part of the snapshot");
       let buffer = spares.pop();
       if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(length + (length >>> 3));
       new Uint8Array(buffer).set(next.value);
-      bytes += length;
       yield { buffer, length };
     }
   }
   try {
     await createStagingDir(dir);
+    checkSpaceToOpen(dir);
     while (!isDone) await writer.write(nextBatch, spares);
     await writer.close();
   } catch (error) {
@@ -43,6 +50,17 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
     throw new StorageError("rolled-back", `failed to load a snapshot into ${dir}: ${error.message}`, { cause: error });
   }
 }
+
+/**
+ * Moves the rows that were loaded into `dir` to the directory of a new generation, which is opened next.
+ * @throws StorageError `no-space` or `io`; or a file system error.
+ */
+export async function moveRows(dir: string, targetDir: string): Promise<void> {
+  checkSpaceToOpen(targetDir);
+  await rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
+}
+
+const checkSpaceToOpen = (dir: string): void => checkFreeSpace(dir, reserveBytesFor(0), "a new store");
 
 async function createStagingDir(dir: string): Promise<void> {
   try {

@@ -2,8 +2,7 @@
 // every dirty page and take milliseconds. The thread starts with the first batch.
 
 import { mkdirSync } from "node:fs";
-import { rename, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { rm } from "node:fs/promises";
 import { assert } from "../lib/assert.ts";
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -35,7 +34,7 @@ import {
   sizeOf,
   toStorageError,
 } from "./lmdb-environment.ts";
-import { loadRows, removeStagingDir } from "./lmdb-load.ts";
+import { loadRows, moveRows, removeStagingDir } from "./lmdb-load.ts";
 import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -217,9 +216,8 @@ export class LmdbStore implements TableStore {
     await loadRows(dir, chunks);
     return {
       commit: async (onVisible) => {
-        const move = (targetDir: string) => rename(join(dir, "data.mdb"), join(targetDir, "data.mdb"));
         try {
-          await this.#replaceGeneration(move, onVisible);
+          await this.#replaceGeneration((targetDir) => moveRows(dir, targetDir), onVisible);
         } finally {
           await removeStagingDir(dir);
         }

@@ -3,12 +3,13 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { closeSync, openSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
+import { closeSync, openSync, readdirSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ClientError, Status } from "nice-grpc";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemDisk } from "../../../server/lib/system-disk.ts";
 import type { TableChange } from "../../../server/storage/backend.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { encodeChanges } from "../../server/storage/stores.ts";
@@ -162,6 +163,41 @@ test("a batch that fills the disk fails without data loss and can be retried", a
   }
   await store.write(rowsOf(200, Buffer.from("second")), () => undefined);
   assert.equal(String(store.get("events", "row 150")), "second");
+  await store.close();
+});
+
+test("loading a snapshot fails with no-space at every step, never fills the disk, and can be retried", async (t) => {
+  const folder = mountSmallDisk(t, 24 * mebibyte);
+  if (folder === undefined) return;
+  const [dir, ballast] = [join(folder, "store"), join(folder, "ballast")];
+  const store = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });
+  const leaveFree = (freeBytes: number): void => {
+    writeUntilFull(ballast);
+    truncateSync(ballast, statSync(ballast).size - freeBytes);
+  };
+  let minFreeBytes = Number.POSITIVE_INFINITY;
+  async function* chunks(mebibytes: number): AsyncIterable<Uint8Array> {
+    for (let i = 0; i < mebibytes; i++) {
+      minFreeBytes = Math.min(minFreeBytes, systemDisk.freeBytes(dir));
+      yield* encodeChanges([{ table: "events", key: `row ${10 + i}`, value: Buffer.alloc(mebibyte) }]);
+    }
+  }
+  // The first transaction of 16 MiB would fit, but leave too little for the snapshot's file and the WAL.
+  leaveFree(17 * mebibyte);
+  await assert.rejects(store.stage(chunks(20)), { code: "no-space" });
+  assert(minFreeBytes > 4 * mebibyte, `the load left ${minFreeBytes} bytes free`);
+
+  for (const freeBytes of [0, 4096, 12_288]) {
+    rmSync(ballast);
+    const staged = await store.stage(chunks(1));
+    leaveFree(freeBytes);
+    await assert.rejects(store.stage(chunks(1)), { code: "no-space" });
+    await assert.rejects(staged.commit(assert.fail), { code: "no-space" });
+    assert.deepEqual(readdirSync(dir), ["gen-1"]);
+  }
+  rmSync(ballast);
+  await (await store.stage(chunks(2))).commit(() => undefined);
+  assert.equal(store.rowCount("events"), 2);
   await store.close();
 });
 
