@@ -132,6 +132,8 @@ export interface Group {
   readonly flags?: readonly string[];
   /** The equivalent flags for etcd 3.5. */
   readonly flagsOn35?: readonly string[];
+  /** Additional flags that turn off what only Quorate does. */
+  readonly quorateFlags?: readonly string[];
   /** Requires a new store: at revision 1 and never compacted. */
   readonly fresh?: true;
   readonly cases: readonly Case[];

@@ -23,7 +23,12 @@ const agent = new Agent({ keepAlive: true });
  * @param endpoint host:port, without TLS.
  * @param timeoutMs After this time, the partial response is returned, or status 0 if there is none.
  */
-export function sendHttp(endpoint: string, question: HttpCase, timeoutMs: number): Promise<HttpResult> {
+export function sendHttp(
+  endpoint: string,
+  question: HttpCase,
+  timeoutMs: number,
+  waitForServer?: () => Promise<unknown>,
+): Promise<HttpResult> {
   const { method, path, body, headers, lines = Number.POSITIVE_INFINITY } = question;
   const [host, port] = endpoint.split(":");
   return new Promise((resolve, reject) => {
@@ -48,13 +53,18 @@ export function sendHttp(endpoint: string, question: HttpCase, timeoutMs: number
       finish();
       exchange.destroy();
     };
-    const timer = setTimeout(hangUp, timeoutMs);
+    const onTimeout = async (): Promise<void> => {
+      // A server that is merely slow must not count as silent.
+      await waitForServer?.();
+      if (!isOver) hangUp();
+    };
+    const timer = setTimeout(() => onTimeout().catch(reject), timeoutMs);
     exchange.on("error", (error) => {
       clearTimeout(timer);
       // Ignore the error caused by our own disconnect.
       if (isOver) return;
       // The server closed the keep-alive connection before it read the request, so retry.
-      if (exchange.reusedSocket && status === 0) resolve(sendHttp(endpoint, question, timeoutMs));
+      if (exchange.reusedSocket && status === 0) resolve(sendHttp(endpoint, question, timeoutMs, waitForServer));
       else reject(error);
     });
     exchange.on("response", (response) => {

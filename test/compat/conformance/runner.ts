@@ -268,7 +268,8 @@ class CaseRun {
         ? fromHere(body, this.#context)
         : JSON.stringify(resolveRequest(body, this.#context), inProtoJson);
     const question = { method, path, body: text, headers, lines };
-    const answer = await sendHttp(this.#connection.endpoint, question, silentMs ?? receiveTimeoutMs);
+    const waitForServer = () => this.#client.call("KV/Range", { key: Buffer.from("k") }).then(() => sleep(100));
+    const answer = await sendHttp(this.#connection.endpoint, question, silentMs ?? receiveTimeoutMs, waitForServer);
     if (as !== undefined) this.#context.chosen.set(as, BigInt((JSON.parse(answer.body) as { readonly ID: string }).ID));
     return normaliseHttp(path, answer, this.#context, shown);
   }

@@ -107,7 +107,10 @@ export async function sweepProgram(program: Program, groups: readonly Group[], w
     );
     const group = { ...whole, cases };
     if (!group.cases.some((item) => wanted(caseName(group, item)))) continue;
-    const flags = (is35(program) ? group.flagsOn35 : undefined) ?? group.flags ?? [];
+    const flags = [
+      ...((is35(program) ? group.flagsOn35 : undefined) ?? group.flags ?? []),
+      ...((program.name === "quorate" ? group.quorateFlags : undefined) ?? []),
+    ];
     const known = queues.get(flags.join(" ")) ?? { flags, queue: [] };
     queues.set(flags.join(" "), known);
     // Run groups that need a fresh server first, which saves a restart.
