@@ -70,7 +70,7 @@ function explainPlain(code: string): string | undefined {
   // Typical of a member that is shutting down, or of a load balancer whose backend is down.
   const isClosed = code === closedEarly || code === "ECONNRESET" || code === "EPIPE";
   return isClosed
-    ? `connection closed without a response; the member may be down, or starting and waiting for a quorum; ${advice}`
+    ? `connection closed without a response; the member may be down, or starting and waiting for a quorum or for the end of a restore; ${advice}`
     : undefined;
 }
 

@@ -7,13 +7,14 @@ const sampleMs = 500;
 /** The CPU utilization that still counts as idle. */
 const busyShareMax = 0.08;
 
-/** Resolves after the first idle half second, or after `secondsMax`. */
-export async function untilQuiet(secondsMax: number): Promise<void> {
+/** Resolves with true after the first idle half second, or with false after `secondsMax`. */
+export async function untilQuiet(secondsMax: number): Promise<boolean> {
   const deadlineMs = performance.now() + secondsMax * 1000;
   while (performance.now() < deadlineMs) {
     const before = machineCpuSeconds();
     await sleep(sampleMs);
     const busy = (machineCpuSeconds() - before) / (sampleMs / 1000) / availableParallelism();
-    if (!(busy > busyShareMax)) return;
+    if (!(busy > busyShareMax)) return true;
   }
+  return false;
 }

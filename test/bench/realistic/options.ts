@@ -28,7 +28,7 @@ Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Req
   --help
 
 Rows:
-${rows.map(({ name, title }) => `  ${name.padEnd(15)}${title}`).join("\n")}
+${rows.map(({ name, title }) => `  ${name.padEnd(17)}${title}`).join("\n")}
 `;
 
 export type RealisticOptions = ReturnType<typeof parseRealisticOptions>;

@@ -1,8 +1,10 @@
 // `npm run bench -- realistic`: Quorate against etcd through etcd's Go client. docs/benchmarks.md describes the method.
+
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { readMachineFacts } from "../lib/machine.ts";
+import { untilQuiet } from "../lib/quiet.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { UsageError } from "../options.ts";
@@ -35,6 +37,7 @@ export async function runRealistic(args: readonly string[]): Promise<number> {
   process.once("exit", () => rmSync(workDir, { recursive: true, force: true, maxRetries: 3 }));
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
   if (options.modes.includes("secure")) await writeCertificates(workDir);
+  if (!(await untilQuiet(3))) process.stderr.write("warning: the machine is busy, so the results are unreliable\n");
   const benchmark = new Benchmark(options, workDir, await buildDriver(options.dataRoot));
   await benchmark.run();
   process.stdout.write(`${formatResults(benchmark.results)}\n`);
