@@ -25,6 +25,8 @@ export class LmdbWriter {
   readonly #readAhead = new ReadAhead();
   #isBatchOpen = false;
   #worker: Worker | undefined;
+  /** Set when the worker has exited. It is not replaced, because the read transactions of open dumps ended with it. */
+  #failure: StorageError | undefined;
   #isClosed = false;
 
   constructor(dir: string) {
@@ -94,6 +96,7 @@ export class LmdbWriter {
   /** Sends a request. Its buffer, if any, is transferred to the worker. */
   async #request(request: WriterRequest): Promise<Success> {
     if (this.#isClosed) throw new StorageError("io", "the store is closed");
+    if (this.#failure !== undefined) throw this.#failure;
     const response = createDeferred<Success>();
     this.#waiting.push(response);
     const worker = this.#startedWorker();
@@ -115,10 +118,8 @@ export class LmdbWriter {
       else waiting?.resolve(response);
     });
     const onGone = (cause: unknown): void => {
-      this.#worker = undefined;
-      for (const waiting of this.#waiting.splice(0)) {
-        waiting.reject(new StorageError("io", "the store's writer thread exited", { cause }));
-      }
+      this.#failure ??= new StorageError("io", "the store's writer thread exited", { cause });
+      for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);
     };
     worker.on("error", onGone);
     worker.on("exit", onGone);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -122,4 +123,15 @@ test("a malformed chunk fails a load, which leaves no files, and a crashed load 
   mkdirSync(join(dir, "load-7.tmp"));
   await removeObsoleteGenerations(dir);
   assert.deepEqual(readdirSync(dir), ["gen-1"]);
+});
+
+test("no commit succeeds after the writer thread has exited, because its dumps are no longer protected", async (t) => {
+  const posted = t.mock.method(Worker.prototype, "postMessage").mock;
+  const store = new LmdbStore({ dir: tempDir(t), clock: systemClock, metrics: noMetrics });
+  t.after(() => store.close());
+  const commit = (key: string) =>
+    store.write(encodeChanges([{ table: "meta", key, value: Buffer.from("v") }]), nothing);
+  await commit("a");
+  await (posted.calls[0]!.this as Worker).terminate();
+  await assert.rejects(commit("b"), /writer thread exited/);
 });
