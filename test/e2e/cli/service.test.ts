@@ -1,6 +1,6 @@
 // `quorate service`: listing services, and registering instances only while they are healthy.
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -72,7 +72,11 @@ function defineTests(target: Target): void {
       ...["--check-timeout=20s", ...flags, "--", process.execPath, "-e", program, `${port}`, log, health],
     );
     const lines = (): string[] => readFileSync(log, "utf8").trim().split("\n");
-    const setHealth = (status: number): void => writeFileSync(health, String(status));
+    const setHealth = (status: number): void => {
+      // The program must never read an empty file.
+      writeFileSync(`${health}.tmp`, String(status));
+      renameSync(`${health}.tmp`, health);
+    };
     const pid = (): number => Number(lines()[0]!.split(" ")[1]);
     return Object.assign(running, { address, lines, setHealth, programPid: pid });
   }
