@@ -66,9 +66,11 @@ export class SpaceAlarm {
 
   /** @throws ReplicaError */
   async clear(): Promise<void> {
-    const { disk, dir, logger, proposeAlarm } = this.#options;
+    const { alarms, disk, dir, logger, proposeAlarm } = this.#options;
     if (!this.#mayBeRaised) return;
     await proposeAlarm(this.alarm, false);
+    // The proposal is rejected if auth was enabled while it was in flight. The caller retries while `mayBeRaised`.
+    if (alarms.has(this.alarm)) return;
     this.#mayBeRaised = false;
     logger.log("info", "cleared this member's NOSPACE alarm for the whole cluster");
     await this.#updateMarker(() => disk.remove(`${dir}/${this.#cause.markerName}`));

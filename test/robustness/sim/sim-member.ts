@@ -261,8 +261,8 @@ export class SimMember {
       preVote: profile.preVote,
       authTokenTtlMs: 300_000,
       strictReconfigCheck: profile.strictReconfigCheck,
-      // The join scenario removes members whose NOSPACE alarm is raised, and has no operator to disarm it.
-      autoDisarm: this.#options.installed !== undefined,
+      // Members are removed while their NOSPACE alarm is raised, and there is no operator to disarm it.
+      autoDisarm: true,
       catchUpEntries: profile.catchUpEntries,
       maxRequestBytes: 1 << 20,
       quotaBytes: 0,

@@ -23,3 +23,21 @@ test("the alarm for a full disk is proposed only after its marker is durable", a
   await alarm.raise();
   assert.deepEqual(steps, ["fsync", "propose"]);
 });
+
+test("the marker stays until the alarm is gone, because a proposal can be rejected", async (t) => {
+  let [isRaised, isRejected] = [false, false];
+  const options = {
+    memberId: 1n,
+    alarms: { has: () => isRaised },
+    disk: systemDisk,
+    dir: tempDir(t),
+    logger: silentLogger,
+    proposeAlarm: async (_: unknown, raises: boolean) => (isRaised = isRejected ? isRaised : raises),
+  };
+  await new SpaceAlarm(options).raise();
+  isRejected = true;
+  await new SpaceAlarm(options).clear();
+  isRejected = false;
+  await new SpaceAlarm(options).clear();
+  assert.deepEqual([isRaised, new SpaceAlarm(options).mayBeRaised], [false, false]);
+});
