@@ -28,12 +28,14 @@ eachTarget((world) => {
       crashes += 1;
       // Do not wait for the session to expire.
       await client.lease.revoke(BigInt(/session (\d+)/.exec(worker.stdout)![1]!));
-      // Requeue the items now, so that the next worker can take all of them at once.
-      await queue.take({ timeout: 0 }).then(
+      // Requeue the items now, so that the next worker can take all of them at once. A new `Queue` requeues before its
+      // first read, whereas one that is already watching does so after a random delay, and only for a pending `take`.
+      await using sweeper = new Queue(client, queue.name);
+      await sweeper.take({ timeout: 0 }).then(
         (item) => item.release(),
         (error) => assert.equal(error.code, "WAIT_TIMEOUT"),
       );
-      await waitFor("the items are requeued", async () => (await queue.inspect()).claimed === 0);
+      assert.equal((await queue.inspect()).claimed, 0);
     }
     const letters = await queue.deadLetters.list();
     assert.deepEqual(
