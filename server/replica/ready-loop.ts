@@ -58,15 +58,24 @@ export class ReadyLoop {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.setTimer(this.#options.tickMs, () => this.#onTick());
+    this.#scheduleTick(this.#options.clock.nowMs());
     this.run();
   }
 
-  #onTick(): void {
-    if (this.#isClosed) return;
-    this.#options.node.tick();
-    this.#timer = this.#options.clock.setTimer(this.#options.tickMs, () => this.#onTick());
-    this.run();
+  /**
+   * Timers fire late, which would add up over the 100 or more ticks of an election timeout. Each tick is therefore timed
+   * from when the previous one was due. Ticks that a stall has missed are dropped: the leader's messages may be unread.
+   */
+  #scheduleTick(previousDueMs: number): void {
+    const { clock, node, tickMs } = this.#options;
+    const nowMs = clock.nowMs();
+    const delayMs = Math.max(previousDueMs + tickMs - nowMs, tickMs / 2);
+    this.#timer = clock.setTimer(delayMs, () => {
+      if (this.#isClosed) return;
+      node.tick();
+      this.#scheduleTick(nowMs + delayMs);
+      this.run();
+    });
   }
 
   /**
