@@ -63,7 +63,10 @@ func join() result {
 	figures := timeOnce(func() {
 		id := must(client.MemberAddAsLearner(ctx, []string{joiningPeer})).Member.ID
 		report("ready", nil)
-		must(io.Copy(io.Discard, os.Stdin))
+		// A cluster that is in service receives writes meanwhile.
+		untilInputEnds(100*time.Millisecond, func(context.Context, int, time.Time) {
+			must(client.Put(ctx, rootPrefix+"joining", ""))
+		})
 		for ; ; time.Sleep(20 * time.Millisecond) {
 			_, err := client.MemberPromote(ctx, id)
 			if err == nil {
