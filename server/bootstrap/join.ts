@@ -95,6 +95,11 @@ async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: 
   return own !== undefined && own.name === "" && own.id.toString(16) !== record?.memberId;
 }
 
+const adviceFor = ({ clusterId, remedy }: FormerCluster): string =>
+  `This member has no data, and waits to rejoin its former cluster ${clusterId}. ` +
+  "To join a different cluster, restart it with --join and a --token from `quorate token create`. " +
+  `To start as a new member instead, ${remedy}, then restart it.`;
+
 class Joiner {
   readonly #options: JoinOptions;
   readonly #record: FormerCluster | undefined;
@@ -188,8 +193,10 @@ class Joiner {
     const { clock, logger, signal } = this.#options;
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
       this.#logged = { reason, atMs: clock.nowMs() };
-      const advice = `This member has lost its data. To leave its former cluster instead, ${this.#record?.remedy}.`;
-      logger.log("warn", "waiting to join the cluster", { reason, ...(this.#record && { advice }) });
+      logger.log("warn", "waiting to join the cluster", {
+        reason,
+        ...(this.#record && { advice: adviceFor(this.#record) }),
+      });
     }
     await sleep(clock, retryMs, signal);
     signal.throwIfAborted();

@@ -72,11 +72,11 @@ export class JoinHandler {
   #clusterMismatch({ clusterId: formerId, token }: JoinRequest): string | undefined {
     const { clusterId, verifyToken } = this.#options;
     if (formerId === 0n || formerId === clusterId) return undefined;
-    const obstacle =
-      token === undefined
-        ? "to join it, start with --join and a --token from `quorate token create`"
-        : verifyToken(token);
-    return obstacle && `it belongs to cluster ${clusterId.toString(16)}, not ${formerId.toString(16)}; ${obstacle}`;
+    // The joining member logs the remedies, because only it knows its files.
+    const mismatch = `it belongs to cluster ${clusterId.toString(16)}, not ${formerId.toString(16)}`;
+    if (token === undefined) return mismatch;
+    const denial = verifyToken(token);
+    return denial && `${mismatch}; ${denial}`;
   }
 
   #redirect(): NewMemberResponse {

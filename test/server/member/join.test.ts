@@ -58,7 +58,7 @@ class Host {
     assert(resolved.kind === "config");
     const logger: Logger = {
       log: (_level, message, fields) => {
-        this.log += `${message} ${fields?.["reason"] ?? ""}\n`;
+        this.log += `${message} ${fields?.["reason"] ?? ""} ${fields?.["advice"] ?? ""}\n`;
       },
       child: () => logger,
     };
@@ -215,6 +215,10 @@ test("a former member of another cluster joins only with a valid token", async (
   await Promise.all([a.stop(), b.wipe()]);
   const joinFlag = `--join=${c.spec.peerUrl}`;
   await b.expectWait(/belongs to cluster/, joinFlag);
+  assert.match(
+    b.log,
+    /not (\w+)\b.* This member .* former cluster \1\. .* --token .* delete \S+\.json, then restart it/,
+  );
   await b.stop();
   await b.expectWait(/belongs to cluster.*malformed/, joinFlag, "--token=wrong");
   await b.stop();
