@@ -30,6 +30,7 @@ const status: Command = {
   name: "snapshot status",
   usage: "<file>",
   summary: "Shows the hash, revision, key count, size and storage version of a snapshot",
+  details: "The version is empty for snapshots of Quorate and etcd 3.5, which etcd 3.5 and all later releases accept.",
   async run(context) {
     const path = context.onlyArgument("snapshot status requires exactly one argument");
     await context.print({ kind: "snapshot-status", ...readFile(path, statusOf) });

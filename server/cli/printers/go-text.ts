@@ -77,7 +77,9 @@ export function goSize(bytes: number): string {
   let exponent = 0;
   while (exponent < sizeUnits.length - 1 && bytes >= 1000 ** (exponent + 1)) exponent += 1;
   const value = Math.floor((bytes / 1000 ** exponent) * 10 + 0.5) / 10;
-  return `${value < 10 ? value.toFixed(1) : value.toFixed(0)} ${sizeUnits[exponent]}`;
+  // Go rounds ties to even, whereas `toFixed` rounds them up.
+  const whole = value % 2 === 0.5 ? Math.floor(value) : Math.round(value);
+  return `${value < 10 ? value.toFixed(1) : whole} ${sizeUnits[exponent]}`;
 }
 
 /** Formats like Go's `Duration.String`: `1.234567ms`, `902.586µs`, `5.001s`, `1m0.5s`. */

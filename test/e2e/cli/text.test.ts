@@ -145,6 +145,7 @@ test("strings and numbers are formatted as in Go", () => {
     [2 ** 31, "2.1 GB"],
   ];
   for (const [bytes, expected] of sizes) assert.equal(goSize(bytes), expected);
+  assert.deepEqual([20_480, 21_500].map(goSize), ["20 kB", "22 kB"], "ties round to even");
   const durations: [number, string][] = [
     [0, "0s"],
     [999, "999ns"],
