@@ -115,7 +115,7 @@ class Benchmark {
           const kept = Object.entries(figures).filter(([name]) => name.startsWith("others") === isProbe);
           if (rowNames.has(row)) addFigures(this.results, { mode, row, server: target.name }, Object.fromEntries(kept));
         };
-        const title = `${scenario}, ${isProbe ? "probe " : ""}run ${run}, ${mode}, ${target.name}`;
+        const title = `${[...rowNames].join(" + ")}, ${isProbe ? "probe " : ""}run ${run}, ${mode}, ${target.name}`;
         const startMs = performance.now();
         await scenarios[scenario].run({ ...plan, target, mode, record }).catch((error: Error) => {
           // Continue with the other runs.
