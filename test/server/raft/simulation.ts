@@ -94,7 +94,7 @@ export class Simulation {
     this.#faults = random.fork("faults");
     this.#workload = random.fork("workload");
     this.#hints = random.fork("hints");
-    this.#faultProfile = drawWeather(random.fork("faultProfile"));
+    this.#faultProfile = drawFaultProfile(random.fork("faultProfile"));
     this.#raft = drawOptions(random.fork("options"));
     const sizes = random.fork("sizes");
     const voters = Array.from({ length: one(sizes, [1, 1, 2, 3, 3, 3, 3, 4, 5, 5]) }, (_, i) => BigInt(i + 1));
@@ -444,7 +444,7 @@ export class Simulation {
   }
 }
 
-function drawWeather(random: Random): FaultProfile {
+function drawFaultProfile(random: Random): FaultProfile {
   return {
     dropChance: one(random, [0, 0.01, 0.05, 0.2]),
     duplicateChance: one(random, [0, 0.05, 0.3]),
