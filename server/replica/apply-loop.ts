@@ -212,7 +212,10 @@ export class ApplyLoop {
         const fromMs = clock.nowMs();
         const outcome = machine.step(this.#stepSize.rows);
         if (outcome === undefined) this.#stepSize.note(clock.nowMs() - fromMs);
-        else {
+        else if (outcome === "deleting") {
+          this.#beginDeleting(this.#stepping);
+          this.#stepping = undefined;
+        } else {
           this.#noteTime(clock.nowMs() - beganMs, kind, entry);
           this.#stepping = undefined;
           this.#finish(entry, id, outcome, kind, beganMs);
@@ -267,13 +270,16 @@ export class ApplyLoop {
     const isApplying = begun === "stepping" || begun === "deleting";
     if (isApplying) proposals.begin(id);
     if (begun === "stepping") this.#stepping = { entry, id, ...this.#beginning(command.kind) };
-    else if (begun === "deleting") {
-      const pendingEvents = { batch: undefined };
-      this.#pendingEvents.push(pendingEvents);
-      this.#deleting = { entry, id, pendingEvents, ...this.#beginning(command.kind) };
-      this.#options.onEntry(entry, id);
-    } else this.#finish(entry, id, begun, command.kind, this.#markMs);
+    else if (begun === "deleting") this.#beginDeleting({ entry, id, ...this.#beginning(command.kind) });
+    else this.#finish(entry, id, begun, command.kind, this.#markMs);
     return true;
+  }
+
+  #beginDeleting(unfinished: Unfinished): void {
+    const pendingEvents = { batch: undefined };
+    this.#pendingEvents.push(pendingEvents);
+    this.#deleting = { ...unfinished, pendingEvents };
+    this.#options.onEntry(unfinished.entry, unfinished.id);
   }
 
   /** Records the kind and start time of an incremental command, for the slow apply warning. */

@@ -9,7 +9,7 @@ import type { AuthStore } from "./auth/auth-store.ts";
 import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
 import type { SettingsTable } from "./cluster/settings-table.ts";
-import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
+import type { Command, DeleteRangeOperation, MembershipCommand, TxnOperation } from "./command.ts";
 import type { CompactionTracker } from "./compaction-tracker.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { IncrementalDelete } from "./incremental-delete.ts";
@@ -35,8 +35,11 @@ interface ApplyState extends TxnState {
   write(body: (txn: WriteTxn) => CommandResult): ApplyOutcome;
 }
 
-/** The result of starting a command: its outcome, or the remaining work. */
-export type BeginResult = ApplyOutcome | Steps<ApplyOutcome> | IncrementalDelete;
+/** A command that has taken effect: its outcome, or the rows that remain to be removed. */
+export type Effect = ApplyOutcome | IncrementalDelete;
+
+/** The result of starting a command: its effect, or the steps that lead to it. */
+export type BeginResult = Effect | Steps<Effect>;
 
 export type Applier<K extends Command["kind"]> = (
   machine: ApplyState,
@@ -56,14 +59,8 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return machine.write((txn) => applyPut(machine, txn, command));
   },
   "delete-range"(machine, command) {
-    const versions = machine.mvcc.storedIn(command.range, machine.options.incrementalDeleteThreshold + 1);
-    const previous = command.wantsPrevious ? previousOf(machine, versions) : [];
-    if (versions.length > machine.options.incrementalDeleteThreshold || previous === undefined)
-      return IncrementalDelete.ofRange(machine, command, versions);
-    return machine.write((txn) => {
-      for (const version of versions) deleteVersion(machine, txn, version);
-      return { kind: "delete-range", revision: machine.revision, deleted: versions.length, previous };
-    });
+    const first = machine.mvcc.tryStoredIn(command.range, machine.options.incrementalDeleteThreshold + 1);
+    return first === undefined ? findAndDeleteRange(machine, command) : deleteRange(machine, command, first);
   },
   txn(machine, command) {
     return applyTxn(machine, command, machine.budget);
@@ -179,6 +176,26 @@ function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): reado
     if (bytes > maxPreviousBytes && previous.length < versions.length) return undefined;
   }
   return previous;
+}
+
+/** @param first The range's first versions, up to one more than the threshold of an incremental delete. */
+function deleteRange(machine: ApplyState, command: DeleteRangeOperation, first: readonly KeyVersion[]): Effect {
+  const previous = command.wantsPrevious ? previousOf(machine, first) : [];
+  if (first.length > machine.options.incrementalDeleteThreshold || previous === undefined)
+    return IncrementalDelete.ofRange(machine, command, first);
+  return machine.write((txn) => {
+    for (const version of first) deleteVersion(machine, txn, version);
+    return { kind: "delete-range", revision: machine.revision, deleted: first.length, previous };
+  });
+}
+
+/** Skips the range's tombstones in steps first, because only a delete that finds a key may create a revision. */
+function* findAndDeleteRange(machine: ApplyState, command: DeleteRangeOperation): Steps<Effect> {
+  const { mvcc, options, budget } = machine;
+  // The attempt to read the range at once has used up this step.
+  yield;
+  const first = yield* mvcc.storedIn(command.range, options.incrementalDeleteThreshold + 1, budget);
+  return deleteRange(machine, command, first);
 }
 
 function* applyTxn(machine: ApplyState, command: TxnOperation, budget: WorkBudget): Steps<ApplyOutcome> {

@@ -24,7 +24,7 @@ const earlyOverheadBytes = 256;
 const maxTxnKeys = 256;
 
 /** Returns the next stored versions in key order, or undefined at the end. */
-type NextChunk = () => readonly KeyVersion[] | undefined;
+type NextChunk = () => Steps<readonly KeyVersion[] | undefined>;
 
 type RangeTarget = DeleteRangeOperation & { readonly first: readonly KeyVersion[] };
 
@@ -61,6 +61,11 @@ export class IncrementalDelete {
     return new IncrementalDelete(state, id);
   }
 
+  /** The memory of the keys that were removed ahead of their turn. */
+  get earlyBytes(): number {
+    return this.#earlyBytes;
+  }
+
   *steps(budget: WorkBudget): Steps<ApplyOutcome> {
     const target = this.#target;
     const result = yield* typeof target === "bigint" ? this.#revoke(target, budget) : this.#delete(target, budget);
@@ -69,9 +74,10 @@ export class IncrementalDelete {
 
   *#delete({ range, wantsPrevious, first }: RangeTarget, budget: WorkBudget): Steps<CommandResult> {
     const previous = new KeyValueBlocks(previousField, budget);
+    const { mvcc } = this.#state;
     let rest: KeyRange | undefined = range;
-    const nextChunk: NextChunk = () => {
-      const versions = rest === range ? first : rest && this.#state.mvcc.storedIn(rest, chunkKeys);
+    const nextChunk: NextChunk = function* () {
+      const versions = rest === range ? first : rest && (yield* mvcc.storedIn(rest, chunkKeys, budget));
       const last = versions?.at(-1);
       rest = last && range.kind === "interval" ? { ...range, from: `${last.key}\0` } : undefined;
       return versions;
@@ -90,7 +96,8 @@ export class IncrementalDelete {
       return version;
     };
     let at = 0;
-    const nextChunk: NextChunk = () => {
+    // biome-ignore lint/correctness/useYield: a chunk of known keys takes one step.
+    const nextChunk: NextChunk = function* () {
       const chunk = keys.slice(at, at + chunkKeys);
       at += chunkKeys;
       return chunk.length === 0 ? undefined : chunk.map(versionOf);
@@ -105,10 +112,10 @@ export class IncrementalDelete {
    */
   *#deleteAll(nextChunk: NextChunk, budget: WorkBudget, previous: KeyValueBlocks | undefined): Steps<number> {
     let deleted = 0;
-    let chunk = nextChunk();
+    let chunk = yield* nextChunk();
     for (let at = 0; chunk !== undefined || this.#early.size > 0; ) {
       if (at === chunk?.length) {
-        chunk = nextChunk();
+        chunk = yield* nextChunk();
         at = 0;
         continue;
       }
@@ -151,7 +158,7 @@ export class IncrementalDelete {
     if (typeof this.#target === "bigint")
       return leases.hasKeyIn(this.#target, [{ kind: "interval", from: prefix, to: endOfPrefix(prefix) }]);
     const [overlap] = disjointWithin(prefix, [this.#target.range]);
-    return overlap !== undefined && mvcc.storedIn({ kind: "interval", ...overlap }, 1).length > 0;
+    return overlap !== undefined && mvcc.tryStoredIn({ kind: "interval", ...overlap }, 1)?.length !== 0;
   };
 
   /**
@@ -185,8 +192,8 @@ export class IncrementalDelete {
         if (range.kind === "key") return [range.key];
         // With `prev_kv`, even a delete of a few keys can become incremental if their values are large.
         if (wantsPrevious) return undefined;
-        const versions = mvcc.storedIn(range, maxKeys + 1);
-        return versions.length > maxKeys ? undefined : versions.map(({ key }) => key);
+        const versions = mvcc.tryStoredIn(range, maxKeys + 1);
+        return versions === undefined || versions.length > maxKeys ? undefined : versions.map(({ key }) => key);
       }
       case "txn": {
         const keys: ByteString[] = [];

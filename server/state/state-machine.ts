@@ -3,7 +3,7 @@
 
 import { assert } from "../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
-import { type Applier, appliers, type BeginResult, done, failureOf } from "./appliers.ts";
+import { type Applier, appliers, type BeginResult, done, type Effect, failureOf } from "./appliers.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
 import type { Principal } from "./auth/auth-command.ts";
 import { AuthStore } from "./auth/auth-store.ts";
@@ -47,8 +47,8 @@ import { type Steps, WorkBudget } from "./work-budget.ts";
 
 /**
  * The status of a command that has not finished:
- * - `stepping`: call {@link StateMachine.step} until it returns the outcome. No other command may be applied meanwhile,
- *   and readers see the previous state.
+ * - `stepping`: call {@link StateMachine.step} until it returns the outcome or `deleting`. No other command may be
+ *   applied meanwhile, and readers see the previous state.
  * - `deleting`: the command has taken effect for readers and the applied index. {@link StateMachine.stepDeletion}
  *   removes the rows, and other commands may be applied in between.
  * - `blocked`: the command was not started and must wait for the incremental delete. Retry it after each step.
@@ -85,8 +85,9 @@ function rejectionOf(error: unknown): ApplyOutcome {
 interface UnfinishedCommand {
   readonly index: number;
   readonly term: number;
-  readonly steps: Steps<ApplyOutcome>;
+  readonly steps: Steps<Effect>;
   readonly principal: Principal;
+  readonly maxResponseBytes: number;
   readonly stamp: ProposalStamp | undefined;
 }
 
@@ -230,6 +231,11 @@ export class StateMachine {
     return this.#running !== undefined;
   }
 
+  /** The memory that the incremental delete in progress holds outside the backend, excluding its response. */
+  get deletionBytes(): number {
+    return this.#deletion?.deletion.earlyBytes ?? 0;
+  }
+
   /** Applies the next entry synchronously, however long that takes. See {@link StateMachine.begin}. */
   apply(
     index: number,
@@ -289,12 +295,10 @@ export class StateMachine {
       command === undefined
         ? done({ kind: "ignored", reason: "no command" })
         : this.#run(command, principal, term, index);
-    if (begun instanceof IncrementalDelete) {
-      this.deletionBudget.beginResponse(maxResponseBytes);
-      this.#deletion = { deletion: begun, steps: begun.steps(this.deletionBudget), isAwaited: false };
-    } else if (!("result" in begun)) {
+    if (begun instanceof IncrementalDelete) this.#beginDeletion(begun, maxResponseBytes);
+    else if (!("result" in begun)) {
       this.budget.beginResponse(maxResponseBytes);
-      this.#running = { index, term, steps: begun, principal, stamp };
+      this.#running = { index, term, steps: begun, principal, maxResponseBytes, stamp };
       return this.step(stepRows) ?? "stepping";
     }
     if (begun instanceof IncrementalDelete || begun.events !== undefined)
@@ -302,6 +306,11 @@ export class StateMachine {
     this.#appliedIndex = index;
     this.#appliedTerm = term;
     return begun instanceof IncrementalDelete ? "deleting" : begun;
+  }
+
+  #beginDeletion(deletion: IncrementalDelete, maxResponseBytes: number): void {
+    this.deletionBudget.beginResponse(maxResponseBytes);
+    this.#deletion = { deletion, steps: deletion.steps(this.deletionBudget), isAwaited: false };
   }
 
   #run(command: Command, principal: Principal, term: number, index: number): BeginResult {
@@ -316,20 +325,23 @@ export class StateMachine {
   }
 
   /**
-   * Continues the partially applied command, and returns its outcome once it has finished.
+   * Continues the partially applied command, and returns its outcome once it has finished, or `deleting` if it goes on
+   * as an incremental delete.
    * @param stepRows The work budget, in row reads. It does not affect the outcome.
    */
-  step(stepRows = this.options.stepRows): ApplyOutcome | undefined {
+  step(stepRows = this.options.stepRows): ApplyOutcome | "deleting" | undefined {
     assert(this.#running !== undefined, "step called without a partially applied command");
-    const { index, term, steps, principal, stamp } = this.#running;
-    const outcome = this.#stepOf(steps, this.budget, stepRows);
-    if (outcome === undefined) return undefined;
-    if (outcome.events !== undefined)
-      this.revisionLog.append(outcome.events.revision, "request", principal ?? "", stamp);
+    const { index, term, steps, principal, maxResponseBytes, stamp } = this.#running;
+    const effect = this.#stepOf(steps, this.budget, stepRows);
+    if (effect === undefined) return undefined;
+    const isDeleting = effect instanceof IncrementalDelete;
+    if (isDeleting) this.#beginDeletion(effect, maxResponseBytes);
+    if (isDeleting || effect.events !== undefined)
+      this.revisionLog.append(this.mvcc.currentRevision, "request", principal ?? "", stamp);
     this.#running = undefined;
     this.#appliedIndex = index;
     this.#appliedTerm = term;
-    return outcome;
+    return isDeleting ? "deleting" : effect;
   }
 
   /** Like {@link StateMachine.step}, for the incremental delete in progress. */
@@ -340,7 +352,7 @@ export class StateMachine {
     return outcome;
   }
 
-  #stepOf(steps: Steps<ApplyOutcome>, budget: WorkBudget, stepRows: number): ApplyOutcome | undefined {
+  #stepOf<T extends Effect>(steps: Steps<T>, budget: WorkBudget, stepRows: number): T | ApplyOutcome | undefined {
     budget.begin(stepRows);
     try {
       const { done: isOver, value } = steps.next();

@@ -14,6 +14,7 @@ import type { TableName } from "./tables.ts";
 
 const slotCount = 4;
 const slotBytes = 512 * 1024;
+export const readAheadBytes = slotCount * slotBytes;
 const maxSlotRows = 512;
 /** Requests are dropped while this many are unfinished, for example during a commit. */
 const maxPendingRequests = 2 * slotCount;
@@ -25,7 +26,7 @@ const headFields = { ticket: 0, firstWanted: 1, count: 16 } as const;
 const rowFields = { ticket: 0, at: 1, length: 2, checksum: 3, count: 4 } as const;
 const valuesAt = 4 * (headFields.count + maxSlotRows * rowFields.count);
 /** The field after the last slot counts unfinished requests. */
-const pendingField = (slotCount * slotBytes) / 4;
+const pendingField = readAheadBytes / 4;
 /** Tickets are positive and wrap around. */
 const maxTicket = 2 ** 30;
 

@@ -41,6 +41,8 @@ import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 
 // Upper bound for revisions, which take 48 bits in table keys.
 const revisionEnd = 2 ** 48 - 1;
+/** About how many tombstones {@link MvccStore.tryStoredIn} skips before it gives up. */
+const maxSkippedRows = 512;
 
 export class MvccStore implements ScanSource {
   readonly backend: Backend;
@@ -251,15 +253,31 @@ export class MvccStore implements ScanSource {
    * Returns the first `maxVersions` stored versions in a range, including keys that an incremental delete has not
    * removed yet.
    */
-  storedIn(range: KeyRange, maxVersions: number): readonly KeyVersion[] {
+  *storedIn(range: KeyRange, maxVersions: number, budget: WorkBudget): Steps<readonly KeyVersion[]> {
+    const versions = this.tryStoredIn(range, maxVersions);
+    if (versions !== undefined) return versions;
+    yield;
+    const scan = this.#scanStored(range as KeyInterval, maxVersions);
+    yield* scan.walk(budget);
+    return scan.take();
+  }
+
+  /**
+   * Like {@link storedIn}, in one step. Returns undefined if there are too many tombstones to skip. That depends on when
+   * this member last flushed, so it must not affect the outcome of a command.
+   */
+  tryStoredIn(range: KeyRange, maxVersions: number): readonly KeyVersion[] | undefined {
     if (range.kind === "key") {
       const version = this.stored(range.key);
       return version === undefined ? [] : [version];
     }
+    const scan = this.#scanStored(range, maxVersions);
+    return scan.step(maxVersions + maxSkippedRows) ? scan.take() : undefined;
+  }
+
+  #scanStored(range: KeyInterval, limit: number): RangeScan {
     const source = { reader: this.backend, keySpace: this.keySpace, tableRevision: 0, deletion: undefined };
-    const scan = new RangeScan(source, range, 0, { limit: maxVersions, isCounted: false });
-    while (!scan.step(maxVersions));
-    return scan.take();
+    return new RangeScan(source, range, 0, { limit, isCounted: false });
   }
 
   /** Returns the first `limit` versions (0 for all) in a range, at a revision validated by {@link resolveRevision}. */

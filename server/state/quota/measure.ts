@@ -25,7 +25,7 @@ export function* visitKeys(
   visit: (key: ByteString, bytes: number) => boolean,
 ): Steps<ByteString | undefined> {
   for (let next = from; ; ) {
-    const versions = mvcc.storedIn({ kind: "interval", from: next, to }, chunkKeys);
+    const versions = yield* mvcc.storedIn({ kind: "interval", from: next, to }, chunkKeys, budget);
     for (const version of versions) {
       const bytes = sizeOf(mvcc, version);
       if (!visit(version.key, bytes)) return `${version.key}\0`;

@@ -32,17 +32,22 @@ export function observeApplies(machine: StateMachine, nowMs: () => number, repor
     running = undefined;
     report({ ...begun, outcome, atMs: nowMs(), state: stateNow() });
   };
+  const beginDeleting = (): void => {
+    deleting = running && { ...running, atMs: nowMs(), state: stateNow() };
+    running = undefined;
+  };
   machine.begin = (index, term, command, author) => {
     running = { index, term, command, author };
     const begun = begin(index, term, command, author);
-    if (begun === "deleting") deleting = { index, term, command, author, atMs: nowMs(), state: stateNow() };
+    if (begun === "deleting") beginDeleting();
     if (typeof begun !== "string") end(begun);
     else if (begun !== "stepping") running = undefined;
     return begun;
   };
   machine.step = () => {
     const outcome = step();
-    if (outcome !== undefined) end(outcome);
+    if (outcome === "deleting") beginDeleting();
+    else if (outcome !== undefined) end(outcome);
     return outcome;
   };
   machine.stepDeletion = () => {

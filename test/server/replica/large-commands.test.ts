@@ -71,6 +71,27 @@ for (const what of ["range", "lease"] as const) {
   });
 }
 
+test("a delete that has to skip tombstones first goes on as an incremental delete", async (t) => {
+  const { world, member } = await withManyKeys();
+  const { machine } = member.replica;
+  const before = machine.mvcc.currentRevision;
+  t.mock.method(machine.mvcc, "tryStoredIn", () => undefined);
+  const step = t.mock.method(machine, "step");
+  const order: string[] = [];
+  const deletion = deleteAll(member).finally(() => order.push("deletion"));
+  const put = member.put("many/99", "again").then(() => order.push("put"));
+  const [{ result }] = await world.value(Promise.all([deletion, put]));
+  assert(step.mock.callCount() > 1 && step.mock.calls.at(-1)?.result === "deleting");
+  assert.deepEqual(order, ["put", "deletion"]);
+  assert(result.kind === "delete-range" && result.deleted === keys);
+  assert.equal(countOf(member), 1);
+  assert.deepEqual(
+    member.told.filter((line) => line.startsWith("watch")),
+    [`watch ${before + 1}`, `watch ${before + 2}`],
+  );
+  await world.close();
+});
+
 test("an incremental delete blocks neither an unrelated delete nor a second revoke of its lease", async () => {
   const { world, member } = await withManyKeys(5n);
   const { replica } = member;

@@ -1,8 +1,9 @@
 // Incremental deletes with concurrent and blocked commands.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Command, Operation, TxnOperation } from "../../../server/state/command.ts";
+import type { Command, DeleteRangeOperation, Operation, TxnOperation } from "../../../server/state/command.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
+import { WorkBudget } from "../../../server/state/work-budget.ts";
 import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
@@ -65,7 +66,7 @@ function deleteWhileWriting(deletion: Command, isInterleaved: boolean) {
   return { blocked, rows: tables.map((table) => [...backend.scan(table, "", undefined)]) };
 }
 
-const deleteAll: Command = {
+const deleteAll: DeleteRangeOperation = {
   kind: "delete-range",
   range: { kind: "interval", from: "key", to: "kez" },
   wantsPrevious: false,
@@ -87,7 +88,9 @@ test("a write waits once the keys that were removed ahead of their turn reach th
   assert.equal(machine.begin(machine.appliedIndex + 1, 1, deleteAll), "deleting");
   const written = keys.findIndex((key) => machine.begin(machine.appliedIndex + 1, 1, putOf(key)) === "blocked");
   assert(written > 3000, `blocked after ${written} puts`);
+  assert(machine.deletionBytes >= 4 * 2 ** 20);
   while (machine.stepDeletion() === undefined);
+  assert.equal(machine.deletionBytes, 0);
   assert.equal(bench.backend.rowCount("current"), written);
 });
 
@@ -135,8 +138,58 @@ for (const prefix of ["key", "key".padEnd(950)]) {
       const earlier = mvcc.scan(everything, revisionBefore, { limit: 0, isCounted: true });
       while (!earlier.step(100));
       assert.equal(earlier.count, 1500);
-      const stored = mvcc.storedIn(everything, 10).map(({ key }) => key);
+      const steps = mvcc.storedIn(everything, 10, new WorkBudget());
+      let step = steps.next();
+      while (step.done !== true) step = steps.next();
+      const stored = step.value.map(({ key }) => key);
       assert.deepEqual(stored, rewritten.slice(Number(isMoved)));
     }
   });
 }
+
+const numberedKey = (i: number): string => `key ${String(i).padStart(4, "0")}`;
+
+/** Returns a store with `before` keys, then 3,000 unflushed tombstones, then `after` keys. */
+async function storeWithTombstones(before: number, after: number): Promise<StoreBench> {
+  const bench = new StoreBench();
+  for (let i = 0; i < before + 3000 + after; i++) bench.put(numberedKey(i));
+  await bench.flush();
+  // Deletes that are out of order leave no record of an empty range.
+  for (let i = 0; i < 3000; i++) bench.delete(numberedKey(before + ((i * 1499) % 3000)));
+  return bench;
+}
+
+for (const [before, after] of [
+  [0, 0],
+  [3, 3],
+  [0, 400],
+  [400, 3],
+] as const) {
+  test(`a delete skips tombstones in steps, with ${before} keys before and ${after} after them`, async (t) => {
+    const { machine, backend } = await storeWithTombstones(before, after);
+    const revision = machine.mvcc.currentRevision + Math.sign(before + after);
+    const index = machine.appliedIndex + 1;
+    const locate = t.mock.method(Memtable.prototype, "locate");
+    let outcome = machine.begin(index, 1, { ...deleteAll, wantsPrevious: true }, undefined, 100);
+    for (;;) {
+      assert(locate.mock.callCount() < 1500, `one step read ${locate.mock.callCount()} buffered rows`);
+      locate.mock.resetCalls();
+      if (typeof outcome !== "string") break;
+      outcome = (outcome === "deleting" ? machine.stepDeletion(100) : machine.step(100)) ?? outcome;
+    }
+    assert(outcome.result.kind === "delete-range");
+    const { deleted, previous } = outcome.result;
+    assert.deepEqual([deleted, previous.length, backend.rowCount("current")], [before + after, before + after, 0]);
+    assert.deepEqual([outcome.result.revision, machine.mvcc.currentRevision], [revision, revision]);
+    assert.equal(machine.appliedIndex, index);
+  });
+}
+
+test("a delete over many tombstones waits for an incremental delete, because it may become one too", async () => {
+  const bench = await storeWithTombstones(0, 400);
+  const { machine } = bench;
+  for (let i = 0; i < 400; i++) bench.put(`other ${i}`);
+  const range = { kind: "interval", from: "other", to: undefined } as const;
+  assert.equal(machine.begin(machine.appliedIndex + 1, 1, { ...deleteAll, range }), "deleting");
+  assert.equal(machine.begin(machine.appliedIndex + 1, 1, deleteAll), "blocked");
+});
