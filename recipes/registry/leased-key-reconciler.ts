@@ -90,6 +90,8 @@ export class LeasedKeyReconciler<C> {
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
   /** Revision of our last write; `0n` before the first. */
   #lastRevision = 0n;
+  /** Revision of the last deletion that the watch has delivered since the last write was sent, or `0n`. */
+  #deletedRevision = 0n;
   #watch: Watch<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
   #isChanged = false;
@@ -339,6 +341,7 @@ export class LeasedKeyReconciler<C> {
         .if(compare(key).modRevision("==", expected))
         .then(op.put(key, value(content, epoch, version), { leaseId: session.id }), ...swept)
         .else(op.get(key, { codec: bytes }));
+      this.#deletedRevision = 0n;
       const result = await this.#send(attempt, session);
       if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
       this.#written = undefined;
@@ -436,6 +439,8 @@ export class LeasedKeyReconciler<C> {
     this.#lastRevision = modRevision;
     this.#options.onWritten(session, modRevision);
     if (this.#watch === undefined) void this.#follow(session, modRevision + 1n);
+    // Watch events are not ordered with responses, so the deletion of this write may have arrived first.
+    this.#onDeleted(this.#deletedRevision);
   }
 
   #onReplaced(): void {
@@ -478,6 +483,7 @@ export class LeasedKeyReconciler<C> {
   }
 
   #onDeleted(revision: bigint): void {
+    this.#deletedRevision = revision;
     const written = this.#written;
     if (written === undefined || revision <= written.modRevision || !this.#isWanted) return;
     this.#written = undefined;

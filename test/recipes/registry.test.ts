@@ -157,6 +157,29 @@ eachTarget((world) => {
     assert.equal(await client.kv.get(registration.key), undefined);
   });
 
+  test("a key is recreated if its deletion is seen before the response to its write", async () => {
+    const direct = await world.connect();
+    let beforeResponse: (() => Promise<void>) | undefined;
+    const client = await world.connect({
+      middleware: [
+        async function* (call, options) {
+          const response = yield* call.next(call.request, options);
+          if (call.method.path.endsWith("/Txn")) await beforeResponse?.();
+          return response;
+        },
+      ],
+    });
+    const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
+    beforeResponse = async () => {
+      beforeResponse = undefined;
+      const { revision } = await direct.kv.delete(registration.key);
+      await waitFor("the watch delivers the deletion", () => client.revision >= revision);
+    };
+    await direct.kv.delete(registration.key);
+    await waitFor("it is recreated twice", async () => (await stored(direct, registration.key))?.Instance.epoch === 3);
+    await registration.close();
+  });
+
   test("it survives an outage longer than its TTL, and its key vanishes and comes back once", async () => {
     await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
