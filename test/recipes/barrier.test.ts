@@ -24,8 +24,9 @@ eachTarget((world) => {
     assert.equal(await barrier.release(), false);
     assert.equal(await barrier.hold(), true);
     assert.equal(await barrier.hold(), false);
-    const waiting = [barrier.wait(), new Barrier(await world.connect(), name).wait()];
-    await sleep(50);
+    const other = await world.connect();
+    const waiting = [barrier.wait(), new Barrier(other, name).wait()];
+    await waitFor("both wait", () => [client, other].every((each) => each.inspect().watches.length > 0));
     for (const one of waiting) assert(!(await isSettled(one)));
     assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof WaitTimeoutError);
     assert.equal(await barrier.release(), true);

@@ -69,7 +69,10 @@ eachTarget((world) => {
     await waitFor("it changed", () => seen.length === 2);
     assert(list.services[0]!.revision > revision);
     await client.kv.put(`${prefix}a/x`, goValue("b:1"));
+    // A watch may deliver several revisions in one batch, which is one change.
+    await waitFor("an instance is added", () => seen.length === 3);
     await client.kv.put(`${prefix}a/x`, "no endpoint any more");
+    await waitFor("it is removed", () => seen.length === 4);
     await one.close();
     await waitFor("it went", () => list.services.length === 0);
     assert.deepEqual(seen, ["+a - ~", "+ - ~a", "+ - ~a", "+ - ~a", "+ -a ~"]);

@@ -104,8 +104,7 @@ eachTarget((world) => {
     const second = await new Election(other, name).campaign("two");
     assert(second.epoch > first.epoch);
     assert(!(await late.commit()).succeeded);
-    for (const attempt of [first.commit(write("x")), first.proclaim("still me")]) {
-      const error = await rejection(attempt);
+    for (const error of await Promise.all([first.commit(write("x")), first.proclaim("still me")].map(rejection))) {
       assert(error instanceof LeadershipLostError && error.outcome === "notApplied", String(error));
     }
     const resigned = await first.resign();

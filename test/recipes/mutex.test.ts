@@ -86,6 +86,7 @@ eachTarget((world) => {
     middle.catch(() => undefined);
     await waitFor("it is in the queue", async () => (await keysBelow(clients[0]!, `${name}/`)).length === 3);
     for (const client of clients.slice(3)) waiting.push(...(await queueUp([client], name)));
+    await waitFor("all watch", () => clients.every((client) => client.inspect().watches.length === 1));
     const before = clients.map((client) =>
       client
         .inspect()

@@ -161,11 +161,16 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
 
     await using first = await new Registry(await world.connect()).checker({ prefix, ...loopback });
+    const changes: string[] = [];
+    let hasPassed = false;
+    first.on("change", ({ id, check }) => {
+      if (check.status === "critical") changes.push(`${id} ${check.output}`);
+      else hasPassed = true;
+    });
     await untilInstance(registry, service, { state: "listed", isCheckerMissing: false });
     await using second = await new Registry(await world.connect()).checker({ prefix: `${service}/`, ...loopback });
-    const changes: string[] = [];
-    first.on("change", ({ id, check }) => check.status === "critical" && changes.push(`${id} ${check.output}`));
-    await waitFor("the resolver has it", () => resolver.endpoints.length === 1);
+    // A watch that lags can deliver both results in one batch, which is no change.
+    await waitFor("the checker and the resolver see it pass", () => hasPassed && resolver.endpoints.length === 1);
     target.status = 503;
     const output = `${target.url} returned HTTP status 503`;
     await untilInstance(registry, service, { state: "unhealthy", reason: `http: ${output}` });

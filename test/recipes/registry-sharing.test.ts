@@ -77,8 +77,10 @@ eachTarget((world) => {
       const keys = await keysBelow(client, `${service}/`);
       return keys.length === 2 && !keys.includes(crashing.registration.key);
     });
-    await waitFor("that is shown", () => shown(resolver) === "10.0.0.7:80 x2");
-    assert.equal(resolver.endpoints[0]?.metadata, "new");
+    // The list from before the crash has the same weight.
+    const { modRevision } = (await client.kv.get(living.registration.key))!;
+    await waitFor("the resolver has caught up", () => resolver.revision >= modRevision);
+    assert.deepEqual([shown(resolver), resolver.endpoints[0]?.metadata], ["10.0.0.7:80 x2", "new"]);
     // No key of the crashed process remains after the others leave.
     await living.registration.close();
     await next.registration.close();

@@ -54,7 +54,10 @@ eachTarget((world) => {
     assert.equal(resolver.endpoints[0]?.metadata, "new");
     assert.equal(resolver.endpoints[0]?.incarnation, first?.incarnation);
     const [four] = await register(client, service, "10.0.0.4:80");
+    // A watch may deliver several revisions in one batch, which is one change.
+    await waitFor("the addition", () => changes.length === 2);
     await client.kv.delete(`${service}/go-two`);
+    await waitFor("the removal", () => changes.length === 3);
     await one!.close();
     await waitFor("all changes", () => addresses(resolver.endpoints) === "10.0.0.4:80");
     assert.deepEqual(changes, ["+ - ~10.0.0.1:80", "+10.0.0.4:80 - ~", "+ -10.0.0.2:80 ~", "+ -10.0.0.1:80 ~"]);

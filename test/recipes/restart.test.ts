@@ -37,6 +37,7 @@ eachTarget(
           if (change.leader?.value === "end") return;
         }
       })();
+      await waitFor("the observer has read the empty election", () => seen.length > 0);
       const leadership = await election.campaign("before");
       await world.server.kill();
       await world.server.start();

@@ -23,6 +23,7 @@ import {
 import { WaitDeadline } from "../../recipes/internal/waiting.ts";
 import { type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
 
 type Calls = { readonly [name: string]: (client: Client, options: WaitOptions) => Promise<unknown> };
@@ -106,10 +107,12 @@ eachTarget((world) => {
   test("an addition that times out in a batch neither affects the others nor misreports its outcome", async () => {
     await using proxied = await connectThroughProxy(world, lenientLiveness);
     const counter = new Counter(proxied.client, `${world.prefix()}counter`);
+    const direct = new Counter(await world.connect(), counter.name);
     await counter.add(1);
     proxied.proxy.blackhole("toClient");
     const sent = rejection(counter.add(10, { timeout: 200 }));
-    await new Promise(setImmediate);
+    // A writer sometimes pauses before its next batch, which would then include the following additions.
+    await waitFor("the write is applied", async () => (await direct.get()) === 11n);
     const pending = rejection(counter.add(100, { timeout: 1 }));
     const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
     assert.match(String(await pending), /WaitTimeoutError/);
