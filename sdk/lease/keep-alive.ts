@@ -83,13 +83,13 @@ export class KeepAlive {
     return [...this.#entries.values()].map(({ lease }) => lease);
   }
 
-  /** Starts sending keepalives for `lease` and enforcing its deadline. */
-  add(lease: LeaseHandle): void {
+  /** Starts sending keepalives for `lease` and enforcing its deadline. Both count from `sentMs`, when it was requested. */
+  add(lease: LeaseHandle, sentMs: number): void {
     const request = LeaseKeepAliveRequest.encode({ ID: lease.id }).finish();
     const entry: LeaseEntry = {
       lease,
       request,
-      nextMs: nextDueMs(lease, monotonicMs(), Math.random()),
+      nextMs: nextDueMs(lease, sentMs, Math.random()),
       sentMs: undefined,
     };
     const before = this.#entries.get(lease.id);

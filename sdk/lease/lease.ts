@@ -134,7 +134,7 @@ export class Leases {
 
   #keep(id: bigint, times: LeaseTimes, marginMs: number): LeaseHandle {
     const lease = new LeaseHandle(id, times, this.#keeper, marginMs);
-    this.#keepAlive.add(lease);
+    this.#keepAlive.add(lease, times.sentMs);
     if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "grant", leaseId: id, ms: times.ttlMs });
     return lease;
   }

@@ -303,13 +303,21 @@ function clocks(): void {
 
   test("a wide margin is renewed in time", () =>
     scripted(
-      12,
-      (world, id, call) => call.send(renewal(world, id, 12)),
+      24,
+      (world, id, call) => call.send(renewal(world, id, 24)),
       async ({ client }) => {
-        const lease = await client.lease.open({ ttl: "12s", margin: "9s" });
+        const lease = await client.lease.open({ ttl: "24s", margin: "18s" });
         await untilRenewed(lease);
         assert.equal(lease.state, "held");
       },
+    ));
+
+  test("the first keepalive is scheduled from the send time of a slow renewal", () =>
+    scripted(
+      24,
+      (world, id, call) => setTimeout(() => call.send(renewal(world, id, 24)), world.keepAlives.length > 1 ? 0 : 5000),
+      // The deadline is at 8 s and the interval at least 3.2 s, which is too late if it counts from the response.
+      async ({ client }) => untilRenewed(await client.lease.adopt(1n, { margin: "16s" })),
     ));
 
   test("a grant counts from when it was sent, too", async () => {
