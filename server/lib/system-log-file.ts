@@ -157,7 +157,9 @@ function removeOldBackups(path: string, rotation: LogRotation, report: Report): 
 async function compress(path: string): Promise<void> {
   const unfinished = `${path}.gz.tmp`;
   try {
-    await pipeline(createReadStream(path), createGzip(), createWriteStream(unfinished, { mode: 0o600 }));
+    // The pipeline can fail before a stream has opened its file, which would then be created after the cleanup.
+    const output = createWriteStream(unfinished, { fd: openSync(unfinished, "w", 0o600) });
+    await pipeline(createReadStream(path), createGzip(), output);
     renameSync(unfinished, `${path}.gz`);
     unlinkSync(path);
   } catch (error) {

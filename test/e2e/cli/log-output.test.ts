@@ -1,18 +1,28 @@
 // Log rotation after the files were changed externally.
 import assert from "node:assert/strict";
-import { closeSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import fs, {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { openLogOutputs } from "../../../server/cli/serve/log-output.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 
 /** A log whose next line exceeds the size limit. */
-function openFullLog(t: TestContext) {
+function openFullLog(t: TestContext, compresses = false) {
   const scratch = tempDir(t);
   const dir = join(scratch, "logs");
   const path = join(dir, "q.log");
   mkdirSync(dir);
-  const rotation = { maxSizeBytes: 100, maxAgeDays: 0, maxBackups: 1, isLocalTime: false, compresses: false };
+  const rotation = { maxSizeBytes: 100, maxAgeDays: 0, maxBackups: 1, isLocalTime: false, compresses };
   const write = openLogOutputs({ level: "info", format: "json", outputs: [path], rotation });
   write("x".repeat(100));
   return { scratch, dir, path, write };
@@ -54,4 +64,24 @@ test("a backup that cannot be removed does not stop rotation", (t) => {
   write("first\n");
   assert.equal(readFileSync(path, "utf8"), "first\n");
   assert.match(String(stderr.mock.calls[0]?.arguments[0]), /^failed to remove/);
+});
+
+test("a backup that is removed before its compression starts leaves no temporary file", async (t) => {
+  const { dir, write } = openFullLog(t, true);
+  // Streams open their files in the thread pool, in any order. Let the source fail first.
+  const { open } = fs;
+  const held: (() => void)[] = [];
+  let hasSourceFailed = false;
+  t.mock.method(fs, "open", (path: string, flags: string, mode: number, done: (...result: unknown[]) => void) => {
+    if (flags === "w") return held.push(() => done(null, openSync(path, flags, mode)));
+    return open(path, flags, mode, (...result) => {
+      done(...result);
+      setImmediate(() => (hasSourceFailed = true));
+    });
+  });
+  write("first\n");
+  rmSync(join(dir, readdirSync(dir).find((name) => /^q-.*\.log$/.test(name))!));
+  await waitFor("the backup could not be opened", () => hasSourceFailed);
+  for (const finish of held) finish();
+  await waitFor("only the log is left", () => readdirSync(dir).join() === "q.log");
 });
