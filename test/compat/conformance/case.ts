@@ -104,6 +104,8 @@ export type Step =
   /** Makes the current revision the new base, after steps with a variable number of writes. Has no result. */
   | { readonly kind: "rebase" }
   | { readonly kind: "sleep"; readonly forMs: number }
+  /** Waits for a write that the server makes on its own. `offset` is as for `rev`. Has no result. */
+  | { readonly kind: "until-revision"; readonly offset: number }
   /** Repeats a call until it fails, for limits without an exact threshold. The result is the error. */
   | { readonly kind: "until-error"; readonly method: string; readonly request: object; readonly timesMax: number };
 

@@ -10,7 +10,7 @@ import type { CaseResults } from "./runner.ts";
 export type Party = "member" | Line;
 
 const hasAnswer = (step: Step): boolean =>
-  !["open", "send", "half-close", "restart", "rebase", "sleep"].includes(step.kind);
+  !["open", "send", "half-close", "restart", "rebase", "sleep", "until-revision"].includes(step.kind);
 
 /** Removes error messages but keeps their codes: {"error":"Internal: ..."} and "ended, Internal: ...". */
 const withoutWords = (answer: Json): string =>

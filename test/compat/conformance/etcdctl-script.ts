@@ -4,7 +4,10 @@ export interface Command {
   readonly args: readonly string[];
   /** Standard input. */
   readonly input?: string;
-  /** For a long-running command: stop it after this many lines, once the `meanwhile` commands have run. */
+  /**
+   * For a long-running command: stop it after this many lines, once the `meanwhile` commands have run. This must be all
+   * of its output, because etcdctl writes line by line and could be stopped between two.
+   */
   readonly lines?: number;
   /** Commands to run after this one has printed `linesBefore` lines. */
   readonly meanwhile?: readonly Command[];
@@ -77,15 +80,15 @@ export const script: readonly Command[] = [
   { args: ["del", "t", "z"] },
 
   { args: ["watch", "a", "--rev=1"], lines: 15 },
-  { args: ["watch", "p/", "--prefix", "--rev=1", "--prev-kv"], lines: 20 },
+  { args: ["watch", "p/", "--prefix", "--rev=1", "--prev-kv"], lines: 24 },
   { args: ["-w", "json", "watch", "", "--prefix", "--rev=2", "--prev-kv"], lines: 1 },
-  { args: ["-w", "fields", "watch", "p/", "--prefix", "--rev=7"], lines: 30 },
+  { args: ["-w", "fields", "watch", "p/", "--prefix", "--rev=7"], lines: 46 },
   {
     args: ["watch", "e", "g", "--rev=20"],
     lines: 6,
     meanwhile: [put("f", "seen"), put("g", "not seen"), { args: ["del", "e", "g"] }],
   },
-  { args: ["watch", "-i"], input: "watch a --rev=2\nwatch b\n", lines: 6 },
+  { args: ["watch", "-i"], input: "watch a --rev=2\nwatch b\n", lines: 15 },
 
   { args: ["lease", "grant", "600"], leaseAs: "one" },
   { args: ["-w", "json", "lease", "grant", "700"], leaseAs: "two" },
@@ -127,7 +130,7 @@ export const script: readonly Command[] = [
   ...inFormats(["member", "list"]),
 
   { args: ["lock", "locks/l", "echo", "held"] },
-  { args: ["lock", "locks/l"], lines: 1 },
+  { args: ["lock", "locks/l"], lines: 2 },
   {
     args: ["elect", "elections/e", "me"],
     lines: 2,

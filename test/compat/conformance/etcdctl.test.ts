@@ -13,7 +13,8 @@ interface Printed {
 }
 
 /** How long to wait for a command's expected lines. */
-const waitTimeoutMs = 10_000;
+const waitTimeoutMs = 60_000;
+const longTimeouts = ["--dial-timeout=20s", "--command-timeout=30s"];
 const atOnceMax = 6;
 
 class Session {
@@ -29,7 +30,7 @@ class Session {
 
   async run(command: Command): Promise<Printed[]> {
     const args = command.args.map((word) => word.replace(/\$(\w+)/, (_, name: string) => this.#leases.get(name) ?? ""));
-    const child = launch(this.#etcdctl, ["--endpoints", this.#endpoint, ...args], { stdin: "pipe" });
+    const child = launch(this.#etcdctl, ["--endpoints", this.#endpoint, ...longTimeouts, ...args], { stdin: "pipe" });
     // `watch -i` exits at the end of its input, so stdin stays open while lines are expected.
     if (command.lines === undefined) child.child.stdin!.end(command.input ?? "");
     else child.child.stdin!.write(command.input ?? "");
@@ -49,11 +50,7 @@ class Session {
     const { stdout: out, stderr: errors } = child;
     if (command.leaseAs !== undefined) this.#remember(command.leaseAs, out);
     const printed = this.#normal(out, args);
-    // A killed command may not have printed its trailing blank line.
-    return [
-      { status, out: command.lines === undefined ? printed : printed.trimEnd(), errors: errorsOf(errors) },
-      ...others,
-    ];
+    return [{ status, out: printed, errors: errorsOf(errors) }, ...others];
   }
 
   #remember(name: string, out: string): void {

@@ -10,7 +10,7 @@ import type {
   StatusResponse,
   WatchResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { sleep } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import type { Case, Step } from "./case.ts";
 import { sendHttp } from "./http-client.ts";
 import {
@@ -231,9 +231,12 @@ class CaseRun {
         this.closeStreams();
         await this.#connection.restart();
         return undefined;
-      case "rebase": {
-        const { header } = await mustCall<RangeResponse>(this.#client, "KV/Range", { ...everything, countOnly: true });
-        this.#context.base = header?.revision ?? 0n;
+      case "rebase":
+        this.#context.base = await this.#revision();
+        return undefined;
+      case "until-revision": {
+        const revision = this.#context.base + BigInt(step.offset);
+        await waitFor(`the revision is +${step.offset}`, async () => (await this.#revision()) >= revision);
         return undefined;
       }
       case "sleep":
@@ -247,6 +250,11 @@ class CaseRun {
         return "no error";
       }
     }
+  }
+
+  async #revision(): Promise<bigint> {
+    const { header } = await mustCall<RangeResponse>(this.#client, "KV/Range", { ...everything, countOnly: true });
+    return header?.revision ?? 0n;
   }
 
   async #call(step: Extract<Step, { kind: "call" }>): Promise<Json> {

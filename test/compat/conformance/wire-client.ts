@@ -119,10 +119,15 @@ export interface CallOptions {
   readonly deadlineMs?: number | undefined;
 }
 
-/** Client and server both enforce the deadline, and either may report it first, so the two forms are made equal. */
+/**
+ * Client and server both enforce the deadline, and either may report it first, so the forms are made equal. etcd may
+ * report it by resetting the stream.
+ */
 function statusOf({ code, details }: ServiceError, deadlineMs: number): Status {
-  const hasPassed = details === "context deadline exceeded" && Date.now() >= deadlineMs - 1;
-  return { code, message: hasPassed ? "Deadline exceeded" : details };
+  const hasPassed = Date.now() >= deadlineMs - 1;
+  if (hasPassed && code === status.CANCELLED && details === "Call cancelled")
+    return { code: status.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
+  return { code, message: hasPassed && details === "context deadline exceeded" ? "Deadline exceeded" : details };
 }
 
 /** A stream whose responses are queued until they are read. The queue is bounded only by the length of the case. */

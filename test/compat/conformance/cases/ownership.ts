@@ -1,6 +1,6 @@
 // The Lock and Election services, with sequential clients.
 import { bytes, type Group, type Step } from "../case.ts";
-import { all, call, del, grant, leases, put, receive, rev, revoke, send, sleep } from "../steps.ts";
+import { all, call, del, grant, leases, put, receive, rev, revoke, send } from "../steps.ts";
 
 const lock = (name: string, lease?: bigint, more: { readonly deadlineMs?: number } = {}): Step =>
   call("Lock/Lock", { name: bytes(name), ...(lease === undefined ? {} : { lease }) }, more);
@@ -13,8 +13,10 @@ const leaderAt = (revision: number): object => ({ name: bytes("e"), key: "e/64",
 const proclaim = (leader: object, value: string): Step => call("Election/Proclaim", { leader, value });
 const resign = (leader: object): Step => call("Election/Resign", { leader });
 
-/** The server deletes a canceled waiter's key asynchronously. */
-const untilLeft = sleep(400);
+/** A request that a busy server reads only after its deadline writes no key, which would change the revisions. */
+const waiterDeadline = { deadlineMs: 2000 };
+/** The server deletes a canceled waiter's key asynchronously, after the holder's and the waiter's puts. */
+const untilLeft: Step = { kind: "until-revision", offset: 3 };
 
 export const ownership: Group = {
   name: "ownership",
@@ -29,13 +31,13 @@ export const ownership: Group = {
       name: "a lock that others hold is waited for as long as the client likes",
       rows: ["Q1", "E3"],
       setup: [grant(60n, 100n), grant(60n, 101n), lock("a", 100n)],
-      steps: [lock("a", 101n, { deadlineMs: 300 }), untilLeft, unlock("a/64")],
+      steps: [lock("a", 101n, waiterDeadline), untilLeft, unlock("a/64")],
     },
     {
       name: "any key below the name that was there before is waited for",
       rows: ["Q1"],
       setup: [grant(60n, 100n), put("a/b/c", "")],
-      steps: [lock("a", 100n, { deadlineMs: 300 }), untilLeft, del("a/b/c"), lock("a", 100n)],
+      steps: [lock("a", 100n, waiterDeadline), untilLeft, del("a/b/c"), lock("a", 100n)],
     },
     {
       name: "locks under leases that are not there, and without a name",
@@ -79,7 +81,7 @@ export const ownership: Group = {
       rows: ["Q3"],
       setup: [grant(60n, 100n), grant(60n, 101n), campaign("e", 100n, "one")],
       steps: [
-        call("Election/Campaign", { name: bytes("e"), lease: 101n, value: "two" }, { deadlineMs: 300 }),
+        call("Election/Campaign", { name: bytes("e"), lease: 101n, value: "two" }, waiterDeadline),
         untilLeft,
         campaign("f", 4242n, "x"),
         leaderOf("e"),
