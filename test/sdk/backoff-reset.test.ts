@@ -31,8 +31,9 @@ eachTarget(
           endpoint().isConnected && endpoint().failures === 0 && endpoint().deadAfterMs === deadAfterMs;
         for (let round = 0; round < 2; round++) {
           proxy.blackhole();
-          await waitFor("the connection is closed", () => endpoint().failures > 0);
-          assert(endpoint().deadAfterMs > deadAfterMs);
+          // After a stall, a keepalive can time out and count as a failure before the liveness check fails.
+          await waitFor("the liveness timeout is extended", () => endpoint().deadAfterMs > deadAfterMs);
+          assert(endpoint().failures > 0);
           proxy.heal();
           await waitFor("the timeouts are reset", isReset);
         }

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import {
+  type Client,
   type ClientOptions,
   connect,
   InvalidArgumentError,
@@ -17,15 +18,21 @@ import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
-/** Returns the error message of a `connect` that times out. */
-const failing = async (
-  endpoints: string | readonly string[],
-  options: Partial<ClientOptions> = {},
-): Promise<string> => {
-  const error = await rejection(connect({ endpoints, connectTimeout: "2s", ...options }));
+/** Returns the error message of a wait for a connection that times out after an attempt has failed. */
+async function failureOf(client: Client): Promise<string> {
+  void client.waitForReady().catch(() => undefined);
+  await waitFor("an attempt has failed", () => client.inspect().endpoints[0]?.lastFailure !== undefined, 60_000);
+  const error = await rejection(client.waitForReady({ timeout: "10ms" }));
   assert(error instanceof UnavailableError, String(error));
   return error.message;
-};
+}
+
+const lazily = { lazy: true, connectTimeout: "60s" } as const;
+
+async function failing(endpoints: string, options: Partial<ClientOptions> = {}): Promise<string> {
+  await using client = await connect({ endpoints, ...lazily, ...options });
+  return await failureOf(client);
+}
 
 test("invalid endpoints and certificates are rejected immediately", async () => {
   const wrong: readonly [unknown, RegExp][] = [
@@ -56,7 +63,7 @@ test("the error message states why the endpoint is unreachable", async () => {
     failing("http://no-such-host.invalid:2379"),
     failing("unix:///no/such.sock"),
   ]);
-  assert.match(refused, /^no member could be reached within 2000 ms: http:\/\/127.0.0.1:\d+: connection refused/);
+  assert.match(refused, /^no member could be reached within 10 ms: http:\/\/127.0.0.1:\d+: connection refused/);
   assert.match(unknown, /no-such-host.invalid:2379: failed to resolve the host name/);
   assert.match(socket, /socket file not found/);
 });
@@ -105,13 +112,10 @@ for (const target of targets()) {
       const renewed = { caFile: certFile, certFile: join(folder, "new.pem"), keyFile: join(folder, "new-key.pem") };
       let current: TlsOptions = { ca: testCertificate };
       const byFunction = async (): Promise<TlsOptions> => current;
-      await using fromFiles = await connect({ endpoints: endpoint, tls: renewed, lazy: true });
-      await using fromFunction = await connect({ endpoints: endpoint, tls: byFunction, lazy: true });
-      const [missing, refused] = await Promise.all(
-        [fromFiles, fromFunction].map((client) => rejection(client.kv.get("a", { timeout: "1s" }))),
-      );
-      assert.match(missing!.message, /tls\.certFile: .*new\.pem/);
-      assert.match(refused!.message, /tls\.cert and tls\.key/);
+      await using fromFiles = await connect({ endpoints: endpoint, tls: renewed, ...lazily });
+      await using fromFunction = await connect({ endpoints: endpoint, tls: byFunction, ...lazily });
+      assert.match(await failureOf(fromFiles), /tls\.certFile: .*new\.pem/);
+      assert.match(await failureOf(fromFunction), /tls\.cert and tls\.key/);
       writeFileSync(renewed.certFile, testCertificate);
       writeFileSync(renewed.keyFile, testKey);
       current = { ca: testCertificate, cert: testCertificate, key: testKey };

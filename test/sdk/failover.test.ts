@@ -229,6 +229,7 @@ test("connect fails with UNAVAILABLE if no member is reachable", async () => {
   const error = await rejection(connect({ endpoints: `http://127.0.0.1:${port}`, connectTimeout: "200ms" }));
   assert(error instanceof UnavailableError);
   assert.deepEqual([error.code, error.outcome], ["UNAVAILABLE", "notApplied"]);
+  assert.match(error.message, /^no member could be reached within 200 ms/);
   await using client = await connect({ endpoints: `127.0.0.1:${port}`, connectTimeout: "20s", lazy: true });
   const aborted = await rejection(client.kv.put("a", "1", { signal: AbortSignal.timeout(50) }));
   assert(aborted instanceof AbortError);

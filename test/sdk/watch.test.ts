@@ -332,6 +332,8 @@ eachTarget((world) => {
     const select = (value: Uint8Array): boolean => Buffer.from(value).toString() === "mine";
     await using watch = client.watch({ prefix }, { snapshot: true, select, maxBufferedEvents: 1 });
     assert.equal(brief(await take(watch)), "snapshot +a=mine +c=mine +d=mine");
+    // A watch that is created after the first write would get the following ones as history, in one batch.
+    await watch.ready;
     await client.kv.put(`${prefix}b`, "still theirs");
     await client.kv.put(`${prefix}a`, "theirs");
     await client.kv.delete(`${prefix}a`);

@@ -228,6 +228,9 @@ function defineTests(target: Target): void {
       await client.kv.put("s/b", value);
       await untilAll(value);
     }
+    // etcdctl writes line by line, and the fields format has another line after the value.
+    for (const { ours, theirs } of pairs)
+      await theirs.waitForOutput(() => theirs.stdoutBytes.length >= ours.stdoutBytes.length);
     for (const one of all) one.signal("SIGKILL");
     await Promise.all(all.map(({ closed }) => closed));
     for (const { format, ours, theirs } of pairs)

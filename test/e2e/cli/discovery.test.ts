@@ -92,6 +92,7 @@ async function discoverThrough(t: TestContext, endpoint: string, token: string):
           ...[`--name=m${index}`, "--data-dir", join(dir, `${index}`), "--discovery-token", token],
           ...["--listen-client-urls", client, "--advertise-client-urls", client, "--discovery-endpoints", endpoint],
           ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
+          ...["--discovery-dial-timeout=20s", "--discovery-request-timeout=30s"],
         ],
         {},
       );

@@ -22,7 +22,8 @@ async function startSide(t: TestContext): Promise<Side> {
   const member = await startLocalMember(tempDir(t));
   const proxy = await TcpProxy.start(member.clientUrls[0]!);
   const client = await connect(member.clientUrls[0]!);
-  const mirrorClient = await connect({ endpoints: proxy.endpoint, ...quick });
+  const mirrorClient = await connect({ endpoints: proxy.endpoint, ...quick, lazy: true });
+  await mirrorClient.waitForReady({ timeout: "30s" });
   t.after(async () => {
     await Promise.all([client.close(), mirrorClient.close()]);
     await proxy.close();
@@ -60,10 +61,8 @@ test("make-mirror copies keys and changes despite disconnects and compactions", 
   };
   const mirror = new Mirror(options);
   const running = mirror.run();
-  await waitFor(
-    "the initial keys are copied",
-    async () => (await contentOf(destination.client, "m/")) === "1=first 2=first 3=first other=foreign",
-  );
+  await waitFor("the initial copy is complete", () => mirror.revision !== undefined);
+  assert.equal(await contentOf(destination.client, "m/"), "1=first 2=first 3=first other=foreign");
   assert.equal(mirror.written, 2, "what is there already is not written again");
 
   await t.test("transactions, deletes and frequent updates are mirrored", async () => {

@@ -317,8 +317,9 @@ test("logs are written to the configured outputs", async (t) => {
   const child = launchNode([quorateProgram, ...flags, ...outputs], { env: cleanEnvironment() });
   t.after(() => child.kill());
   await child.waitForOutput(readyText);
+  // The member keeps logging, and a line reaches the file before it is read from the pipe.
+  await waitFor("both outputs have the same lines", () => readFileSync(path, "utf8") === child.stdout);
   const { stdout, stderr } = child;
-  assert.equal(readFileSync(path, "utf8"), stdout);
   assert.equal(stderr, "");
   assert.match(stdout, new RegExp(`^\\S+Z\\tinfo\\tcli/serve\\t${readyText}\\t\\{.*${url}`, "m"));
   const second = await runQuorate([...flags, `--log-outputs=${path}`]);

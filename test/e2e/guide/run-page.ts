@@ -1,12 +1,13 @@
 // Runs the code blocks of a page in order, each in its own process.
 //
-// A program followed by a `text` block may keep running until the end of the page. Any other program must exit before
-// the next block starts. A `text` block must match the next output of one of the preceding programs.
+// A server or watcher followed by a `text` block may keep running until the end of the page. Any other program must exit
+// before the next block starts. A `text` block must match the next output of one of the preceding programs.
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, delimiter, join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { waitFor } from "../../support/wait.ts";
+import { longTimeouts } from "../cli/run-program.ts";
 import { type Block, type Page, sourceName } from "./pages.ts";
 import { Terminal } from "./terminal.ts";
 
@@ -24,6 +25,8 @@ export interface PageContext {
 const pagePorts = /\b8[0-9]{3}\b/g;
 /** Commands to skip: the test provides the package and the server, and starts the programs itself. */
 const skippedCommands = /^(npm .*|npx tsx .*|npx quorate)\n/gm;
+/** Code that may run until it is stopped. */
+const longRunning = /--watch|quorate discovery|for await|for \(;;\)|\.listen\(|\.ref\(\)/;
 
 /** Creates shims for `quorate`, `etcdctl` and `npx` and returns their directory. `etcdctl` runs Quorate's CLI. */
 function createShims(dir: string): string {
@@ -59,6 +62,7 @@ export async function runPage(page: Page, context: PageContext): Promise<readonl
   const local = await createLocalizer(page, context);
   const environment = {
     ...process.env,
+    ...longTimeouts,
     PATH: `${createShims(context.dir)}${delimiter}${process.env["PATH"]}`,
     ETCDCTL_ENDPOINTS: context.endpoint,
     // Example tests must report to stdout, not to the parent test runner.
@@ -86,10 +90,10 @@ export async function runPage(page: Page, context: PageContext): Promise<readonl
         const text = local(block.code);
         await waitFor(`the output at ${where} appears`, () => started.some(({ terminal }) => terminal.consume(text)));
       } else {
-        const isShown = page.blocks[index + 1]?.language === "text";
+        const mayKeepRunning = page.blocks[index + 1]?.language === "text" && longRunning.test(block.code);
         const terminal = start(block);
         started.unshift({ where, terminal });
-        if (!isShown) await waitFor(`${where} exits`, () => !terminal.isRunning);
+        if (!mayKeepRunning) await waitFor(`${where} exits`, () => !terminal.isRunning, 60_000);
       }
     }
   } catch (error) {
