@@ -176,7 +176,7 @@ test("a cluster created with init", async (t) => {
   });
 
   await t.test("members restart with the same flags after the token has expired", async () => {
-    cluster.advance(2 * dayMs);
+    await cluster.advance(2 * dayMs);
     for (const node of [second, founder]) {
       const { memberId } = node.member!;
       await cluster.stop(node);

@@ -7,6 +7,8 @@ import { get } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
+import { mock } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { connect } from "node:tls";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
@@ -69,10 +71,17 @@ export class ManagedCluster implements AsyncDisposable {
     child: () => this.logger,
   };
 
-  /** Advances the wall clock and runs the pending renewal checks. */
-  advance(byMs: number): void {
+  /** Advances the wall clock and runs the renewal checks. Waits for them, because a busy member would miss the next call. */
+  async advance(byMs: number): Promise<void> {
     this.#offsetMs += byMs;
+    const renewals = mock.method(PkiDir.prototype, "renew").mock;
     for (const fire of [...this.#renewalChecks]) fire();
+    await setImmediate();
+    const results = renewals.calls.map(({ result }) => result);
+    renewals.restore();
+    await Promise.allSettled(results);
+    // The members then set their next timers.
+    await setImmediate();
   }
 
   /** Reserves ports and directories. `init` as the first flag stands for the command. */

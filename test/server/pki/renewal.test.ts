@@ -55,8 +55,8 @@ test("managed certificates", async (t) => {
     // A step is shorter than the 60 days that `untilRenewed` requires, so no certificate in use expires during it.
     const steps = iterations(7, 12);
     for (let step = 1; step <= steps; step++) {
-      cluster.advance(Math.ceil(365 / steps) * dayMs);
-      await Promise.all([untilRenewed(), client.kv.put(`step/${step}`, "written during the renewal")]);
+      const renewed = cluster.advance(Math.ceil(365 / steps) * dayMs).then(untilRenewed);
+      await Promise.all([renewed, client.kv.put(`step/${step}`, "written during the renewal")]);
       if (isLongRun || step === steps) await writeEverywhere(appFlags);
       keys.add(String((await presented(second, "peer")).publicKey.export({ format: "jwk" }).x));
       if (step !== 3) continue;
@@ -98,16 +98,15 @@ test("managed certificates", async (t) => {
   await t.test("a failed renewal is reported, keeps the certificates in use, and is retried", async () => {
     const key = caKeyFileOf(second.pki.path, "client");
     renameSync(key, `${key}.moved`);
-    cluster.advance(0);
-    const failures = () => metricOf(second.metricsUrl, "quorate_certificate_renewal_failures_total");
-    await waitFor("the failure is counted", async () => (await failures()) > 0, 30_000, 100);
+    await cluster.advance(0);
+    assert((await metricOf(second.metricsUrl, "quorate_certificate_renewal_failures_total")) > 0);
     await writeEverywhere(appFlags);
     renameSync(`${key}.moved`, key);
   });
 
   await t.test("the CAs are extended before they expire, and clients keep their files", async () => {
     const before = await expiryOf(second.metricsUrl, "client-ca");
-    cluster.advance(8 * 365 * dayMs);
+    await cluster.advance(8 * 365 * dayMs);
     await untilRenewed();
     for (const use of ["client-ca", "peer-ca"]) {
       await waitFor(
@@ -136,7 +135,7 @@ test("managed certificates", async (t) => {
     await writeEverywhere(oldFlags);
     await rotate("sign");
     const newFlags = await issueFlags(second, "root", join(cluster.dir, "new"));
-    cluster.advance(0);
+    await cluster.advance(0);
     await untilPresented(nodes, ({ issuer }, side) => issuer === second.pki.authority(side).certificate.subject);
     await writeEverywhere(oldFlags);
     await rotate("finish");
