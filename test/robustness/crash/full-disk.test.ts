@@ -25,12 +25,10 @@ const contentFor = (key: string): Uint8Array => Buffer.alloc(valueBytes, key);
 
 /** Mounts a small tmpfs. Returns undefined if mounting is not permitted. */
 function mountSmallDisk(t: TestContext, sizeBytes: number): string | undefined {
-  // Hooks run in registration order, and the unmount must precede the removal of the directory.
-  const place = { folder: "" };
-  t.after(() => spawnSync("umount", ["-l", place.folder], { stdio: "ignore" }));
-  place.folder = tempDir(t);
-  const options = ["-t", "tmpfs", "-o", `size=${sizeBytes}`, "tmpfs", place.folder];
-  if (spawnSync("mount", options).status === 0) return place.folder;
+  const dir = tempDir(t);
+  t.after(() => spawnSync("umount", ["-l", dir], { stdio: "ignore" }));
+  const options = ["-t", "tmpfs", "-o", `size=${sizeBytes}`, "tmpfs", dir];
+  if (spawnSync("mount", options).status === 0) return dir;
   console.log("# no file system may be mounted here: full disks are tested with disks in memory only");
   return undefined;
 }

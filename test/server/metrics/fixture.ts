@@ -136,7 +136,6 @@ export const clientOptions = { requestTimeout: "60s", liveness: { probeAfter: "6
 
 export async function startFixture(t: TestContext, ...flags: string[]): Promise<Fixture> {
   let client: Client | undefined;
-  // Registered first, so that the members stop before their directory is removed.
   t.after(async () => {
     await client?.close({ timeout: 0 });
     await Promise.all([m1.stop(), m2.stop()]);
