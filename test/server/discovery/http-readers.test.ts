@@ -79,7 +79,7 @@ eachTarget((world) => {
     assert.equal(portsOf(await consul.health.service({ service, tag: "v1" })), "8080");
   });
 
-  test("a Consul watch sees registrations, lease expiry and deregistration", async () => {
+  test("a Consul watch sees registrations, the end of a lease and deregistration", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const service = `${prefix}web`;
@@ -91,11 +91,12 @@ eachTarget((world) => {
     watch.on("change", (entries) => seen.push(portsOf(entries))).on("error", (error) => errors.push(error));
     try {
       await waitFor("the first list, which is empty", () => seen.at(-1) === "");
-      // This lease is never renewed.
-      const { id: leaseId } = await client.lease.grant({ ttl: "1s" });
+      const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
       await client.kv.put(`${service}/dying`, goValue("10.0.0.1:1"), { leaseId });
       await waitFor("it is there", () => seen.at(-1) === "1");
       const registration = await new Registry(client).register({ service, address: "10.0.0.1:2", id: "lasting" });
+      // Watchers see the same events as for an expiry, which could come before the instance was ever listed.
+      await client.lease.revoke(leaseId);
       await waitFor("only the one that lives is left", () => seen.at(-1) === "2");
       await registration.close();
       await waitFor("the list is empty after deregistration", () => seen.at(-1) === "");

@@ -39,8 +39,11 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   const url = member.clientUrls[0]!;
   const run = async (line: string) =>
     (await runInProcess([`--endpoints=${url}`, ...line.split(" ")])).stdout.toString();
-  for (const line of ["user add root:SECRET1", "user grant-role root root", "user add bob:SECRET2"]) await run(line);
+  // One client for the setup: only the first 20 slow requests are logged, including those for connecting and probing.
   await using plain = await connect({ endpoints: url });
+  await plain.auth.users.add("root", "SECRET1");
+  await plain.auth.users.grantRole("root", "root");
+  await plain.auth.users.add("bob", "SECRET2");
   await plain.auth.enable();
   assert.deepEqual(eventsIn(path).find(({ action }) => action === "feature-version.raise")?.details["version"], 3);
   const earlier = eventsIn(path).length;

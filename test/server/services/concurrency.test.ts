@@ -279,15 +279,20 @@ test("waiting for a lock survives a leader change and a member failure", async (
   const members = await startCluster(t, { size: 3 });
   const callers = await Promise.all(members.map(({ endpoint }) => Callers.at(endpoint)));
   t.after(() => Promise.all(callers.map((caller) => caller[Symbol.asyncDispose]())));
-  const statuses = await Promise.all(callers.map(({ client }) => client.maintenance.status()));
-  const leader = statuses.findIndex(({ leaderId, header }) => leaderId === header.memberId);
+  let leader = -1;
+  await waitFor("there is a leader", async () => {
+    const statuses = await Promise.all(callers.map(({ client }) => client.maintenance.status()));
+    leader = statuses.findIndex(({ leaderId, header }) => leaderId === header.memberId);
+    return leader !== -1;
+  });
   const [one, other] = callers.filter((_, index) => index !== leader) as [Callers, Callers];
   const name = text("survives");
   const held = await one.lock.lock({ name, lease: await one.lease() });
   const lease = await one.lease();
   const [waits, waitsAtLeader] = [other.lock.lock({ name, lease }), callers[leader]!.lock.lock({ name, lease })];
   const cut = assert.rejects(waitsAtLeader);
-  await one.untilQueued("survives", 2);
+  // The calls share a key, and each writes it once.
+  await waitFor("both calls wait", async () => (await one.client.kv.get(`survives/${hex(lease)}`))?.version === 2n);
   await members[leader]!.kill("SIGKILL");
   await cut;
   await waitFor("there is another leader", () => one.lock.unlock({ key: held.key }).then(Boolean, () => false));
