@@ -343,6 +343,8 @@ export class LeasedKeyReconciler<C> {
         .else(op.get(key, { codec: bytes }));
       this.#deletedRevision = 0n;
       const result = await this.#send(attempt, session);
+      // The watch may have delivered a successor's write before this response.
+      if (this.#state.kind === "stopped") return;
       if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
       this.#written = undefined;
       const now = result.responses[0];

@@ -10,7 +10,7 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
-import { rejection } from "../sdk/harness.ts";
+import { rejection, type World } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, lenientLiveness, passes } from "./support.ts";
 
@@ -72,6 +72,24 @@ test("an unreachable address is rejected with advice", async () => {
   assert.match(await refusal("unix:"), /missing socket path/);
   assert.match(await refusal("unix:/run/x.sock", 80), /cannot have a port/);
 });
+
+/** Connects a client that can hold back the response to its next txn, so that watch events overtake it. */
+async function connectWithLateResponse(world: World) {
+  const pending: (() => Promise<void>)[] = [];
+  const client = await world.connect({
+    middleware: [
+      async function* (call, options) {
+        const response = yield* call.next(call.request, options);
+        if (call.method.path.endsWith("/Txn")) await pending.shift()?.();
+        return response;
+      },
+    ],
+  });
+  /** Resolves once `work` has run and the response has been handled. */
+  const beforeNextTxnResponse = (work: () => Promise<void>): Promise<void> =>
+    new Promise((resolve) => pending.push(() => work().finally(() => setImmediate(resolve))));
+  return { client, beforeNextTxnResponse };
+}
 
 eachTarget((world) => {
   test("the stored record matches Go's naming/endpoints and is leased", async () => {
@@ -159,22 +177,12 @@ eachTarget((world) => {
 
   test("a key is recreated if its deletion is seen before the response to its write", async () => {
     const direct = await world.connect();
-    let beforeResponse: (() => Promise<void>) | undefined;
-    const client = await world.connect({
-      middleware: [
-        async function* (call, options) {
-          const response = yield* call.next(call.request, options);
-          if (call.method.path.endsWith("/Txn")) await beforeResponse?.();
-          return response;
-        },
-      ],
-    });
+    const { client, beforeNextTxnResponse } = await connectWithLateResponse(world);
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
-    beforeResponse = async () => {
-      beforeResponse = undefined;
+    void beforeNextTxnResponse(async () => {
       const { revision } = await direct.kv.delete(registration.key);
       await waitFor("the watch delivers the deletion", () => client.revision >= revision);
-    };
+    });
     await direct.kv.delete(registration.key);
     await waitFor("it is recreated twice", async () => (await stored(direct, registration.key))?.Instance.epoch === 3);
     await registration.close();
@@ -246,6 +254,23 @@ eachTarget((world) => {
     assert.equal(second.state, "registered");
     // A restarted process takes over its ID while the old lease is still valid.
     await second.close();
+  });
+
+  test("a registration stays replaced if that is seen before the response to its write", async () => {
+    const { client, beforeNextTxnResponse } = await connectWithLateResponse(world);
+    const other = new Registry(await world.connect());
+    const instance = { service: `${world.prefix()}s`, address: "a:1", id: "one" };
+    const first = await new Registry(client).register(instance);
+    let second: Registration | undefined;
+    const responded = beforeNextTxnResponse(async () => {
+      second = await other.register(instance);
+      await waitFor("the watch delivers the replacement", () => first.state === "replaced");
+    });
+    await assert.rejects(first.update({ weight: 2 }), { code: "REPLACED" });
+    await responded;
+    assert.deepEqual(await first.close(), { removed: true });
+    await waitFor("its watch is closed", () => client.inspect().watches.length === 0);
+    await second?.close();
   });
 
   test("a process cannot register the same ID twice", async () => {
