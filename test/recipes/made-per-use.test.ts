@@ -29,18 +29,18 @@ eachTarget(
     test("idempotency keys are reused and deleted when idle", async () => {
       const client = await world.connect();
       const name = world.prefix();
-      for (let index = 0; index < uses; index++) {
-        await new Counter(client, `${name}a`).add();
-        await new SharedValue(client, `${name}b`).set("x");
-        await new Queue(client, `${name}c`).add("x");
+      const useByPrefix = {
+        [`${name}a/`]: () => new Counter(client, `${name}a`).add(),
+        [`${name}b/`]: (index: number) => new SharedValue(client, `${name}b`).set(String(index)),
+        [`${name}c//writers`]: () => new Queue(client, `${name}c`).add("x"),
+      };
+      for (const [prefix, use] of Object.entries(useByPrefix)) {
+        for (let index = 0; index < uses; index++) await use(index);
+        // Count at the revision of the last write, because the key is deleted a few seconds later.
+        assert.equal(await client.kv.count({ prefix }, { revision: client.revision }), 1, prefix);
       }
-      const left = async () => [
-        ...(await keysBelow(client, `${name}a/`)),
-        ...(await keysBelow(client, `${name}b/`)),
-        ...(await keysBelow(client, `${name}c//writers`)),
-      ];
-      assert.equal((await left()).length, 3);
-      await waitFor("they are gone", async () => (await left()).length === 0);
+      for (const prefix of Object.keys(useByPrefix))
+        await waitFor(`the key under ${prefix} is deleted`, async () => (await client.kv.count({ prefix })) === 0);
       assert.equal(await new Counter(client, `${name}a`).add(), BigInt(uses) + 1n);
     });
 

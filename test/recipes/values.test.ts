@@ -65,9 +65,11 @@ eachTarget((world) => {
     assert((await rejection(new Counter(client, `${prefix}a`).add())) instanceof CodecError);
     const other = await world.connect();
     await new Counter(other, `${prefix}b`).add();
-    assert.equal((await keysBelow(client, `${prefix}b/`)).length, 1);
-    const [receipt] = (await client.kv.list({ prefix: `${prefix}b/` })).items;
-    await client.lease.revoke(receipt!.leaseId);
+    // Read at the revision of the write, because an idle key is deleted after a few seconds.
+    const revision = (await client.kv.get(`${prefix}b`))!.modRevision;
+    const { items } = await client.kv.list({ prefix: `${prefix}b/` }, { revision });
+    assert.equal(items.length, 1);
+    await client.lease.revoke(items[0]!.leaseId);
     assert.deepEqual(await keysBelow(client, `${prefix}b/`), []);
     // The next addition uses a live session.
     assert.equal(await new Counter(other, `${prefix}b`).add(), 2n);
