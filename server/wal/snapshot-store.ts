@@ -19,6 +19,8 @@ const fileEnding = ".snapshot";
 export const maxSnapshotChunkBytes = 64 * 1024 * 1024;
 /** Files are written and verified in blocks of this size. */
 const blockBytes = 512 * 1024;
+/** One fsync of the whole file would delay other fsyncs on the same disk, such as those of the WAL, until it ends. */
+const bytesPerSync = 8 * blockBytes;
 
 /** A snapshot that is encoded while it is being sent. */
 export interface OutgoingSnapshot {
@@ -219,12 +221,16 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
     await this.#writing;
     this.#blocks = [other, filled];
     this.#filledBytes = 0;
-    this.#writing = this.#file.write(block, this.sizeBytes).then(() => {
-      this.sizeBytes += block.length;
-      this.#notify();
-    });
+    this.#writing = this.#append(block);
     // The next write, or the end of the transfer, awaits it.
     this.#writing.catch(() => undefined);
+  }
+
+  async #append(block: Uint8Array): Promise<void> {
+    await this.#file.write(block, this.sizeBytes);
+    this.sizeBytes += block.length;
+    this.#notify();
+    if (this.sizeBytes % bytesPerSync === 0) await this.#file.sync();
   }
 
   async finishRaw(): Promise<SnapshotFile> {

@@ -60,3 +60,19 @@ test("a changed or missing byte is detected on arrival and after a restart", asy
     }
   }
 });
+
+test("a snapshot is fsynced every 4 MiB while it arrives, and fails if one of those fsyncs does", async (t) => {
+  const { disk, store } = setUp();
+  const open = disk.open.bind(disk);
+  const syncedMib: number[] = [];
+  t.mock.method(disk, "open", (...args: Parameters<typeof open>) => {
+    const file = open(...args);
+    t.mock.method(file, "sync", async () => {
+      if (syncedMib.push(file.sizeBytes() / 2 ** 20) === 2) throw new Error("fsync failed");
+    });
+    return file;
+  });
+  const incoming = store.receive(id);
+  await assert.rejects(incoming.addRaw(Buffer.alloc(10 * 2 ** 20)), /fsync failed/);
+  assert.deepEqual(syncedMib, [4, 8]);
+});
