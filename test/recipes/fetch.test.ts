@@ -402,15 +402,17 @@ eachTarget((world) => {
     using server = await startHttp((_, response) => {
       pending = response;
     });
-    const { fetch } = await setUp([server.address]);
+    const { fetch, prefix } = await setUp([server.address]);
+    // The channel also reports the requests of this test's run against the other target.
+    const path = `/${prefix}stalled`;
     let sent: ClientRequest | undefined;
     const onStart = (message: unknown): void => {
       const { request } = message as { readonly request: ClientRequest };
-      if (request.path === "/stalled") sent = request;
+      if (request.path === path) sent = request;
     };
     subscribe("http.client.request.start", onStart);
     t.after(() => unsubscribe("http.client.request.start", onStart));
-    const responding = fetch("http://billing/stalled");
+    const responding = fetch(`http://billing${path}`);
     await waitFor("the request arrives", () => pending !== undefined);
     const socket = sent!.socket!;
     socket.emit("timeout");

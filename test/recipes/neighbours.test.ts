@@ -9,8 +9,7 @@ import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 eachTarget((world) => {
   test("data under a lock's prefix does not block it and causes a warning", async () => {
     const client = await world.connect();
-    // The warning comes once for each name, and the tests of all servers run in one process.
-    const name = `${world.prefix()}orders-${world.target.name}`;
+    const name = `${world.prefix()}orders`;
     const warnings: Error[] = [];
     const onWarning = (warning: Error): unknown => warnings.push(warning);
     process.on("warning", onWarning);

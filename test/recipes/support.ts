@@ -7,8 +7,9 @@ import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 
 /**
- * Runs `define` once per target server. Tests in a file run concurrently, so they must not stop the server, block the
- * event loop or compact unless `isAlone` is set.
+ * Runs `define` once per target server. The targets and their tests run concurrently in one process. Unless `isAlone`
+ * is set, a test must not stop the server, block the event loop, compact or replace a shared function, and it must
+ * filter warnings and diagnostics channels by its own prefix or endpoint.
  */
 export function eachTarget(define: (world: World) => void, { isAlone = false } = {}): void {
   describe("recipes", { concurrency: !isAlone }, () => eachServer(define, { isConcurrent: !isAlone }));

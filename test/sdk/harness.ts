@@ -18,12 +18,15 @@ export const lenientLiveness = { connectTimeout: "20s", liveness: { probeAfter: 
 /** Tests share one event loop. With more of them, a round trip on a busy machine can exceed the SDK's fixed timeouts. */
 const maxConcurrentTests = 5;
 
+/** Shared by the targets, so that a prefix also identifies a test in process-wide warnings and diagnostics channels. */
+let prefixes = 0;
+
 export interface World {
   readonly target: Target;
   readonly server: ServerUnderTest;
   /** A client that is closed at the end of the file, or earlier by the test. */
   connect(options?: Partial<ClientOptions>): Promise<Client>;
-  /** A prefix that no other test uses. */
+  /** A prefix that no other test in this process uses, whatever its target. */
   prefix(): string;
 }
 
@@ -39,7 +42,6 @@ export function eachTarget(
     describe(`against ${target.name}`, { concurrency: isConcurrent ? maxConcurrentTests : 1 }, () => {
       let server: ServerUnderTest | undefined;
       const clients: Client[] = [];
-      let prefixes = 0;
       before(async () => {
         server = await target.start({ ...options, args: [...fastArgs, ...(options.args ?? [])] });
       });
