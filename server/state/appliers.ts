@@ -192,9 +192,7 @@ function deleteRange(machine: ApplyState, command: DeleteRangeOperation, first: 
 /** Skips the range's tombstones in steps first, because only a delete that finds a key may create a revision. */
 function* findAndDeleteRange(machine: ApplyState, command: DeleteRangeOperation): Steps<Effect> {
   const { mvcc, options, budget } = machine;
-  // The attempt to read the range at once has used up this step.
-  yield;
-  const first = yield* mvcc.storedIn(command.range, options.incrementalDeleteThreshold + 1, budget);
+  const first = yield* mvcc.walkStoredIn(command.range, options.incrementalDeleteThreshold + 1, budget);
   return deleteRange(machine, command, first);
 }
 

@@ -82,10 +82,11 @@ function rejectionOf(error: unknown): ApplyOutcome {
   throw error;
 }
 
-interface UnfinishedCommand {
+/** The log entry that is being applied. */
+interface CurrentEntry {
   readonly index: number;
   readonly term: number;
-  readonly steps: Steps<Effect>;
+  readonly cause: RevisionCause;
   readonly principal: Principal;
   readonly maxResponseBytes: number;
   readonly stamp: ProposalStamp | undefined;
@@ -126,7 +127,7 @@ export class StateMachine {
   #appliedIndex: number;
   #appliedTerm: number;
   #featureVersion: number;
-  #running: UnfinishedCommand | undefined;
+  #running: { readonly entry: CurrentEntry; readonly steps: Steps<Effect> } | undefined;
   #deletion: UnfinishedDeletion | undefined;
 
   /**
@@ -295,22 +296,26 @@ export class StateMachine {
       command === undefined
         ? done({ kind: "ignored", reason: "no command" })
         : this.#run(command, principal, term, index);
-    if (begun instanceof IncrementalDelete) this.#beginDeletion(begun, maxResponseBytes);
-    else if (!("result" in begun)) {
-      this.budget.beginResponse(maxResponseBytes);
-      this.#running = { index, term, steps: begun, principal, maxResponseBytes, stamp };
-      return this.step(stepRows) ?? "stepping";
-    }
-    if (begun instanceof IncrementalDelete || begun.events !== undefined)
-      this.revisionLog.append(this.mvcc.currentRevision, causeOf(command), principal ?? "", stamp);
-    this.#appliedIndex = index;
-    this.#appliedTerm = term;
-    return begun instanceof IncrementalDelete ? "deleting" : begun;
+    const entry = { index, term, cause: causeOf(command), principal, maxResponseBytes, stamp };
+    if (begun instanceof IncrementalDelete || "result" in begun) return this.#markApplied(entry, begun);
+    this.budget.beginResponse(maxResponseBytes);
+    this.#running = { entry, steps: begun };
+    return this.step(stepRows) ?? "stepping";
   }
 
-  #beginDeletion(deletion: IncrementalDelete, maxResponseBytes: number): void {
-    this.deletionBudget.beginResponse(maxResponseBytes);
-    this.#deletion = { deletion, steps: deletion.steps(this.deletionBudget), isAwaited: false };
+  /** Advances the applied index. An incremental delete continues in {@link StateMachine.stepDeletion}. */
+  #markApplied(entry: CurrentEntry, effect: Effect): ApplyOutcome | "deleting" {
+    const isDeleting = effect instanceof IncrementalDelete;
+    if (isDeleting) {
+      this.deletionBudget.beginResponse(entry.maxResponseBytes);
+      this.#deletion = { deletion: effect, steps: effect.steps(this.deletionBudget), isAwaited: false };
+    }
+    if (isDeleting || effect.events !== undefined)
+      this.revisionLog.append(this.mvcc.currentRevision, entry.cause, entry.principal ?? "", entry.stamp);
+    this.#running = undefined;
+    this.#appliedIndex = entry.index;
+    this.#appliedTerm = entry.term;
+    return isDeleting ? "deleting" : effect;
   }
 
   #run(command: Command, principal: Principal, term: number, index: number): BeginResult {
@@ -331,17 +336,9 @@ export class StateMachine {
    */
   step(stepRows = this.options.stepRows): ApplyOutcome | "deleting" | undefined {
     assert(this.#running !== undefined, "step called without a partially applied command");
-    const { index, term, steps, principal, maxResponseBytes, stamp } = this.#running;
+    const { entry, steps } = this.#running;
     const effect = this.#stepOf(steps, this.budget, stepRows);
-    if (effect === undefined) return undefined;
-    const isDeleting = effect instanceof IncrementalDelete;
-    if (isDeleting) this.#beginDeletion(effect, maxResponseBytes);
-    if (isDeleting || effect.events !== undefined)
-      this.revisionLog.append(this.mvcc.currentRevision, "request", principal ?? "", stamp);
-    this.#running = undefined;
-    this.#appliedIndex = index;
-    this.#appliedTerm = term;
-    return isDeleting ? "deleting" : effect;
+    return effect === undefined ? undefined : this.#markApplied(entry, effect);
   }
 
   /** Like {@link StateMachine.step}, for the incremental delete in progress. */

@@ -254,8 +254,11 @@ export class MvccStore implements ScanSource {
    * removed yet.
    */
   *storedIn(range: KeyRange, maxVersions: number, budget: WorkBudget): Steps<readonly KeyVersion[]> {
-    const versions = this.tryStoredIn(range, maxVersions);
-    if (versions !== undefined) return versions;
+    return this.tryStoredIn(range, maxVersions) ?? (yield* this.walkStoredIn(range, maxVersions, budget));
+  }
+
+  /** Like {@link storedIn}, after {@link tryStoredIn} has given up. That attempt has used up the current step. */
+  *walkStoredIn(range: KeyRange, maxVersions: number, budget: WorkBudget): Steps<readonly KeyVersion[]> {
     yield;
     const scan = this.#scanStored(range as KeyInterval, maxVersions);
     yield* scan.walk(budget);
