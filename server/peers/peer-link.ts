@@ -82,6 +82,8 @@ export class PeerLink {
   #lostUrl: string | undefined;
   /** Whether the last dial was refused and the next has not started. */
   #isRefused = false;
+  /** Whether {@link PeerLink.reconnect} was called after the current dial started. */
+  #isDialStale = false;
   /** Failures logged since the last successful connection, so that each is logged only once. */
   readonly #reported = new Set<string>();
   #timer: Timer | undefined;
@@ -171,8 +173,9 @@ export class PeerLink {
     return answer.promise.finally(() => timer.cancel());
   }
 
-  /** Closes the connection, if there is one. The link then dials again. */
+  /** Closes the connection, or the one that is being dialed once it is established. The link then dials again. */
   reconnect(reason: Error): void {
+    this.#isDialStale = true;
     if (this.#state.kind === "connected") this.#state.socket.close(reason);
   }
 
@@ -239,6 +242,7 @@ export class PeerLink {
   #connect(): void {
     const url = this.#url;
     this.#isRefused = false;
+    this.#isDialStale = false;
     this.#dial("stream", url).then(
       (dialled) => this.#onDialled(url, dialled),
       (error: unknown) => {
@@ -270,6 +274,12 @@ export class PeerLink {
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
         this.#options.peerVerifier.onRejectedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
+      return;
+    }
+    if (this.#isDialStale) {
+      // The peer was verified against the previous CRL.
+      socket.destroy();
+      this.#connect();
       return;
     }
     const { clock, logger, peerId } = this.#options;
