@@ -69,17 +69,18 @@ async function rejectRoot({ store, caller }: ChangeContext): Promise<never> {
   throw new V2Error(107, "/", header.revision);
 }
 
-/** Reads, plans and commits a write, retrying on conflict. */
+/** Reads, plans and commits a write, retrying on conflict. `decide` returns undefined if it detects one itself. */
 async function commitWithRetry(
   context: ChangeContext,
   pathNow: () => NodePath | Promise<NodePath>,
-  decide: (found: ReadSet) => Promise<Plan | NodeEvent>,
+  decide: (found: ReadSet) => Promise<Plan | NodeEvent | undefined>,
 ): Promise<Change> {
   const { store, caller } = context;
   for (let tries = 0; tries < maxAttempts; tries++) {
     caller.signal.throwIfAborted();
     const found = await ReadSet.read(store, await pathNow(), caller);
     const plan = await decide(found);
+    if (plan === undefined) continue;
     if ("action" in plan) return { revision: found.header.revision, raftTerm: found.header.raftTerm, event: plan };
     const { when = [], operations, toEvent, oldLease } = plan;
     const txn = { compare: [...found.unchanged, ...when], success: [...operations] };
@@ -235,12 +236,16 @@ async function remove(request: KeysRequest, found: ReadSet, { times }: ChangeCon
 /** Implements POST: creates an in-order key, named after the next index so that it sorts after all earlier ones. */
 async function append(request: KeysRequest, context: ChangeContext): Promise<Change> {
   const { store, caller } = context;
+  let namedAtRevision = 0n;
   const nextPath = async (): Promise<NodePath> => {
     const { header } = await store.range({ key: fileKey(request.path), keysOnly: true }, caller);
+    namedAtRevision = header.revision;
     return `${request.path}/${String(header.revision + 1n).padStart(nameDigits, "0")}`;
   };
   const previous = { exists: false, value: undefined, index: undefined };
   return commitWithRetry(context, nextPath, async (found) => {
+    // A concurrent POST may have taken the name between the two reads.
+    if ((found.file ?? found.directory) !== undefined && found.header.revision > namedAtRevision) return undefined;
     const plan = await put({ ...request, path: found.path, previous, isRefresh: false }, found, context);
     const laterNames = { key: fileKey(found.path), rangeEnd: fileKey(`${request.path}/${lastOfNames}`) };
     return "action" in plan ? plan : { ...plan, when: [absent(laterNames)] };

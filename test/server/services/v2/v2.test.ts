@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, op } from "../../../../sdk/index.ts";
+import { LocalStore } from "../../../../server/services/local-store.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
@@ -86,12 +87,18 @@ test("/v2/keys", async (t) => {
 
   await t.test("nodes expire after their TTL, and a directory expires with its contents", async () => {
     const { node } = await call("PUT", "/short", { value: "1", ttl: "1" });
-    await call("PUT", "/dir", { dir: "true", ttl: "1" });
-    await call("PUT", "/dir/a/b", { value: "1" });
-    await call("PUT", "/dir/long", { value: "1", ttl: "1000" });
+    assert.equal((await call("PUT", "/brief", { dir: "true", ttl: "1" })).action, "set");
     const gone = await call("GET", `/short?wait=true&waitIndex=${node.modifiedIndex + 1}`);
     assert.equal(gone.action, "expire");
-    await waitFor("the directory has ended", async () => (await request("GET", "/dir")).status === 404);
+    await waitFor("the directory has expired", async () => (await request("GET", "/brief")).status === 404);
+
+    // A short TTL could elapse before the contents are written, so end this directory's lease by revoking it.
+    await call("PUT", "/dir", { dir: "true", ttl: "500" });
+    await call("PUT", "/dir/a/b", { value: "1" });
+    await call("PUT", "/dir/long", { value: "1", ttl: "1000" });
+    assert.equal((await client.kv.list({ prefix: "/v2/keys/dir" })).items.length, 4);
+    await client.lease.revoke((await client.kv.get("/v2/keys/dir/"))!.leaseId);
+    assert.equal((await request("GET", "/dir")).status, 404);
     assert.deepEqual((await client.kv.list({ prefix: "/v2/keys/dir" })).items, []);
   });
 
@@ -151,6 +158,23 @@ test("/v2/keys", async (t) => {
     assert.deepEqual(
       nodes.map(({ modifiedIndex }) => modifiedIndex),
       nodes.map(({ modifiedIndex }) => modifiedIndex).toSorted((a, b) => a - b),
+    );
+  });
+
+  await t.test("a POST takes the next name if another one takes its name before it reads the node", async (t) => {
+    // In a cluster, other writes are applied while each read waits for its ReadIndex.
+    const { range } = LocalStore.prototype;
+    const { mock } = t.mock.method(LocalStore.prototype, "range");
+    mock.mockImplementationOnce(async function (this: LocalStore, ...args: Parameters<typeof range>) {
+      const response = await range.apply(this, args);
+      await call("POST", "/raced", { value: "first" });
+      return response;
+    });
+    assert.equal((await call("POST", "/raced", { value: "second" })).errorCode, undefined);
+    const { nodes } = (await call("GET", "/raced?sorted=true")).node;
+    assert.deepEqual(
+      nodes?.map(({ value }) => value),
+      ["first", "second"],
     );
   });
 
