@@ -49,7 +49,8 @@ test("clients: etcdctl puts, gets, watches and keeps leases alive, with and with
     assert.match(await etcdctl("lease", "grant", "60"), /granted with TTL\(60s\)/);
     assert.match(await etcdctl("lease", "keep-alive", "--once", "4d"), /keepalived with TTL\(10\)/);
     await using watch = launch(program, [...globals, "watch", "a/key"], { env });
-    for (let i = 0; !watch.stdout.includes("a/key\n"); i++) await etcdctl("put", "a/key", `value ${i}`);
+    // etcdctl writes the three lines of an event separately.
+    for (let i = 0; watch.stdout.split("\n").length <= 3; i++) await etcdctl("put", "a/key", `value ${i}`);
     assert.match(watch.stdout, /^PUT\na\/key\nvalue \d+\n/);
   }
 });

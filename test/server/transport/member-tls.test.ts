@@ -83,6 +83,13 @@ function handshake(options: ConnectionOptions): Promise<TLSSocket> {
 const rejections = (member: ServerUnderTest): readonly string[] =>
   logLines(member, "rejected connection on client endpoint").map(({ reason }) => String(reason));
 
+/** Runs `attempts` until the member logs `reason`: on a busy machine, a client can time out before its handshake. */
+const untilRejected = (member: ServerUnderTest, reason: RegExp, attempts: () => Promise<void>[]): Promise<void> =>
+  waitFor(`the member logs ${reason}`, async () => {
+    await Promise.all(attempts());
+    return rejections(member).some((logged) => reason.test(logged));
+  });
+
 test("member over TLS and Unix sockets: clients are accepted only with a valid certificate", async (t) => {
   const etcdctl = findProgram(t, "etcdctl");
   const curl = findProgram(t, "curl");
@@ -195,20 +202,18 @@ test("member over TLS and Unix sockets: clients are accepted only with a valid c
       ],
     ];
     // Verification does not depend on the client program, so rotate the clients across certificates and endpoints.
-    const tries = others.flatMap(([, identity]) =>
-      [endpoints.tls, endpoints.tlsSocket].map((endpoint) => ({ identity, endpoint })),
-    );
     await Promise.all(
-      tries.map(({ identity, endpoint }, index) => {
-        // grpc-js does not support TLS on Unix sockets.
-        const able = puts.filter(([name]) => name !== "grpc-js" || endpoint !== endpoints.tlsSocket);
-        const [name, put] = able[index % able.length]!;
-        return assert.rejects(put(endpoint, authority.certFile, identity, refusedMs), `${name} at ${endpoint}`);
-      }),
+      others.map(([reason, identity], row) =>
+        untilRejected(member, reason, () =>
+          [endpoints.tls, endpoints.tlsSocket].map((endpoint, column) => {
+            // grpc-js does not support TLS on Unix sockets.
+            const able = puts.filter(([name]) => name !== "grpc-js" || endpoint !== endpoints.tlsSocket);
+            const [name, put] = able[(2 * row + column) % able.length]!;
+            return assert.rejects(put(endpoint, authority.certFile, identity, refusedMs), `${name} at ${endpoint}`);
+          }),
+        ),
+      ),
     );
-    for (const [reason] of others) {
-      await waitFor(String(reason), () => rejections(member).some((said) => reason.test(said)));
-    }
     // Handshakes that the client aborts are also logged.
     for (const said of rejections(member).filter((text) => text.startsWith("client "))) {
       const isExpected = others.some(([reason]) => reason.test(said));
@@ -362,6 +367,7 @@ test("member: --auto-tls generates and reuses a certificate, and can still requi
   await using checking = await start("--client-cert-auth", "--trusted-ca-file", authority.certFile);
   assert.equal(readFileSync(made, "utf8"), first);
   await putBySdk(endpoint, made, alice);
-  await assert.rejects(putBySdk(endpoint, made, undefined, refusedMs));
-  await waitFor("the log says why", () => rejections(checking).includes("client certificate is missing"));
+  await untilRejected(checking, /^client certificate is missing$/, () => [
+    assert.rejects(putBySdk(endpoint, made, undefined, refusedMs)),
+  ]);
 });
