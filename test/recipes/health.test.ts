@@ -30,7 +30,12 @@ eachTarget((world) => {
     await using list = await registry.services({ prefix });
     const problems: string[] = [];
     resolver.on("invalid", (key) => problems.push(`invalid ${key}`));
-    catalog.on("change", () => catalog.instances(service).length === 0 && problems.push("the instance disappeared"));
+    // The removal of the endpoint key waits only 500 ms for the status key. Recovery has no such limit.
+    const overlapUntilMs = performance.now() + 500;
+    catalog.on("change", () => {
+      const isOverdue = state.failure !== undefined && performance.now() >= overlapUntilMs;
+      if (catalog.instances(service).length === 0 && !isOverdue) problems.push("the instance disappeared");
+    });
 
     state.failure = "database is down";
     const { instanceId, key } = await untilInstance(registry, service, { state: "unhealthy", reason: state.failure });

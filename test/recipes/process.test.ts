@@ -25,8 +25,10 @@ eachTarget((world) => {
       const paused = singleton(client, "paused", () => undefined, { restartDelay: "1h" });
       const never = schedule(client, "never", "0 0 1 1 *", () => undefined);
       const queue = new Queue(client, "jobs");
-      queue.consume(() => undefined);
-      await new Promise((resolve) => paused.on("state", (state) => state === "backoff" && resolve()));
+      // An acknowledgement or a campaign that the close interrupts would print a warning.
+      queue.consume(() => new Promise(() => {}));
+      const reaches = (job, wanted) => new Promise((resolve) => job.on("state", (state) => state === wanted && resolve()));
+      await Promise.all([reaches(paused, "backoff"), reaches(never, "running")]);
       await queue.add("x");
       await client.close();
       console.log("closed");`;

@@ -141,7 +141,8 @@ eachTarget(
       const registry = new prometheus.Registry();
       const stop = collectMetrics(prometheus, { registry });
       await using client = await connect(world.server.endpoint);
-      const lease = await client.lease.open({ ttl: "4s" });
+      // The first keepalive finds the loss. It is due 3 s before the deadline, after which the reason would differ.
+      const lease = await client.lease.open({ ttl: "8s" });
       await client.lease.revoke(lease.id);
       const lost = 'quorate_leases_lost_total{reason="notFound"}';
       await waitFor("the loss is counted", async () => (await reader(registry)(lost)) === 1);
