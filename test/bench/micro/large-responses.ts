@@ -36,7 +36,8 @@ export function openServer(): { readonly server: GrpcServer; connect(): MemoryLi
   const clock = new ManualClock();
   const server = new GrpcServer({ clock, limits });
   // Use the real event loop, so that each response is sent in the turn that produced it.
-  const reads = new RangeReads(systemClock);
+  // Time is frozen: steps shrink on a slow machine, and `untilIdle` would take a read of many turns for idleness.
+  const reads = new RangeReads({ ...systemClock, nowMs: () => 0 });
   server.add(
     { range: kvWireDefinition.range },
     {
