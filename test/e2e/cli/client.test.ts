@@ -63,18 +63,19 @@ function defineTests(target: Target): void {
   on("unreachable endpoints exit with status 2; endpoint commands report each one", async () => {
     const [port] = await freePorts(1);
     const unreachable = `127.0.0.1:${port}`;
-    const lost = await runQuorate(["--endpoints", unreachable, "--dial-timeout=1s", "get", "a"]);
-    assert.equal(lost.status, 2);
-    assert.match(lost.stderr, /^Error: .*ECONNREFUSED/);
     const found = await runQuorate(["--endpoints", `${unreachable},${server.endpoint}`, "get", "nothing"]);
     assert.deepEqual([found.status, found.stderr], [0, ""]);
-    // The dial timeout also applies to the reachable member, so it must not be too short.
-    const both = ["--endpoints", `${unreachable},${server.endpoint}`, "--dial-timeout=4s"];
-    const [status, health, defragmented] = await Promise.all([
+    // These commands wait for the whole dial timeout. It must leave time to connect, and to see a refusal.
+    const dialTimeout = "--dial-timeout=5s";
+    const both = ["--endpoints", `${unreachable},${server.endpoint}`, dialTimeout];
+    const [lost, status, health, defragmented] = await Promise.all([
+      runQuorate(["--endpoints", unreachable, dialTimeout, "get", "a"]),
       runQuorate([...both, "endpoint", "status", "-w", "json"]),
       runQuorate([...both, "endpoint", "health"]),
       runQuorate([...both, "defrag"]),
     ]);
+    assert.equal(lost.status, 2);
+    assert.match(lost.stderr, /^Error: .*ECONNREFUSED/);
     assert.equal(status.status, 1);
     assert.match(status.stderr, new RegExp(`^Failed to get the status of endpoint ${unreachable} \\(`));
     assert.equal((JSON.parse(status.stdout.toString()) as unknown[]).length, 1);

@@ -88,7 +88,8 @@ export async function transferUnderLoad(cluster: Cluster, { how, writes }: HandO
 
 /** A transferee skips pre-vote, unlike a member whose election timer fired. */
 function hadNoPreVote({ process }: ClusterMember): boolean {
-  const roles = [...process.logTail.matchAll(/"raft state changed".*"role":"([a-z-]+)"/g)].map(([, role]) => role);
+  // Warnings about slow requests can push the role changes out of the log's tail.
+  const roles = [...process.log.matchAll(/"raft state changed".*"role":"([a-z-]+)"/g)].map(([, role]) => role);
   const before = roles[roles.lastIndexOf("candidate") - 1];
   return before !== undefined && before !== "pre-candidate";
 }

@@ -24,6 +24,8 @@ export function leaseKeyOf(id: bigint): string {
 
 export class LeaseTracker {
   readonly #books = new Map<string, Book>();
+  /** The deletion of a key may be seen before the response to its put. */
+  readonly #ends = new Map<string, LeaseRecord["end"]>();
   #lastId = 1000n;
 
   nextId(): bigint {
@@ -37,13 +39,16 @@ export class LeaseTracker {
 
   noteGrant(id: bigint, ttlSeconds: number, isKept: boolean, asked: number): void {
     const grantedAt = { asked, answered: performance.now() };
-    this.#books.set(leaseKeyOf(id), { id, ttlSeconds, isKept, grantedAt, renewals: [], end: undefined });
+    const key = leaseKeyOf(id);
+    this.#books.set(key, { id, ttlSeconds, isKept, grantedAt, renewals: [], end: this.#ends.get(key) });
   }
 
   /** Records the deletion of a lease's key. */
   noteEnd(key: string): void {
     const book = this.#books.get(key);
-    if (book !== undefined) book.end ??= { at: performance.now(), kind: "expired" };
+    const end = { at: performance.now(), kind: "expired" } as const;
+    if (book === undefined) this.#ends.set(key, end);
+    else book.end ??= end;
   }
 
   /**

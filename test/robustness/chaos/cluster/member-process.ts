@@ -64,13 +64,18 @@ export class MemberProcess {
     return this.#exited;
   }
 
-  get logTail(): string {
+  /** The log of all starts. */
+  get log(): string {
     try {
-      return readFileSync(this.#logFile, "utf8").split("\n").slice(-40).join("\n");
+      return readFileSync(this.#logFile, "utf8");
     } catch {
       // The log file does not exist yet.
       return "";
     }
+  }
+
+  get logTail(): string {
+    return this.log.split("\n").slice(-40).join("\n");
   }
 
   /**
