@@ -32,6 +32,7 @@ eachTarget((world) => {
     const logger = memoryLogger();
     await direct.kv.put(`${prefix}mode`, "fast");
     await cut.proxy.refuse();
+    await waitFor("the client is disconnected", () => cut.client.status !== "connected");
     await using config = await loadConfig({
       schema,
       sources: [defaults({ port: 80 }), cluster(cut.client, { prefix })],
@@ -60,6 +61,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     await direct.kv.put(`${prefix}port`, "80");
     await cut.proxy.refuse();
+    await waitFor("the client is disconnected", () => cut.client.status !== "connected");
     const logger = memoryLogger();
     const options = { schema, sources: [cluster(cut.client, { prefix })], logger };
     const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));

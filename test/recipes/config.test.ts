@@ -355,6 +355,8 @@ eachTarget((world) => {
     assert.equal(config.rejected, undefined);
     // A last good state that fails a newer schema is not used.
     await client.kv.put(`${prefix}http/port`, "nonsense");
+    // The rejection follows the save of the previous state, which could otherwise replace the malformed file below.
+    await waitFor("the update is rejected", () => config.rejected !== undefined);
     const stricter = z.object({ http: z.object({ port: z.number().max(5) }) });
     assert.match(
       (await rejection(loadConfig({ schema: stricter, sources, lastGood, logger }))).message,

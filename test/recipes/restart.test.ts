@@ -16,6 +16,8 @@ eachTarget(
       await waitFor("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
       await world.server.kill();
       await world.server.start();
+      // The reconnect backoff must not count towards the timeout of release().
+      await one.waitForReady();
       await waitFor("the session is held", () => session.state === "held");
       assert.equal(held.state, "held");
       assert.deepEqual(await held.release(), { released: true });

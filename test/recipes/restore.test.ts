@@ -162,7 +162,12 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         const register = (by: Client) => new Registry(by, { session: { ttl: "1m" } }).register(instance);
         let registration = await register(client);
         await save();
-        if (previous !== "its own") registration = await register(await open());
+        if (previous !== "its own") {
+          const predecessor = registration;
+          registration = await register(await open());
+          // Otherwise it would claim the restored record as its own and replace its successor.
+          await waitFor("the predecessor is replaced", () => predecessor.state === "replaced");
+        }
         await registration.update({ metadata: { state: "current" } });
         await restore(bump);
         const reader = await open();
