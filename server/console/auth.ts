@@ -74,7 +74,7 @@ export class Authenticator {
     return { client: await this.#anonymousClient, user: undefined };
   }
 
-  /** Falls back to the cached status if the cluster is slow, because the console must stay usable without quorum. */
+  /** Falls back to the cached status if a refresh is slow or fails: the console must stay usable without quorum. */
   async isAuthEnabled(): Promise<boolean> {
     const { clock } = this.#options;
     const cached = this.#authStatus;
@@ -84,9 +84,9 @@ export class Authenticator {
     });
     if (cached === undefined) return this.#refresh;
     // A stale status is safe: if auth was enabled since, the cluster itself rejects anonymous requests.
-    this.#refresh.catch(() => undefined);
+    const refreshed = this.#refresh.catch(() => cached.isEnabled);
     const fallback = sleep(clock, authStatusWaitMs, this.#abort.signal).then(() => cached.isEnabled);
-    return Promise.race([this.#refresh, fallback]);
+    return Promise.race([refreshed, fallback]);
   }
 
   async #fetchAuthStatus(): Promise<boolean> {

@@ -5,10 +5,12 @@ import { StatusResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import { Authenticator } from "../../../server/console/auth.ts";
+import { ApiError } from "../../../server/console/http/api-error.ts";
 import { SessionStore } from "../../../server/console/sessions.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import { ScriptedServer } from "../../sdk/scripted-server.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { startMember } from "../transport/support/member.ts";
@@ -106,6 +108,22 @@ test("detects enabled auth without quorum, even if Status is served anonymously"
   await using server = await startConsole({ endpoints: old.endpoint });
   await waitFor("the auth status is known", async () => (await callApi(server, "/session")).status === 200);
   assert.match(await textOf(server, "/session"), /"isLoginRequired":true/);
+});
+
+test("uses the cached auth status if its refresh fails during an outage", async () => {
+  const clock = new VirtualClock();
+  let isDown = false;
+  const call = async () => {
+    if (isDown) throw new ApiError("UNAVAILABLE", "no member is reachable");
+    return { isEnabled: false };
+  };
+  const client = { auth: { status: call }, kv: { count: call }, close: async () => undefined } as unknown as Client;
+  const authenticator = new Authenticator({ connect: async () => client, hasCertificate: false, limits, clock });
+  assert.equal(await authenticator.isAuthEnabled(), false);
+  isDown = true;
+  await clock.advance(60_000);
+  assert.equal(await authenticator.isAuthEnabled(), false);
+  await authenticator.close();
 });
 
 test("a new login ends the browser's previous session", async () => {
