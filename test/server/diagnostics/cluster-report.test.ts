@@ -70,6 +70,11 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
   const servers = await target!.startCluster(3);
   const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...lenientLiveness });
   try {
+    // The leader raises the version only while it is connected to all members, which can be after they are ready.
+    await waitFor("the feature version is raised", async () => {
+      const versions = (await reportCluster(client, unhurried)).members.map(({ metrics }) => metrics?.featureVersions);
+      return versions.length === 3 && versions.every((one) => one !== undefined && one.current === one.supported);
+    });
     await servers[1]!.kill();
     let report: ClusterReport | undefined;
     await waitFor("the others have a leader", async () => {

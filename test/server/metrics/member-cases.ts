@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { closeSync, openSync } from "node:fs";
 import { devNull } from "node:os";
+import { setImmediate } from "node:timers/promises";
 import { Metadata } from "nice-grpc-common";
 import { connect, op, type Watch } from "../../../sdk/index.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -342,8 +343,10 @@ export const singleMember: Scenario<Context> = {
     {
       event: "the event loop is blocked",
       async cause() {
-        // The monitor needs a sample before and after the block. Its timer is due before these.
+        // A scrape resets the monitor, which needs a sample before and after the block. Its native timer is due before
+        // these, but Node.js runs all overdue JavaScript timers in one batch, so wait for the end of the timers phase.
         await sleep(20);
+        await setImmediate();
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
         await sleep(20);
       },

@@ -94,13 +94,15 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await confirm("Promote");
   await waitFor("the promoted release arrives", () => b.current.limit === 4);
 
-  await page.getByRole("region", { name: "Values of version 4" }).waitFor();
+  // Values and diffs move the buttons below them when they load, which can make a click miss.
+  await page.getByRole("region", { name: "Values of version 4" }).getByText("***").waitFor();
   await click("Changes in version 4");
   await dialog.getByRole("row", { name: "limit 1 4" }).waitFor();
   await dialog.getByLabel("Compare with").selectOption("3");
   await dialog.getByRole("row", { name: "limit 13 4" }).waitFor();
   await confirm("Close");
   await click("Restore version 2");
+  await dialog.getByRole("row", { name: "limit 4 1" }).waitFor();
   await confirm("Restore");
   await waitFor("the restored values arrive", () => b.current.token === "hunter2");
 });

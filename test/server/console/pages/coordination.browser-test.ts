@@ -41,6 +41,8 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   await expectAccessible(page);
   await page.getByRole("button", { name: /^Release the lock/ }).click();
   const dialog = page.getByRole("dialog");
+  // The dialog can change its size when the lease is loaded, which can make a click miss.
+  await dialog.getByText("Also deletes the other keys").waitFor();
   await dialog.getByRole("radio", { name: "Revoke the holder's lease" }).click();
   await dialog.getByText(/^e\/leader\//).waitFor();
   await expectAccessible(page);

@@ -21,8 +21,9 @@ const attempts = `async ([target, body]) => {
   await attempt("form", () => new Promise((resolve) => {
     const frame = document.createElement("iframe");
     frame.name = "sink";
-    frame.onload = () => resolve("sent");
     document.body.append(frame);
+    // Set only now: appending an empty frame fires a load event too.
+    frame.onload = () => resolve("sent");
     const form = document.createElement("form");
     form.method = "post";
     form.target = "sink";
@@ -63,7 +64,8 @@ test("a cross-origin page cannot read from, write through or frame the console",
     // Control: the same request succeeds with the console's own header.
     assert.equal((await callApi(server, "/keys/put", { body: JSON.parse(written) })).status, 200);
     assert.equal((await client.kv.get("intruder"))?.value, "x");
-    // The browser logs an error for each blocked attempt.
+    // The browser logs an error for each blocked attempt. Close the page first, so that none arrives later.
+    await browserPage.page.close();
     assert(browserPage.errors.length > 0);
     browserPage.errors.length = 0;
   } finally {

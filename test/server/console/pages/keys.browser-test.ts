@@ -171,6 +171,8 @@ test("creates a key and shows live events under a prefix", async () => {
   await client.kv.put("/app/a", "1");
   await using browserPage = await openPage(keysUrl(server.url, "?prefix=/app/"));
   const { page, errors } = browserPage;
+  // The export links move the button down when they appear.
+  await page.getByRole("link", { name: "YAML" }).waitFor();
   await page.getByRole("button", { name: "Watch" }).click();
   await page.getByText("No events since").waitFor();
   await client.kv.put("/app/a", "<b>2</b>");
@@ -227,6 +229,8 @@ test("a read-only console shows no editing controls", async () => {
   await client.kv.put("/a/b", "2");
   await using browserPage = await openPage(keysUrl(server.url, "?key=/a/b"));
   const { page } = browserPage;
+  // The value moves the history down, and a click is lost if its target moves between mousedown and mouseup.
+  await page.getByRole("button", { name: "Copy value" }).waitFor();
   await page.getByText("History").click();
   await page.getByRole("row").filter({ hasText: "created" }).waitFor();
   for (const name of ["Edit", "Delete", "New key", "Restore"]) {
