@@ -132,6 +132,8 @@ export class Http1Adapter {
       else if (this.#isDraining && connection.exchanges.size === 0) message.socket.end();
     });
     const result = await respond(handler, toRequest(exchange, connection.info), onError);
+    // Node.js delivers the last body chunk before it marks the message as complete.
+    if (!message.complete) await new Promise<void>((resolve) => clock.nextTurn(resolve));
     if (response.destroyed || response.headersSent) return;
     try {
       await this.#send(exchange, result);
@@ -139,13 +141,13 @@ export class Http1Adapter {
       if (!exchange.controller.signal.aborted) onError(error, message.url ?? "");
       response.destroy();
     }
-    if (!message.complete) response.once("finish", () => this.#closeUnread(message));
   }
 
   async #send(exchange: Exchange, result: HttpResponse): Promise<void> {
     const { message, response } = exchange;
     const { body } = result;
-    if (this.#isDraining) response.setHeader("connection", "close");
+    // Keeping the connection would mean reading the rest of an unwanted request body, which has no size limit.
+    if (this.#isDraining || !message.complete) response.setHeader("connection", "close");
     if (body === undefined || typeof body === "string" || body instanceof Uint8Array) {
       const bytes = body === undefined ? Buffer.alloc(0) : typeof body === "string" ? Buffer.from(body) : body;
       const length = result.status === 204 || result.status < 200 ? {} : { "content-length": String(bytes.length) };
@@ -165,16 +167,6 @@ export class Http1Adapter {
       exchange.blockedSinceMs = undefined;
     }
     response.end();
-  }
-
-  /**
-   * Closes the connection if the request body was not read, since it would be parsed as the next request. The check is
-   * deferred, because Node.js delivers the last body chunk before it marks the message as complete.
-   */
-  #closeUnread(message: IncomingMessage): void {
-    this.#options.clock.nextTurn(() => {
-      if (!message.complete) message.destroy();
-    });
   }
 
   #startSweeping(): void {

@@ -12,7 +12,7 @@ import { createChannel, createClient } from "nice-grpc";
 import { ConnectionMux } from "../../../server/transport/connection-mux.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
-import { sleep } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
 import { EchoDefinition } from "./support/echo-service.ts";
@@ -175,6 +175,22 @@ test("HTTP/1.1: oversized or incomplete headers and missing bodies close the con
     await client.closed();
     assert.match(client.received.toString(), new RegExp(`^HTTP/1.1 ${status} `));
   }
+});
+
+test("HTTP/1.1: a response announces that the connection closes if the request body is incomplete", async () => {
+  await using open = await createTestMux();
+  const { port } = await open.listen("http://127.0.0.1:0");
+  const client = await BareSocket.connect(port!);
+  const post = (body: string): string => `POST /page HTTP/1.1\r\nhost: x\r\ncontent-length: 4\r\n\r\n${body}`;
+  client.write(post("full"));
+  await waitFor("the first response arrives", () => client.received.includes("a page"));
+  client.write(post("ha"));
+  await client.closed();
+  const announced = client.received
+    .toString()
+    .toLowerCase()
+    .match(/^connection: .*/gm);
+  assert.deepEqual(announced, ["connection: keep-alive", "connection: close"]);
 });
 
 test("HTTP/1.1: connections support keep-alive and Upgrade", async () => {
