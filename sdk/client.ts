@@ -148,7 +148,10 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       options.namespace === undefined ? empty : keyBytes(options.namespace),
     );
     this.kv = this.#root.kv;
-    this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), settings);
+    this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), {
+      ...settings,
+      isClosing: () => this.isClosing,
+    });
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);
     this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
@@ -158,6 +161,11 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   /** The connection status. Changes are emitted as `status` events. */
   get status(): ClientStatus {
     return this.#status;
+  }
+
+  /** @internal Whether `close()` has been called. The status changes only after the leases are revoked. */
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
   }
 
   /** The reason while the status is `lost`; otherwise `undefined`. */
@@ -343,7 +351,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   #onWatch(watch: Watch<unknown>): void {
     // A watch whose signal was already aborted has ended in its constructor.
     if (!watch.isEnded) this.#watches.add(watch);
-    if (this.#closing !== undefined) watch.endWith(closedError("the client"));
+    if (this.isClosing) watch.endWith(closedError("the client"));
   }
 
   #shouldFollow(mismatch: StoreMismatchError, isMajority: boolean): boolean {

@@ -2,7 +2,7 @@
 // stops, crashes or is partitioned.
 
 import { EventEmitter } from "node:events";
-import { type Client, ClosedError, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
+import { type Client, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
@@ -121,7 +121,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
         await this.#lead(leadership);
         failures = 0;
       } catch (error) {
-        if ((signal.aborted || error instanceof ClosedError) && !isFailureOfBody(error)) break;
+        if ((signal.aborted || this.#client.isClosing) && !isFailureOfBody(error)) break;
         failures += 1;
         // A fixed session cannot be replaced, so retrying is pointless.
         if (this.#session instanceof Session && this.#session.lost !== undefined) this.#closing.abort();
@@ -139,7 +139,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */
   async #pause(ms: number): Promise<void> {
     const endMs = monotonicMs() + ms;
-    for (let leftMs = ms; leftMs > 0 && this.#client.status !== "closed"; leftMs = endMs - monotonicMs()) {
+    for (let leftMs = ms; leftMs > 0 && !this.#client.isClosing; leftMs = endMs - monotonicMs()) {
       if (this.#closing.signal.aborted) return;
       await sleep(Math.min(leftMs, pauseStepMs), this.#closing.signal);
     }

@@ -151,7 +151,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
         };
         await election.lead(value, lead, { signal });
       } catch (error) {
-        if (signal.aborted || client.status === "closed") return;
+        if (signal.aborted || client.isClosing) return;
         onError(error);
         await sleep(retryDelayMs(failures + 3, 30_000), signal, { ref: false });
       }

@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
-import { abortError } from "../call/server-errors.ts";
+import { abortError, closedError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
@@ -71,13 +71,19 @@ export class Leases {
   readonly #ttlMinMs: number;
   readonly #deadlineMs: number;
   readonly #keeper: LeaseKeeper;
+  readonly #isClosing: () => boolean;
 
   /** @internal */
-  constructor(invoker: UnaryInvoker, logger: Logger, options: { electionTimeoutMs: number; deadlineMs: number }) {
+  constructor(
+    invoker: UnaryInvoker,
+    logger: Logger,
+    options: { electionTimeoutMs: number; deadlineMs: number; isClosing: () => boolean },
+  ) {
     this.#invoker = invoker;
     this.#keepAlive = new KeepAlive(invoker, logger);
     this.#ttlMinMs = 4 * options.electionTimeoutMs;
     this.#deadlineMs = options.deadlineMs;
+    this.#isClosing = options.isClosing;
     this.#keeper = {
       remove: (lease) => this.#keepAlive.remove(lease),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
@@ -95,6 +101,7 @@ export class Leases {
    *
    * @throws {InvalidArgumentError} If the TTL is below four election timeouts, because the lease could then expire
    *   during a normal election.
+   * @throws {ClosedError} If the client has begun to close.
    */
   async open(options: OpenLeaseOptions): Promise<LeaseHandle> {
     checkCallOptions(options, ["ttl", "id", "margin"]);
@@ -107,6 +114,7 @@ export class Leases {
     }
     const marginMs = marginOf(options, ttlMs);
     for (;;) {
+      this.#throwIfClosing();
       const requestedMs = monotonicMs();
       const { id, ttlMs: grantedMs } = await this.grant(grantOptions);
       const isFresh = monotonicMs() - requestedMs < grantedMs * freshShare;
@@ -125,6 +133,7 @@ export class Leases {
    * Keeps an existing lease alive, which may have been granted by another client.
    *
    * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   * @throws {ClosedError} If the client has begun to close.
    */
   async adopt(id: bigint, options: { readonly margin?: Duration } & CallOptions = {}): Promise<LeaseHandle> {
     checkCallOptions(options, ["margin"]);
@@ -132,7 +141,13 @@ export class Leases {
     return this.#keep(id, { ttlMs, sentMs }, marginOf(options, ttlMs));
   }
 
+  /** A closing client revokes only the leases that it already has. Keys on a later one would outlive it by a TTL. */
+  #throwIfClosing(): void {
+    if (this.#isClosing()) throw closedError("the client");
+  }
+
   #keep(id: bigint, times: LeaseTimes, marginMs: number): LeaseHandle {
+    this.#throwIfClosing();
     const lease = new LeaseHandle(id, times, this.#keeper, marginMs);
     this.#keepAlive.add(lease, times.sentMs);
     if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "grant", leaseId: id, ms: times.ttlMs });

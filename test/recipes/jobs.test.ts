@@ -71,6 +71,20 @@ eachTarget((world) => {
     assert.deepEqual(running, []);
   });
 
+  test("a singleton closes without a failure if its client closes during the campaign", async (t) => {
+    const client = await world.connect();
+    const txn = client.txn.bind(client);
+    t.mock.method(client, "txn", () => {
+      void client.close();
+      return txn();
+    });
+    const failures: unknown[] = [];
+    const job = singleton(client, `${world.prefix()}cleanup`, untilAborted);
+    job.on("failure", (error) => failures.push(error));
+    await waitFor("the singleton is closed", () => job.state === "closed");
+    assert.deepEqual(failures, []);
+  });
+
   test("once: one caller runs the task while the others wait", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}migration`;

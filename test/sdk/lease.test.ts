@@ -59,6 +59,20 @@ function againstServers(world: World): void {
     await client.lease.revoke(-5n);
   });
 
+  test("a lease is not opened once the client has begun to close, even if its grant was in flight", async (t) => {
+    const client = await world.connect();
+    await client.lease.open({ ttl: "60s" });
+    const grant = client.lease.grant.bind(client.lease);
+    const granting = t.mock.method(client.lease, "grant", async (options: Parameters<typeof grant>[0]) => {
+      const granted = await grant(options);
+      void client.close();
+      return granted;
+    });
+    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
+    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
+    assert.equal(granting.mock.callCount(), 1);
+  });
+
   test("an open lease outlives its TTL many times over; closing the client revokes it", async () => {
     const client = await world.connect();
     const observer = await world.connect();
