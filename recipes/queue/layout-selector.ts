@@ -2,7 +2,7 @@
 // processes that disagree, as in a rolling deploy, still deliver each other's items and nothing has to be migrated.
 import { type Client, ClientError, op } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
+import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
 export interface Layouts {
@@ -116,11 +116,15 @@ export class LayoutSelector {
     const write = this.#client
       .txn()
       .then(op.put(own.marker, ""), ...(own.kind === "go" ? [op.delete(this.#prefix.marker)] : []));
+    // An unconfirmed marker says nothing about the caller's own write, which has not been sent. Neither a permanent
+    // error nor the deadline is therefore reported as `UnconfirmedError`.
+    const onFailure = (error: unknown): void => {
+      if (!isRetryable(error)) throw error;
+    };
     try {
-      await retry(deadline, (signal) => write.commit({ signal }), { limit: deadline.signal });
+      await retry(deadline, (signal) => write.commit({ signal }), { limit: deadline.signal, onFailure });
       return { ...selection, isMarked: true };
     } catch (error) {
-      // An unconfirmed marker says nothing about the caller's own write, which has not been sent.
       if (deadline.signal.aborted) throw deadline.error;
       const isReadOnly = isDenied(error) && own.kind === "go" && this.#option === undefined;
       if (!isReadOnly) throw error;

@@ -11,7 +11,7 @@ import {
   type WaitOptions,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { ClosedError, CodecError, compare, json, op } from "../../sdk/index.ts";
+import { type Client, ClosedError, CodecError, compare, json, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
@@ -349,6 +349,19 @@ eachTarget((world) => {
     assert((await waiting) instanceof ClosedError);
     await consumer.close();
     assert.deepEqual(troubles, []);
+  });
+
+  test("closing the client while the layout marker is written rejects take() with ClosedError", async () => {
+    const client: Client = await world.connect({
+      middleware: [
+        async function* (call, options) {
+          const { success = [] } = call.request as { success?: { request?: { $case: string } }[] };
+          if (success.some(({ request }) => request?.$case === "requestPut")) void client.close({ release: false });
+          return yield* call.next(call.request, options);
+        },
+      ],
+    });
+    await assert.rejects(new Queue(client, `${world.prefix()}mails`).take(), ClosedError);
   });
 
   test("an available item is taken with timeout 0, and waiting survives a lost session", async () => {
