@@ -17,6 +17,7 @@ import {
   connectThroughProxy,
   connectTwoWays,
   eachTarget,
+  holdNextWrite,
   isSettled,
   keysBelow,
   lenientLiveness,
@@ -174,7 +175,7 @@ eachTarget((world) => {
     const direct = await world.connect();
     const session = await openSession(client, { ttl: "60s" });
     const leadership = await new Election(client, `${world.prefix()}election`, { session }).campaign("0");
-    proxy.blackhole("toServer");
+    await holdNextWrite(twoWays);
     // The proxy holds the first request, and the client retries on another endpoint.
     await leadership.proclaim("1");
     await leadership.proclaim("2");

@@ -44,6 +44,7 @@ eachTarget((world) => {
       return { id, session, job: singleton(client, name, body, { session, restartDelay: 50 }) };
     };
     const jobs = await Promise.all(clients.map((client, index) => start(client, `instance ${index}`)));
+    await waitFor("all campaign", async () => (await clients[0]!.kv.count({ prefix: `${name}/` })) === jobs.length);
     const current = async () => {
       await waitFor("one of them runs", () => running.length > 0);
       assert.equal(running.length, 1);
@@ -105,7 +106,7 @@ eachTarget((world) => {
     assert.equal(times, 1);
   });
 
-  test("once: a failed task is retried, and finish() commits atomically with the marker", async () => {
+  test("once: a failed task is retried, and finish() commits atomically with the marker", async (t) => {
     await using cut = await connectThroughProxy(world, lenientLiveness);
     const { client } = cut;
     const prefix = world.prefix();
@@ -123,6 +124,9 @@ eachTarget((world) => {
     });
     assert.equal(wasHere, true);
     assert.equal((await client.kv.get(counter))?.version, 2n);
+    // Hide the deletion from the lock's watch, so that only the server can reject the transaction.
+    const watch = client.watch.bind(client);
+    t.mock.method(client, "watch", (_: unknown, options: never) => watch(`${prefix}unrelated`, options));
     const lost = once(client, `${name}2`, async ({ lock, finish }) => {
       await client.kv.delete(lock.key);
       await finish(client.txn().then(op.put(counter, "2")));

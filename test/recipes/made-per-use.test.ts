@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Barrier, Counter, Mutex, once, Queue, SharedValue, Topic } from "../../recipes/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectTwoWays, countCalls, eachTarget, keysBelow, passes } from "./support.ts";
+import { connectTwoWays, countCalls, eachTarget, holdNextWrite, keysBelow, passes } from "./support.ts";
 
 const uses = 20;
 
@@ -71,9 +71,9 @@ eachTarget(
       await using queue = new Queue(direct, `${name}a`);
       await new Queue(client, `${name}a`, { session: { ttl: "61s" } }).add("first");
       await (await queue.take()).done();
-      // This also keeps the connection from being idle, which would make the client probe it before the write.
+      // Open the session beforehand too.
       await add("other");
-      proxy.blackhole("toServer");
+      await holdNextWrite(twoWays);
       await add("a");
       await add("b");
       await waitFor("others are gone", async () => (await keysBelow(direct, `${name}b//writers`)).length === 0);

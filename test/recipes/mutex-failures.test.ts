@@ -9,6 +9,7 @@ import {
   connectThroughProxy,
   connectTwoWays,
   eachTarget,
+  holdNextWrite,
   isSettled,
   keysBelow,
   lenientLiveness,
@@ -45,8 +46,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "60s" });
     const giveUp = new AbortController();
-    // The proxy holds the request.
-    cut.proxy.blackhole("toServer");
+    await holdNextWrite(cut);
     const joining = new Mutex(cut.client, name, { session }).acquire({ signal: giveUp.signal });
     joining.catch(() => undefined);
     await sleep(50);
@@ -79,7 +79,7 @@ eachTarget((world) => {
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
-    proxy.blackhole("toServer");
+    await holdNextWrite(twoWays);
     const lock = await new Mutex(client, name, { session }).acquire({ timeout: "30s" });
     await lock.release();
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);

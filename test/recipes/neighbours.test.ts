@@ -63,12 +63,12 @@ eachTarget((world) => {
   });
 
   test("a session opened after an outage has its full TTL", async () => {
-    await using cut = await connectThroughProxy(world);
+    await using cut = await connectThroughProxy(world, lenientLiveness);
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
-    const opening = openSession(cut.client, { ttl: "1s", timeout: "60s" });
+    const opening = openSession(cut.client, { ttl: "3s", timeout: "60s" });
     // The outage exceeds the TTL, which must count from the successful grant.
-    setTimeout(() => void cut.proxy.accept(), 1500);
+    setTimeout(() => void cut.proxy.accept(), 3500);
     const session = await opening;
     assert.equal(session.lost, undefined);
     await waitFor("it was kept alive", () => session.remainingMs() > 0 && session.state === "held");

@@ -19,6 +19,7 @@ import {
   connectThroughProxy,
   connectTwoWays,
   eachTarget,
+  holdNextWrite,
   isSettled,
   keysBelow,
   lenientLiveness,
@@ -271,7 +272,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { session: { ttl: "60s" } });
     await queue.add("first", { delay: "1h" });
-    proxy.blackhole("toServer");
+    await holdNextWrite(twoWays);
     await queue.add("second", { delay: 1 });
     await (await queue.take()).done();
     proxy.heal();

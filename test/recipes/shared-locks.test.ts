@@ -228,6 +228,13 @@ eachTarget((world) => {
     const locks = new Locks(mine, { prefix });
     assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof WaitTimeoutError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
+    // On a slow machine the timeout elapses before the first lock is held, so also give up at the second one.
+    const giveUp = new AbortController();
+    const canceled = rejection(locks.acquireAll(["a", "b"], { signal: giveUp.signal }));
+    await waitFor("it waits for the second lock", async () => (await keysBelow(mine, `${prefix}b/`)).length === 2);
+    giveUp.abort();
+    assert((await canceled) instanceof AbortError);
+    assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     await taken.release();
     await assert.rejects(acquireAll([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /listed twice/);
     await assert.rejects(acquireAll([]), RecipeError);

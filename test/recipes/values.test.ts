@@ -6,7 +6,15 @@ import { Counter, SharedValue } from "../../recipes/index.ts";
 import { CodecError, json } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, lenientLiveness, passes } from "./support.ts";
+import {
+  connectThroughProxy,
+  connectTwoWays,
+  eachTarget,
+  holdNextWrite,
+  keysBelow,
+  lenientLiveness,
+  passes,
+} from "./support.ts";
 
 const schema = z.object({ megabytes: z.number() });
 
@@ -49,7 +57,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}orders`;
     const counter = new Counter(client, name, { session: { ttl: "60s" } });
     await counter.add();
-    proxy.blackhole("toServer");
+    await holdNextWrite(twoWays);
     assert.equal(await counter.add(), 2n);
     proxy.heal();
     await waitFor("the proxy is in use again", () => passes(proxy));
