@@ -12,7 +12,15 @@ import {
 import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection, type World } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, lenientLiveness, passes } from "./support.ts";
+import {
+  connectThroughProxy,
+  connectTwoWays,
+  eachTarget,
+  holdNextWrite,
+  keysBelow,
+  lenientLiveness,
+  passes,
+} from "./support.ts";
 
 interface Stored {
   readonly Op: number;
@@ -359,21 +367,15 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const session = await openSession(client, { ttl: "60s" });
     const registration = await new Registry(client, { session }).register({ service, address: "a:1", metadata: 0 });
-    proxy.blackhole("toServer");
+    await holdNextWrite(twoWays);
     await registration.update({ metadata: 1 });
     await registration.update({ metadata: 2 });
     proxy.heal();
     await waitFor("the proxy is in use again", () => passes(proxy));
     await sleep(200);
     assert.equal((await stored(direct, registration.key))?.Metadata, 2);
-    await waitFor("the client is back on it", async () => {
-      client.setEndpoints([proxy.endpoint]);
-      return (await client.kv.count("x")) === 0;
-    });
-    client.setEndpoints([proxy.endpoint, world.server.endpoint]);
-    proxy.blackhole("toServer");
-    const updating = registration.update({ metadata: 3 });
-    await updating;
+    await holdNextWrite(twoWays);
+    await registration.update({ metadata: 3 });
     await registration.close();
     proxy.heal();
     await waitFor("the proxy is in use again", () => passes(proxy));
