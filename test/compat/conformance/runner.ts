@@ -221,6 +221,9 @@ class CaseRun {
       case "receive-events":
         return this.#takeEvents(this.#stream(step.stream), step.events);
       case "silent":
+        // A round trip first, whatever its status. After a stall the time could otherwise be over before the server has
+        // read the previous request, and later steps would change its response.
+        await this.#client.call("KV/Range", { key: Buffer.from("k") });
         return this.#take(this.#stream(step.stream), Number.POSITIVE_INFINITY, step.forMs);
       case "finish":
         return this.#finish(step.stream);

@@ -114,12 +114,8 @@ export const leaseKeepAlive: Group = {
       setup: [grant(5n, 7n), put("a", "1", { lease: 7n })],
       steps: [
         openKeepAlive(),
-        sleep(3200),
-        keepAlive(7n),
-        receive(1, "ka"),
-        sleep(3200),
-        keepAlive(7n),
-        receive(1, "ka"),
+        // Longer than the TTL in total, in steps that leave time for a stall.
+        ...Array.from({ length: 8 }, () => [sleep(800), keepAlive(7n), receive(1, "ka")]).flat(),
         range("a"),
       ],
     },
