@@ -387,10 +387,9 @@ test("the client fails over from a learner", async () => {
   voter.on(range, (call) =>
     call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: voter.header })).finish()),
   );
-  await using client = await connect({
-    endpoints: [learner.endpoint, voter.endpoint],
-    loadBalancingPolicy: "pickFirst",
-  });
+  // The voter is added later, so that it cannot win the race for the first connection.
+  await using client = await connect({ endpoints: learner.endpoint, loadBalancingPolicy: "pickFirst" });
+  client.setEndpoints([learner.endpoint, voter.endpoint]);
   assert.equal(await client.kv.get("a"), undefined);
   assert.equal(learner.calls.filter((path) => path === range).length, 1);
   assert.equal(client.inspect().endpoints[1]?.isCurrent, true);

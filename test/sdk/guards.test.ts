@@ -133,12 +133,14 @@ async function withServers(
   const clients: Client[] = [];
   try {
     await body(first, second, async (...servers) => {
+      // The other servers are added later, so that none of them can win the race for the first connection.
       const client = await connect({
-        endpoints: servers.map((server) => server.endpoint),
+        endpoints: servers[0]!.endpoint,
         loadBalancingPolicy: "pickFirst",
         connectTimeout: "10s",
       });
       clients.push(client);
+      client.setEndpoints(servers.map((server) => server.endpoint));
       return client;
     });
   } finally {

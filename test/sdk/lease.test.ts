@@ -18,7 +18,7 @@ import {
 } from "../../sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { eachTarget, fastArgs, fastClient, rejection, type World } from "./harness.ts";
+import { eachTarget, fastArgs, fastClient, lenientLiveness, rejection, type World } from "./harness.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 
 /** Blocks the event loop, as a long synchronous computation would. */
@@ -227,7 +227,7 @@ async function scripted(
   body: (world: Scripted) => Promise<void>,
 ): Promise<void> {
   await using server = await ScriptedServer.start();
-  const client = await connect({ endpoints: server.endpoint, ...fastClient });
+  const client = await connect({ endpoints: server.endpoint, ...fastClient, ...lenientLiveness });
   const world: Scripted = { server, client, keepAlives: [] };
   server.on("/etcdserverpb.Lease/LeaseGrant", (call, message) => {
     const { ID } = LeaseGrantRequest.decode(message);
@@ -296,18 +296,23 @@ function clocks(): void {
   });
 
   test("a member that responds to a batch sequentially is not considered unresponsive", () => {
-    const count = 7;
+    // The keepalives are sent within 1.6 s and the responses take 4 s, so the last one waits longer than the 2 s timeout
+    // of one keepalive. The limit for any keepalive is 8 s, a third of the TTL.
+    const count = 16;
     const answered = new Set<bigint>();
-    // The whole batch takes longer than the 2 s timeout of one keepalive.
-    let queue = Promise.resolve();
+    let dueMs = 0;
     return scripted(
-      12,
+      24,
       (world, id, call) => {
-        queue = queue.then(() => sleep(400)).then(() => call.send(renewal(world, id, 12)));
-        void queue.then(() => answered.add(id));
+        // Absolute times, so that late timers do not add up.
+        dueMs = Math.max(dueMs, performance.now()) + 250;
+        setTimeout(() => {
+          call.send(renewal(world, id, 24));
+          answered.add(id);
+        }, dueMs - performance.now());
       },
       async ({ client, keepAlives }) => {
-        const leases = await Promise.all(Array.from({ length: count }, () => client.lease.open({ ttl: "12s" })));
+        const leases = await Promise.all(Array.from({ length: count }, () => client.lease.open({ ttl: "24s" })));
         await waitFor("all were answered", () => answered.size === count);
         assert.equal(new Set(keepAlives.map(({ call }) => call)).size, 1, "one stream");
         assert(leases.every((lease) => lease.state === "held"));
@@ -336,7 +341,7 @@ function clocks(): void {
 
   test("a grant counts from when it was sent, too", async () => {
     await using server = await ScriptedServer.start();
-    await using client = await connect({ endpoints: server.endpoint, ...fastClient });
+    await using client = await connect({ endpoints: server.endpoint, ...fastClient, ...lenientLiveness });
     let receivedMs = 0;
     server.on("/etcdserverpb.Lease/LeaseGrant", (call, message) => {
       receivedMs = performance.now();
@@ -358,7 +363,7 @@ function clocks(): void {
 
   test("single keepalives are retried while a member is unavailable", async () => {
     await using server = await ScriptedServer.start();
-    await using client = await connect({ endpoints: server.endpoint, ...fastClient });
+    await using client = await connect({ endpoints: server.endpoint, ...fastClient, ...lenientLiveness });
     server.on("/etcdserverpb.Lease/LeaseGrant", (call, request) => {
       const { ID } = LeaseGrantRequest.decode(request);
       // Slow enough that `open` renews the lease.

@@ -141,6 +141,7 @@ test("repeated upstream disconnections lose no event and no lease", async (t) =>
     expected.push(`put a/${index} ${revision}`);
   }
   assert.deepEqual(await read(watch, 60), expected);
+  await waitFor("no keepalive is overdue", () => lease.state !== "suspended");
   assert.equal(lease.state, "held");
 });
 

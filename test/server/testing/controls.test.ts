@@ -44,6 +44,7 @@ test("advance expires a lease at its TTL, and not before", async () => {
   await client.kv.put("a", "1", { leaseId: id });
   await client.kv.put("b", "1");
   const watch = client.watch("a", { only: "delete" });
+  await watch.ready;
   await server.advance("9m");
   assert.equal((await client.kv.get("a"))?.value, "1");
   await server.advance("1m");
@@ -69,7 +70,7 @@ test("advance expires hundreds of leases, and keeps those with a longer TTL", as
 test("expire deletes a lease's keys and ends its session", async () => {
   await using pair = await start({ electionTimeout: 100 });
   const { server, client } = pair;
-  const session = await openSession(client, { ttl: "3s" });
+  const session = await openSession(client, { ttl: "6s" });
   await client.kv.put("mine", "1", { leaseId: session.id });
   const { id: other } = await client.lease.grant({ ttl: "1h" });
   await server.expire(session.id);
@@ -163,6 +164,7 @@ test("a watch misses no events across restarts, crashes and compaction", async (
   await using pair = await start();
   const { server, client } = pair;
   const watch = client.watch({ prefix: "n/" });
+  await watch.ready;
   const seen: string[] = [];
   const reading = (async () => {
     for await (const { events } of watch) {

@@ -27,6 +27,7 @@ const never = (): object => {
 async function use(server: TestServer, value: string): Promise<void> {
   await using client = await connect(server.endpoint);
   const watch = client.watch("key");
+  await watch.ready;
   await client.kv.put("key", value);
   await watch.next();
   assert.equal((await client.kv.get("key"))?.value, value);
