@@ -147,7 +147,11 @@ class Scenario {
     // The fault lasts until the publisher has had the chance to act on the other canary's report alone.
     await Promise.race([reported, publishing]);
     if (isPromotedByHand) await this.#operator.promote(longWait).catch(ignoreConflict);
-    await this.#operator.status(longWait);
+    const { rollout } = await this.#operator.status(longWait);
+    // A wrong verdict leads to a promotion only if the publisher acts before the fault ends, so check the verdict too.
+    if (rollout?.verdict === "passed" && breaks !== undefined) {
+      this.violations.push(`${this.#name}: a canary that ${breaks} rejects has passed`);
+    }
     await sleep(delayMs);
     if (isCompacted) await this.#compact();
     if (fault === "kill") await this.#restart(victimId, pick([true, false]));
