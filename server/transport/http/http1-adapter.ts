@@ -4,6 +4,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { sleep } from "../../lib/sleep.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import type { TransportLimits } from "../limits.ts";
@@ -26,6 +27,8 @@ export interface Http1AdapterOptions {
 /** Maximum time from the end of a response until the next request's headers are complete. */
 const keepAliveTimeoutMs = 120_000;
 const sweepIntervalMs = 1_000;
+/** Time for the client to read a response that precedes the end of its request. The same as in Go's net/http. */
+const lingerMs = 500;
 const timeoutResponse = "HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 interface Exchange {
@@ -45,6 +48,8 @@ interface Connection {
   /** When the connection last became idle. */
   idleSinceMs: number;
   idleTimeoutMs: number;
+  /** Whether the last response has been sent and the connection is about to close. */
+  isLingering: boolean;
 }
 
 export class Http1Adapter {
@@ -81,6 +86,7 @@ export class Http1Adapter {
       exchanges,
       idleSinceMs: clock.nowMs(),
       idleTimeoutMs: limits.incompleteFrameTimeoutMs,
+      isLingering: false,
     });
     socket.once("close", () => {
       this.#connections.delete(socket);
@@ -113,7 +119,11 @@ export class Http1Adapter {
 
   async #serve(message: IncomingMessage, response: ServerResponse): Promise<void> {
     const { handler, onError, clock } = this.#options;
-    const connection = this.#connections.get(message.socket)!;
+    // Node.js sets `message.socket` to null if the handler stops reading the body.
+    const { socket } = message;
+    const connection = this.#connections.get(socket)!;
+    // A pipelined request must not run if it cannot get a response.
+    if (connection.isLingering) return;
     const exchange: Exchange = {
       message,
       response,
@@ -129,22 +139,22 @@ export class Http1Adapter {
       connection.idleTimeoutMs = keepAliveTimeoutMs;
       if (!response.writableFinished) exchange.controller.abort(new CallAborted("disconnected"));
       // The response may have been sent with keep-alive before the shutdown began.
-      else if (this.#isDraining && connection.exchanges.size === 0) message.socket.end();
+      else if (this.#isDraining && connection.exchanges.size === 0) socket.end();
     });
     const result = await respond(handler, toRequest(exchange, connection.info), onError);
     // Node.js delivers the last body chunk before it marks the message as complete.
     if (!message.complete) await new Promise<void>((resolve) => clock.nextTurn(resolve));
     if (response.destroyed || response.headersSent) return;
     try {
-      await this.#send(exchange, result);
+      await this.#send(connection, exchange, result);
     } catch (error) {
       if (!exchange.controller.signal.aborted) onError(error, message.url ?? "");
       response.destroy();
     }
   }
 
-  async #send(exchange: Exchange, result: HttpResponse): Promise<void> {
-    const { message, response } = exchange;
+  async #send(connection: Connection, exchange: Exchange, result: HttpResponse): Promise<void> {
+    const { message, response, controller } = exchange;
     const { body } = result;
     // Keeping the connection would mean reading the rest of an unwanted request body, which has no size limit.
     if (this.#isDraining || !message.complete) response.setHeader("connection", "close");
@@ -152,7 +162,18 @@ export class Http1Adapter {
       const bytes = body === undefined ? Buffer.alloc(0) : typeof body === "string" ? Buffer.from(body) : body;
       const length = result.status === 204 || result.status < 200 ? {} : { "content-length": String(bytes.length) };
       response.writeHead(result.status, { ...result.headers, ...length });
-      response.end(message.method === "HEAD" ? undefined : bytes);
+      const content = message.method === "HEAD" ? undefined : bytes;
+      if (message.complete) {
+        response.end(content);
+        return;
+      }
+      // `end` closes the socket. Closing with unread data sends RST, and a client that is still writing would see that
+      // instead of the response.
+      connection.isLingering = true;
+      response.flushHeaders();
+      if (content !== undefined) response.write(content);
+      await sleep(this.#options.clock, lingerMs, controller.signal);
+      response.end();
       return;
     }
     exchange.isStreaming = true;
