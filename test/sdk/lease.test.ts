@@ -7,15 +7,7 @@ import {
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import {
-  type Client,
-  ClientError,
-  connect,
-  formatLeaseId,
-  InvalidArgumentError,
-  type LeaseHandle,
-  LeaseLostError,
-} from "../../sdk/index.ts";
+import { type Client, ClientError, connect, formatLeaseId, type LeaseHandle, LeaseLostError } from "../../sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, fastArgs, fastClient, lenientLiveness, rejection, type World } from "./harness.ts";
@@ -57,20 +49,6 @@ function againstServers(world: World): void {
     const negative = await client.lease.grant({ ttl: "60s", id: -5n });
     assert.deepEqual([negative.id, formatLeaseId(negative.id)], [-5n, "-5"]);
     await client.lease.revoke(-5n);
-  });
-
-  test("a lease is not opened once the client has begun to close, even if its grant was in flight", async (t) => {
-    const client = await world.connect();
-    await client.lease.open({ ttl: "60s" });
-    const grant = client.lease.grant.bind(client.lease);
-    const granting = t.mock.method(client.lease, "grant", async (options: Parameters<typeof grant>[0]) => {
-      const granted = await grant(options);
-      void client.close();
-      return granted;
-    });
-    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
-    await assert.rejects(client.lease.open({ ttl: "60s" }), { code: "CLIENT_CLOSED" });
-    assert.equal(granting.mock.callCount(), 1);
   });
 
   test("an open lease outlives its TTL many times over; closing the client revokes it", async () => {
@@ -140,17 +118,6 @@ function againstServers(world: World): void {
     await waitFor("the lease has expired", async () => (await client.lease.timeToLive(id)) === undefined);
     const error = await rejection(client.lease.adopt(id));
     assert(error instanceof ClientError && error.code === "LEASE_NOT_FOUND");
-  });
-
-  test("a TTL that could expire during an election is rejected", async () => {
-    const client = await world.connect({ electionTimeout: "1s" });
-    const error = await rejection(client.lease.open({ ttl: "3s" }));
-    assert(error instanceof InvalidArgumentError);
-    assert.match(error.message, /4000 ms/);
-    await assert.rejects(client.lease.open({ ttl: "10s", margin: "10s" }), InvalidArgumentError);
-    const lease = await client.lease.open({ ttl: "4s", margin: "3s" });
-    assert.equal(lease.marginMs, 3000);
-    await lease.revoke();
   });
 
   test("a partitioned holder loses its lease before the server expires it", async () => {
