@@ -17,9 +17,10 @@ import {
   applyBatch,
   batchesOf,
   type Difference,
-  differences,
   guardedDifferences,
+  isWrite,
   type UndoRange,
+  withConflicts,
 } from "../undo/changes.ts";
 import { PlanFile } from "../undo/plan-file.ts";
 import { resolveTarget } from "../undo/target.ts";
@@ -57,6 +58,7 @@ const actionTexts: { readonly [A in Action]: string } = {
   delete: "delete (created)",
   skipLeased: "skip (attached to a lease)",
   skipExpired: "skip (lease expired)",
+  skipChanged: "skip (changed after --from)",
 };
 
 const keyText = (key: Uint8Array): string => Buffer.from(key).toString();
@@ -87,9 +89,7 @@ async function run(context: CommandContext): Promise<void> {
   async function* found(): AsyncGenerator<Difference> {
     let count = 0;
     try {
-      const all = isApplying
-        ? guardedDifferences(client, range, current, stop.signal)
-        : differences(client, range, stop.signal);
+      const all = (isApplying ? guardedDifferences : withConflicts)(client, range, current, stop.signal);
       for await (const difference of all) {
         bar.update(0, `found ${++count} changed keys`);
         yield difference;
@@ -109,7 +109,7 @@ async function run(context: CommandContext): Promise<void> {
 
 async function preview(context: CommandContext, range: UndoRange, found: AsyncIterable<Difference>): Promise<void> {
   const { from, to } = range;
-  const counts = { restore: 0, revert: 0, delete: 0, skipLeased: 0, skipExpired: 0 };
+  const counts = { restore: 0, revert: 0, delete: 0, skipLeased: 0, skipExpired: 0, skipChanged: 0 };
   const examples: { action: Action; key: string }[] = [];
   for await (const { action, key } of found) {
     if (++counts[action] <= maxListedKeys) examples.push({ action, key: keyText(key) });
@@ -153,7 +153,7 @@ async function apply(
   const path = context.flags.string("plan-file") || `quorate-undo-${to}-${from}.jsonl`;
   const header = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased];
   async function* writes(): AsyncGenerator<Difference> {
-    for await (const difference of found) if (!difference.action.startsWith("skip")) yield difference;
+    for await (const difference of found) if (isWrite(difference)) yield difference;
   }
   await using plan = await PlanFile.open(path, JSON.stringify(header.map(String)), writes());
   const { progress } = plan;

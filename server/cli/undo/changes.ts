@@ -30,8 +30,9 @@ export interface Change {
  * - `restore`, `revert`, `delete`: the key was deleted, modified or created after `to`.
  * - `skipLeased`: the key belongs to a running process, such as the holder of a lock.
  * - `skipExpired`: the key was attached to a lease that has expired or was revoked.
+ * - `skipChanged`: the key has changed after `from`. Only {@link withConflicts} yields it.
  */
-export type Action = "restore" | "revert" | "delete" | "skipLeased" | "skipExpired";
+export type Action = "restore" | "revert" | "delete" | "skipLeased" | "skipExpired" | "skipChanged";
 
 export interface Difference extends Change {
   readonly action: Action;
@@ -122,6 +123,26 @@ export async function* guardedDifferences(
   for await (const difference of differences(client, range, signal))
     yield deleted.has(byteStringFrom(difference.key)) ? { ...difference, modRevision: -1n } : difference;
 }
+
+/** Marks the differences that {@link applyBatch} would report as a conflict at revision `current`, for the preview. */
+export async function* withConflicts(
+  client: Client,
+  range: UndoRange,
+  current: bigint,
+  signal: AbortSignal,
+): AsyncGenerator<Difference, void, undefined> {
+  if (range.from === current) return yield* differences(client, range, signal);
+  const scan = client.kv.scan(keysUnder(range.prefix), { codec: bytes, revision: current, signal });
+  let next = await scan.next();
+  for await (const difference of guardedDifferences(client, range, current, signal)) {
+    while (!next.done && Buffer.compare(next.value.keyBytes, difference.key) < 0) next = await scan.next();
+    const version = !next.done && Buffer.compare(next.value.keyBytes, difference.key) === 0 ? next.value : undefined;
+    const isConflict = (version?.modRevision ?? 0n) !== difference.modRevision && !isSatisfiedBy(difference, version);
+    yield isConflict && isWrite(difference) ? { ...difference, action: "skipChanged" } : difference;
+  }
+}
+
+export const isWrite = ({ action }: Difference): boolean => !action.startsWith("skip");
 
 function isSatisfiedBy({ value, leaseId }: Change, current: Version): boolean {
   if (value === undefined || current === undefined) return value === current;

@@ -59,7 +59,14 @@ for (const target of targets()) {
       for (const key of ["a/modified", "a/created", "b"]) await put(key, "new");
       const from = await put("a/rewritten", "old");
       const preview = await undo("--prefix=a/", `--to=${to}`);
-      assert.deepEqual(preview.output.counts, { restore: 2, revert: 1, delete: 1, skipLeased: 0, skipExpired: 0 });
+      assert.deepEqual(preview.output.counts, {
+        restore: 2,
+        revert: 1,
+        delete: 1,
+        skipLeased: 0,
+        skipExpired: 0,
+        skipChanged: 0,
+      });
       assert.equal((await client.kv.list("b")).revision, from);
       assert.equal((await apply(preview)).status, 0);
       assert.deepEqual(await content("a/"), { deleted: "old", empty: "", modified: "old", rewritten: "old" });
@@ -93,6 +100,24 @@ for (const target of targets()) {
       assert.deepEqual([status, output.skipped], [7, [{ key: "d/again", reason: "conflict" }]]);
     });
 
+    test("the preview lists the keys that have changed after --from as skipped", async () => {
+      for (const key of ["again", "fixed", "quiet"]) await put(`p/${key}`, "old");
+      const to = await put("p/rewritten", "old");
+      const { revision: from } = await client.kv.delete({ prefix: "p/" });
+      for (const key of ["again", "new", "rewritten"]) await put(`p/${key}`, "later");
+      await client.kv.delete("p/again");
+      await put("p/fixed", "old");
+      const preview = await undo("--prefix=p/", `--to=${to}`, `--from=${from}`);
+      assert.deepEqual(preview.output.examples, [
+        { action: "skipChanged", key: "p/again" },
+        { action: "restore", key: "p/fixed" },
+        { action: "restore", key: "p/quiet" },
+        { action: "skipChanged", key: "p/rewritten" },
+      ]);
+      const { output } = await apply(preview);
+      assert.deepEqual([output.undone, output.conflict], [2, 2]);
+    });
+
     test("keys of live leases are restored only on request, and those of expired leases never", async () => {
       const [alive, ended, ending] = await Promise.all([1, 2, 3].map(() => client.lease.grant({ ttl: "10m" })));
       await put("l/alive", "v", alive!.id);
@@ -103,7 +128,7 @@ for (const target of targets()) {
       await client.lease.revoke(ended!.id);
       const from = await put("l/lock", "held", alive!.id);
       const { counts } = (await undo("--prefix=l/", `--to=${to}`)).output;
-      assert.deepEqual(counts, { restore: 1, revert: 0, delete: 0, skipLeased: 3, skipExpired: 1 });
+      assert.deepEqual(counts, { restore: 1, revert: 0, delete: 0, skipLeased: 3, skipExpired: 1, skipChanged: 0 });
 
       const { signal } = new AbortController();
       const batch = [];
