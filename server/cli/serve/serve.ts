@@ -271,7 +271,7 @@ Try it from another terminal:
   ${command} get greeting
   ${command} watch greeting
 
-Ctrl-C stops it; the data stays. ${program} --help tells more.
+Press Ctrl-C to stop; the data is kept. Run ${program} --help for all commands.
 
 `;
 }
