@@ -62,7 +62,10 @@ export type Step =
       readonly lines?: number;
       /** Saves the response's `ID` under this name. */
       readonly as?: string;
-      /** Expects no response within this time. Replaces the default timeout of 30 seconds. */
+      /**
+       * Expects no response within this time. With `lines`, expects nothing more within this time after those lines have
+       * arrived.
+       */
       readonly silentMs?: number;
       /** The lowercase names of the response headers to compare. */
       readonly shown?: readonly string[];

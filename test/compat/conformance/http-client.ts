@@ -9,6 +9,8 @@ export interface HttpCase {
   readonly headers?: { readonly [name: string]: string } | undefined;
   /** Reads this many lines and disconnects. Default: read to the end. */
   readonly lines?: number | undefined;
+  /** Returns what has arrived after this time. With `lines`, the time starts once they have arrived. */
+  readonly silentMs?: number | undefined;
 }
 
 export interface HttpResult {
@@ -29,7 +31,7 @@ export function sendHttp(
   timeoutMs: number,
   waitForServer?: () => Promise<unknown>,
 ): Promise<HttpResult> {
-  const { method, path, body, headers, lines = Number.POSITIVE_INFINITY } = question;
+  const { method, path, body, headers, lines, silentMs } = question;
   const [host, port] = endpoint.split(":");
   return new Promise((resolve, reject) => {
     let status = 0;
@@ -58,7 +60,13 @@ export function sendHttp(
       await waitForServer?.();
       if (!isOver) hangUp();
     };
-    const timer = setTimeout(() => onTimeout().catch(reject), timeoutMs);
+    const startTimer = (ms: number) => setTimeout(() => onTimeout().catch(reject), ms);
+    let timer = startTimer(lines === undefined ? (silentMs ?? timeoutMs) : timeoutMs);
+    const onLines = (): void => {
+      clearTimeout(timer);
+      if (silentMs === undefined) hangUp();
+      else timer = startTimer(silentMs);
+    };
     exchange.on("error", (error) => {
       clearTimeout(timer);
       // Ignore the error caused by our own disconnect.
@@ -73,7 +81,7 @@ export function sendHttp(
       response.setEncoding("utf8");
       response.on("data", (piece: string) => {
         text += piece;
-        if (text.split("\n").length > lines) hangUp();
+        if (lines !== undefined && text.split("\n").length > lines) onLines();
       });
       response.on("end", finish);
       // Disconnecting mid-response causes an error.

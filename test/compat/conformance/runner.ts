@@ -278,9 +278,9 @@ class CaseRun {
       typeof body === "string"
         ? fromHere(body, this.#context)
         : JSON.stringify(resolveRequest(body, this.#context), inProtoJson);
-    const question = { method, path, body: text, headers, lines };
+    const question = { method, path, body: text, headers, lines, silentMs };
     const waitForServer = () => this.#client.call("KV/Range", { key: Buffer.from("k") }).then(() => sleep(100));
-    const answer = await sendHttp(this.#connection.endpoint, question, silentMs ?? receiveTimeoutMs, waitForServer);
+    const answer = await sendHttp(this.#connection.endpoint, question, receiveTimeoutMs, waitForServer);
     if (as !== undefined) this.#context.chosen.set(as, BigInt((JSON.parse(answer.body) as { readonly ID: string }).ID));
     return normaliseHttp(path, answer, this.#context, shown);
   }

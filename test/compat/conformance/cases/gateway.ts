@@ -210,9 +210,9 @@ export const gateway: Group = {
       name: "a watch and then nonsense",
       rows: ["G2"],
       steps: [
-        json("watch", '{"create_request":{"key":"YQ"}} nonsense {"create_request":{"key":"Yg"}}', { silentMs: 300 }),
-        json("watch", '{"create_request":{"key":"YQ"}} {"create_request":{"key":1}}', { silentMs: 300 }),
-      ],
+        '{"create_request":{"key":"YQ"}} nonsense {"create_request":{"key":"Yg"}}',
+        '{"create_request":{"key":"YQ"}} {"create_request":{"key":1}}',
+      ].map((body) => json("watch", body, { lines: 1, silentMs: 300 })),
     },
     {
       name: "a watch that asks for nothing",

@@ -138,9 +138,17 @@ export const smallQuota: Group = {
       name: "a full store",
       rows: ["KV27"],
       note: "how many puts fit is the store's own affair; afterwards revisions count from there",
-      setup: [grant(100n, 5n), put("a", "1", { lease: 5n }), put("b", "1"), put("c", "1")],
+      setup: [
+        grant(100n, 5n),
+        put("a", "1", { lease: 5n }),
+        put("b", "1"),
+        put("c", "1"),
+        put("big", "x".repeat(100_000)),
+      ],
       steps: [
-        { kind: "until-error", method: "KV/Put", request: { key: "big", value: "x".repeat(100_000) }, timesMax: 1000 },
+        // etcd adds the size of the request to that of the store. A large request could be rejected while there is still
+        // space for the put without a key, which would then fail validation instead.
+        { kind: "until-error", method: "KV/Put", request: { key: "big", ignoreValue: true }, timesMax: 1000 },
         { kind: "rebase" },
         put("a", "2"),
         put("tiny", ""),
