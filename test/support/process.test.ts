@@ -43,3 +43,12 @@ test("a child is killed when its parent exits", async () => {
   // The orphan stays a zombie if the container's init does not reap it.
   await waitFor("the child has exited", () => threadStates(pid).every((state) => "ZX".includes(state)));
 });
+
+test("a process group can be stopped after it has exited together with another child", async () => {
+  const children = [0, 1].map(() => launch("sleep", ["1000"], { detached: true }));
+  for (const child of children) child.signal("SIGKILL");
+  // Block the event loop, so that Node reaps both at once.
+  while (!children.flatMap(({ pid }) => threadStates(pid)).every((state) => "ZX".includes(state)));
+  await Promise.race(children.map(({ exited }) => exited));
+  await Promise.all(children.map((child) => child.stop()));
+});

@@ -192,8 +192,13 @@ export class TestProcess implements AsyncDisposable {
   /** Sends a signal. Does nothing if the process has exited. */
   signal(signal: NodeJS.Signals): void {
     if (!this.isRunning) return;
-    if (this.#options.detached) process.kill(-this.pid, signal);
-    else this.child.kill(signal);
+    try {
+      if (this.#options.detached) process.kill(-this.pid, signal);
+      else this.child.kill(signal);
+    } catch (error) {
+      // Node reaps all exited children before it reports the first, so `isRunning` may be outdated.
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    }
   }
 
   /** Sends a signal and waits for the exit. */
