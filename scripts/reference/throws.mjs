@@ -1,0 +1,13 @@
+// A TypeDoc plugin that starts each `@throws {Class} text` with the class, which typedoc-plugin-markdown omits.
+import { Converter } from "typedoc";
+
+export function load(application) {
+  application.converter.on(Converter.EVENT_RESOLVE_END, ({ project }) => {
+    for (const { comment } of Object.values(project.reflections)) {
+      for (const { typeAnnotation, content } of comment?.getTags("@throws") ?? []) {
+        if (typeAnnotation === undefined) continue;
+        content.unshift({ kind: "code", text: `\`${typeAnnotation.slice(1, -1)}\`` }, { kind: "text", text: ": " });
+      }
+    }
+  });
+}
