@@ -1,7 +1,9 @@
 // Verifies the integrity of a snapshot file and locates corruption.
+
 import { createHash } from "node:crypto";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { Clock } from "../lib/clock.ts";
+import { nextTurn } from "../lib/sleep.ts";
 
 const digestBytes = 32;
 /** The size of a database is a multiple of this, so a remainder of 32 bytes indicates a digest. */
@@ -30,7 +32,7 @@ export async function digestOf(file: ReadableFile, { isCompared, clock, signal }
   const hash = createHash("sha256");
   for (let at = 0; at < end; at += readBytes) {
     hash.update(file.read(at, Math.min(readBytes, end - at), memory));
-    await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    await nextTurn(clock);
     signal.throwIfAborted();
   }
   const found = hash.digest();

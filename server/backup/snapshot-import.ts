@@ -1,4 +1,5 @@
 // Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
+
 import { type BboltReader, CorruptFileError, type FileRow } from "../bbolt/file-reader.ts";
 import {
   type ChangeKey,
@@ -11,6 +12,7 @@ import {
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
 import { decodeRole, decodeUser } from "../state/auth/user-role-codec.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
@@ -132,7 +134,7 @@ function createPause(backend: Backend, { clock, signal }: ImportOptions): () => 
   let rows = 0;
   const pause = async (): Promise<void> => {
     if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);
-    await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    await nextTurn(clock);
     signal.throwIfAborted();
   };
   return () => (++rows % turnRows === 0 || backend.bufferedBytes > maxBufferedBytes ? pause() : undefined);

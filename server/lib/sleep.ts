@@ -1,4 +1,4 @@
-// Promise-based sleep on an injected clock.
+// Promise-based waits on an injected clock.
 import type { Clock } from "./clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */
@@ -14,3 +14,7 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
     else signal?.addEventListener("abort", end);
   });
 }
+
+/** Yields to the event loop; see {@link Clock.nextTurn}. */
+export const nextTurn = (clock: Pick<Clock, "nextTurn">): Promise<void> =>
+  new Promise((resolve) => clock.nextTurn(resolve));

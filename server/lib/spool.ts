@@ -1,9 +1,11 @@
 // Streams chunks from a source that must not stay open for long, such as a read transaction, to a reader that may be
 // slow. At first the reader gets the chunks directly, with backpressure. After a delay the rest of the source is
 // drained into a temporary file, from which the reader continues. Without disk space, backpressure stays in effect.
+
 import type { Clock, Timer } from "./clock.ts";
 import { createDeferred } from "./deferred.ts";
 import { type Disk, type DiskFile, isNoSpaceError } from "./disk.ts";
+import { nextTurn } from "./sleep.ts";
 
 export interface SpoolSource {
   /** Each chunk must stay valid until the next is requested. */
@@ -124,7 +126,7 @@ export class Spool {
       offset += length;
       yield chunk;
       // Reading the file never waits, so a fast reader would otherwise block the event loop.
-      await new Promise<void>((resolve) => this.#options.clock.nextTurn(resolve));
+      await nextTurn(this.#options.clock);
     }
   }
 

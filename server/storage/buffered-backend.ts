@@ -8,6 +8,7 @@
 import { assert, InvariantError } from "../lib/assert.ts";
 import { type ByteString, byteStringFrom, compareKeys } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import { putBytes } from "../lib/wire-put.ts";
 import type { TableChange, TableDump } from "./backend.ts";
 import {
@@ -92,7 +93,7 @@ export class BufferedBackend implements Backend {
   /** @param clock Lets long work yield to the event loop. Without it, that work blocks. */
   constructor(store: TableStore, clock?: Pick<Clock, "nextTurn">) {
     this.#store = store;
-    this.#yieldToEventLoop = async () => clock && new Promise<void>((resolve) => clock.nextTurn(resolve));
+    this.#yieldToEventLoop = async () => clock && nextTurn(clock);
   }
 
   get bufferedBytes(): number {

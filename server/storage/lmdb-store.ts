@@ -9,6 +9,7 @@ import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import type { Histogram, Metrics } from "../lib/metrics.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import {
   type Row,
   type RowCount,
@@ -166,7 +167,7 @@ export class LmdbStore implements TableStore {
       turnBytes += copyRowBytes + changes.length;
       if (turnBytes < copyTurnBytes) continue;
       turnBytes = 0;
-      await new Promise<void>((resolve) => this.#clock.nextTurn(resolve));
+      await nextTurn(this.#clock);
     }
     if (!encoder.isEmpty) yield encoder.finish();
   }

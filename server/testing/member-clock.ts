@@ -2,8 +2,10 @@
 //
 // It never runs far past a due timer, which hides event loop stalls (common on CI machines). Otherwise the member would
 // detect the stall and extend its leases, and a lease would survive advancing the clock by its TTL.
+
 import type { Clock, Timer } from "../lib/clock.ts";
 import { Heap } from "../lib/heap.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";
 
 interface PendingTimer {
@@ -95,7 +97,7 @@ export class MemberClock implements Clock {
       this.#nowMs += stepMs;
       leftMs -= stepMs;
       this.#fireDue();
-      await new Promise<void>((resolve) => this.#system.nextTurn(resolve));
+      await nextTurn(this.#system);
     }
   }
 

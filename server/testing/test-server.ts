@@ -1,6 +1,8 @@
 // An in-process server for tests, with control over time and injected faults.
+
 import { type Duration, toMs } from "../../sdk/index.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
@@ -109,7 +111,7 @@ export class TestServer implements AsyncDisposable {
     const { lessor } = await this.#activeReplica("advance");
     await this.#clock.advance(byMs);
     while (lessor.hasEnded && this.#failure === undefined && this.#closing === undefined) {
-      await new Promise<void>((resolve) => this.#clock.nextTurn(resolve));
+      await nextTurn(this.#clock);
     }
     this.#assertOpen();
   }

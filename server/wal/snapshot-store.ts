@@ -3,11 +3,13 @@
 // other files are deleted at the next start.
 //
 //   snapshot := chunks, each length 4 + bytes; then length 0; then the SHA-256 of all preceding bytes 32
+
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import type { Disk, DiskFile } from "../lib/disk.ts";
+import { nextTurn } from "../lib/sleep.ts";
 import { Spool, type SpoolSource } from "../lib/spool.ts";
 import type { EntryId } from "../raft/types.ts";
 import { WalError } from "./wal-error.ts";
@@ -277,7 +279,7 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
   /** Waits until the bytes have arrived, and yields to the event loop in any case. */
   async #read(at: number, length: number, memory: Buffer, signal?: AbortSignal): Promise<Buffer> {
     while (this.#state === "receiving" && this.sizeBytes < at + length && !signal?.aborted) await this.#changed.promise;
-    await new Promise<void>((resolve) => this.#clock.nextTurn(resolve));
+    await nextTurn(this.#clock);
     signal?.throwIfAborted();
     if (this.#state === "closed") throw this.#corrupt("the snapshot was closed");
     const bytes = this.#file.read(at, length, memory);

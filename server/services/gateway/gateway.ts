@@ -5,6 +5,7 @@ import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.t
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { nextTurn } from "../../lib/sleep.ts";
 import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
@@ -185,7 +186,7 @@ async function* inChunks(
   try {
     yield firstChunk;
     while (!writer.isDone) {
-      await new Promise<void>((resolve) => clock.nextTurn(resolve));
+      await nextTurn(clock);
       yield writer.next();
     }
   } finally {
@@ -245,7 +246,7 @@ class JsonRequest {
     const reading = messageFromJson(type, json);
     let step = reading.next();
     while (step.done !== true) {
-      await new Promise<void>((resolve) => clock.nextTurn(resolve));
+      await nextTurn(clock);
       step = reading.next();
     }
     const message = step.value;

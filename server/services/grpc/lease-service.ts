@@ -1,8 +1,10 @@
 // The Lease service.
+
 import type { ServiceImplementation } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { nextTurn } from "../../lib/sleep.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { StateError } from "../../state/errors.ts";
 import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
@@ -216,8 +218,7 @@ const maxChecksPerTurn = 500;
  */
 async function checkAll(ids: readonly bigint[], caller: Caller, { clock }: LeaseServiceOptions): Promise<void> {
   for (const [index, id] of ids.entries()) {
-    if (index % maxChecksPerTurn === maxChecksPerTurn - 1)
-      await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    if (index % maxChecksPerTurn === maxChecksPerTurn - 1) await nextTurn(clock);
     caller.check({ kind: "lease-keys", id });
   }
 }

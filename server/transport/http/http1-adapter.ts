@@ -4,7 +4,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { sleep } from "../../lib/sleep.ts";
+import { nextTurn, sleep } from "../../lib/sleep.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import type { TransportLimits } from "../limits.ts";
@@ -143,7 +143,7 @@ export class Http1Adapter {
     });
     const result = await respond(handler, toRequest(exchange, connection.info), onError);
     // Node.js delivers the last body chunk before it marks the message as complete.
-    if (!message.complete) await new Promise<void>((resolve) => clock.nextTurn(resolve));
+    if (!message.complete) await nextTurn(clock);
     if (response.destroyed || response.headersSent) return;
     try {
       await this.#send(connection, exchange, result);
