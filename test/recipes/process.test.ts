@@ -25,7 +25,7 @@ eachTarget((world) => {
       const paused = singleton(client, "paused", () => undefined, { restartDelay: "1h" });
       const never = schedule(client, "never", "0 0 1 1 *", () => undefined);
       const queue = new Queue(client, "jobs");
-      // An acknowledgement or a campaign that the close interrupts would print a warning.
+      // An acknowledgement that the close interrupts would print a warning.
       queue.consume(() => new Promise(() => {}));
       const reaches = (job, wanted) => new Promise((resolve) => job.on("state", (state) => state === wanted && resolve()));
       await Promise.all([reaches(paused, "backoff"), reaches(never, "running")]);
