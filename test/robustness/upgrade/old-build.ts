@@ -11,6 +11,9 @@ export const lastFormat1Commit = "541d338";
 /** Release 0.2, which supports feature versions up to 2. */
 export const release02Commit = "ad2d4a31";
 
+/** Release 0.3. */
+export const release03Commit = "fe4e59b3";
+
 /** Returns the main.js of `commit`, cached in the user's cache directory. Needs the git history and the npm registry. */
 export function buildCommit(commit: string): string {
   const cacheDir = join(process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"), "quorate", "builds");
