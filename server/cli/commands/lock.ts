@@ -1,6 +1,5 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
-import { spawn } from "node:child_process";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
 import { methods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
@@ -8,6 +7,9 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
+import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
+import { Program } from "../process/program.ts";
+import { SignalForwarder } from "../process/signals.ts";
 import { singleKey } from "./single-key.ts";
 
 export const commands: readonly Command[] = [
@@ -15,8 +17,14 @@ export const commands: readonly Command[] = [
     name: "lock",
     usage: "<name> [-- command args...]",
     summary: "Acquires a lock and holds it until interrupted, or while a command runs",
-    details: "The command receives the lock key in ETCD_LOCK_KEY and the fencing token in ETCD_LOCK_REV.",
-    flags: [flag.integer("ttl", "Session TTL in seconds; the lock is released if keepalives stop for this long", "10")],
+    details:
+      "The command receives the lock key in ETCD_LOCK_KEY and the fencing token in ETCD_LOCK_REV. The lock is " +
+      "held until all processes of the command have exited. If it is lost, they get SIGTERM, and SIGKILL after a fifth of --ttl.",
+    flags: [
+      flag.integer("ttl", "Session TTL in seconds; the lock is released if keepalives stop for this long", "10"),
+      stopTimeoutFlag,
+      passEnvFlag,
+    ],
     run,
   },
 ];
@@ -24,6 +32,7 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   const [name, ...command] = context.args;
   if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
+  if (command.length === 0) rejectProgramFlags(context, "a command");
   using stop = onStop();
   const client = await context.client();
   await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });
@@ -45,37 +54,32 @@ async function hold(context: CommandContext, lock: HeldLock, stop: AbortSignal):
   return 0;
 }
 
-/** Runs the command, and sends it SIGTERM if the lock is lost, because mutual exclusion no longer holds. */
+/** Runs the command, and stops it if the lock is lost, because mutual exclusion no longer holds. */
 async function runHolding(
   context: CommandContext,
   lock: HeldLock,
   command: readonly string[],
   stop: AbortSignal,
 ): Promise<number> {
-  const [program = "", ...args] = command;
-  const child = spawn(program, args, {
-    stdio: "inherit",
-    env: { ...context.io.environment, ETCD_LOCK_KEY: lock.key, ETCD_LOCK_REV: String(lock.token) },
+  if (stop.aborted) throw new CommandError("context canceled");
+  // The release reports the loss.
+  if (lock.signal.aborted) return 0;
+  // A session is lost a quarter of its TTL before the lease can expire, and the command must have ended by then.
+  const killAfterMs = lock.session.ttlMs / 5;
+  using signals = new SignalForwarder();
+  const program = await Program.start(command, {
+    environment: { ...programEnvironment(context), ETCD_LOCK_KEY: lock.key, ETCD_LOCK_REV: String(lock.token) },
+    stopTimeoutMs: context.flags.durationMs("stop-timeout"),
+    orphanTimeoutMs: Math.ceil(killAfterMs),
+    leftovers: "await",
+    warn: (text) => context.warn(text),
   });
-  const end = (): void => {
-    child.kill("SIGTERM");
-  };
-  lock.signal.addEventListener("abort", end);
-  stop.addEventListener("abort", end);
-  try {
-    return await new Promise<number>((resolve, reject) => {
-      child.once("error", (error) => reject(new CommandError(`failed to run ${program}: ${error.message}`)));
-      child.once("exit", (code, signal) => {
-        if (code === 0) return resolve(0);
-        context.warn(`Error: ${signal === null ? `exit status ${code}` : `signal: ${signal}`}`);
-        resolve(code ?? exitStatus.error);
-      });
-    });
-  } catch (error) {
-    await lock.release();
-    throw error;
-  } finally {
-    lock.signal.removeEventListener("abort", end);
-    stop.removeEventListener("abort", end);
-  }
+  signals.forwardOthersTo(program);
+  signals.forwardAllTo(program);
+  // A lost session revokes its lease at once, which would admit the next holder while the command is still stopping.
+  void program.ended.then(lock.session.retain());
+  void aborted(lock.signal).then(() => program.stop(killAfterMs));
+  await program.ended;
+  if (program.failure !== undefined) context.warn(`Error: ${program.failure}`);
+  return program.child.exitCode ?? exitStatus.error;
 }

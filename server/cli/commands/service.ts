@@ -11,16 +11,18 @@ import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
+import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
+import { Program } from "../process/program.ts";
+import { SignalForwarder } from "../process/signals.ts";
 import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
-import { startProgram } from "../service/program.ts";
-import { SignalForwarder } from "../service/signals.ts";
 
 const registerFlags = [
   ...instanceFlags,
   flag.integer("ttl", "Lease TTL in seconds; the instance expires if keepalives stop for this long", "15"),
   ...checkFlags,
+  passEnvFlag,
 ];
 
 const list: Command = {
@@ -82,6 +84,7 @@ const register: Command = {
   flags: registerFlags,
   async run(context) {
     context.expectAtMost(1, "service register takes one name");
+    if (!context.flags.isSet("check-command")) rejectProgramFlags(context, "--check-command");
     const options = readRegistration(context, "register");
     using stop = onStop();
     const registry = registryFor(context, await context.client());
@@ -108,7 +111,7 @@ const run: Command = {
   summary: "Runs a program and registers it as a service instance",
   details:
     "On SIGTERM, SIGINT or SIGQUIT, deregisters the instance, waits for --drain-delay, and then " +
-    "forwards the signal. A second signal skips the delay. Exits with the status of the program. If " +
+    "forwards the signal to all processes of the program. A second signal skips the delay. Exits with the status of the program. If " +
     "this command is killed, the program is terminated too.\n\nExample: quorate service run billing " +
     "--address 10.0.0.7:8443 --check-http http://127.0.0.1:8443/health -- python app.py",
   flags: [
@@ -118,6 +121,7 @@ const run: Command = {
       "Delay between deregistering and signaling the program, so that clients stop using it",
       "2s",
     ),
+    stopTimeoutFlag,
   ],
   async run(context) {
     const { args, dashAt, flags } = context;
@@ -131,10 +135,18 @@ const run: Command = {
     // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
     const client = await context.connect(await context.endpoints(), { lazy: true });
     using signals = new SignalForwarder();
-    const program = await startProgram(args.slice(1), context.io.environment, (text) => context.warn(text));
+    const program = await Program.start(args.slice(1), {
+      environment: programEnvironment(context),
+      stopTimeoutMs: flags.durationMs("stop-timeout"),
+      leftovers: "stop",
+      // Ctrl-C would reach the program before the drain.
+      sharesTerminal: drainMs === 0,
+      warn: (text) => context.warn(text),
+    });
     signals.forwardOthersTo(program);
     const over = new AbortController();
-    void program.ended.then(() => over.abort());
+    // The instance is deregistered while the processes that the program left behind are being stopped.
+    void program.exited.then(() => over.abort());
 
     const isOver = AbortSignal.any([over.signal, signals.stop]);
     const registration = await registryFor(context, client)
@@ -142,7 +154,7 @@ const run: Command = {
       .catch(async (error: unknown) => {
         if (isOver.aborted) return undefined;
         context.warn("registration failed; stopping the program");
-        program.signal("SIGTERM");
+        program.stop();
         await program.ended;
         return advise("readwrite", `${options.service}/`)(error);
       });
@@ -151,16 +163,15 @@ const run: Command = {
       reportStates(context, registration);
     }
     await aborted(isOver);
-    if (!over.signal.aborted) {
-      if (registration !== undefined) {
-        const signal = AbortSignal.any([over.signal, signals.hurry]);
-        const result = await registration.drain({ drainDelay: drainMs, signal });
-        if (!result.removed) context.warn(result.error.message);
-      }
-      signals.forwardAllTo(program);
+    if (!over.signal.aborted && registration !== undefined) {
+      const signal = AbortSignal.any([over.signal, signals.hurry]);
+      const result = await registration.drain({ drainDelay: drainMs, signal });
+      if (!result.removed) context.warn(result.error.message);
     }
-    const status = await program.ended;
+    signals.forwardAllTo(program);
+    await program.exited;
     if (registration !== undefined) await leave(context, registration);
+    const status = await program.ended;
     if (status !== 0) throw new SilentExit(status);
   },
 };
@@ -171,7 +182,7 @@ const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
 /** Validates all registration flags before anything is started. */
 function readRegistration(context: CommandContext, command: "register" | "run"): RegisterOptions & WaitOptions {
   const instance = readInstance(context, command);
-  const check = readCheck(context.flags);
+  const check = readCheck(context);
   // These commands run until they are stopped, so they outlast an outage of any length.
   return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
 }

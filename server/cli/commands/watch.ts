@@ -1,7 +1,7 @@
 // `watch`: prints the events of a key or range until interrupted, and optionally runs a command for each event. With
 // -i, reads watch requests from stdin, one per line.
 
-import { spawn } from "node:child_process";
+import { constants } from "node:os";
 import {
   bytes,
   ClientError,
@@ -21,6 +21,9 @@ import { LineReader } from "../client/line-reader.ts";
 import { parseCommandArguments } from "../client/parse-command.ts";
 import { splitWords } from "../client/txn-grammar.ts";
 import { goQuote } from "../printers/go-text.ts";
+import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
+import { Program, type ProgramOptions } from "../process/program.ts";
+import { SignalForwarder } from "../process/signals.ts";
 
 /** A parsed watch request. */
 interface WatchCommand {
@@ -48,14 +51,62 @@ export const commands: readonly Command[] = [
       "and ETCD_WATCH_VALUE in its environment. The key and range end can also be set by " +
       "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. With -i, each input line is either `watch [flags] " +
       "<key> [range_end] [-- command]` or `progress`.",
-    flags: watchFlags,
+    flags: [...watchFlags, stopTimeoutFlag, passEnvFlag],
     run,
   },
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  if (context.flags.boolean("interactive")) await runInteractive(context);
-  else await runWatch(context, readWatch(context.args, context.dashAt, context.flags, context.io.environment));
+  const isInteractive = context.flags.boolean("interactive");
+  const command = isInteractive
+    ? undefined
+    : readWatch(context.args, context.dashAt, context.flags, context.io.environment);
+  if (command?.exec.length === 0) rejectProgramFlags(context, "a command");
+  using programs = new RunningPrograms();
+  await Promise.race([
+    command === undefined ? runInteractive(context, programs) : runWatch(context, command, programs),
+    programs.stopped,
+  ]);
+}
+
+/** Passes termination signals to the commands that are running, and ends this process by the signal after them. */
+class RunningPrograms implements Disposable {
+  #reject!: (error: Error) => void;
+  /** Rejects if the signal did not end the process, as with PID 1. */
+  readonly stopped = new Promise<never>((_, reject) => (this.#reject = reject));
+  /**
+   * Installed for the first command. The handlers stay between two commands, because removing one discards a signal that
+   * it has not handled yet.
+   */
+  #signals: SignalForwarder | undefined;
+  readonly #running = new Set<Program>();
+  #isStopping = false;
+
+  async forward(name: NodeJS.Signals): Promise<void> {
+    this.#isStopping = true;
+    for (const program of this.#running) program.forward(name);
+    await Promise.all([...this.#running].map(({ ended }) => ended));
+    this[Symbol.dispose]();
+    process.kill(process.pid, name);
+    this.#reject(new SilentExit(128 + constants.signals[name]));
+  }
+
+  /** Runs a command, and returns why it failed, if it did. */
+  async run(command: readonly string[], options: ProgramOptions): Promise<string | undefined> {
+    if (this.#isStopping) return this.stopped;
+    this.#signals ??= new SignalForwarder();
+    this.#signals.forwardAllTo(this);
+    const program = await Program.start(command, options).catch((error: Error) => error);
+    if (program instanceof Error) return program.message;
+    this.#running.add(program);
+    await program.ended;
+    this.#running.delete(program);
+    return this.#isStopping ? this.stopped : program.failure;
+  }
+
+  [Symbol.dispose](): void {
+    this.#signals?.[Symbol.dispose]();
+  }
 }
 
 function readWatch(
@@ -97,9 +148,9 @@ async function startWatch(context: CommandContext, { keys, flags }: WatchCommand
   });
 }
 
-async function runWatch(context: CommandContext, command: WatchCommand): Promise<void> {
+async function runWatch(context: CommandContext, command: WatchCommand, programs: RunningPrograms): Promise<void> {
   const watch = await startWatch(context, command, false);
-  await readEvents(context, watch, command, () => command.flags.boolean("progress-notify"));
+  await readEvents(context, watch, command, programs, () => command.flags.boolean("progress-notify"));
 }
 
 /** Prints events until stdout is closed. Rejects if the server cancels the watch. */
@@ -107,6 +158,7 @@ async function readEvents(
   context: CommandContext,
   watch: Watch<Uint8Array>,
   { exec }: WatchCommand,
+  programs: RunningPrograms,
   isProgressWanted: () => boolean,
 ): Promise<void> {
   try {
@@ -116,7 +168,7 @@ async function readEvents(
         continue;
       }
       await printBatch(context, batch);
-      for (const event of batch.events) if (exec.length > 0) await runFor(event, exec, context);
+      for (const event of batch.events) if (exec.length > 0) await runFor(event, exec, context, programs);
       if (context.out.isGone) return;
     }
   } catch (error) {
@@ -166,25 +218,26 @@ const kvOf = ({ keyBytes, createRevision, modRevision, version, value, leaseId }
 });
 
 /** Runs the command with the event in its environment. Key and value are quoted because they can contain any byte. */
-async function runFor(event: WatchEvent<Uint8Array>, exec: readonly string[], context: CommandContext): Promise<void> {
-  const [program = "", ...args] = exec;
+async function runFor(
+  event: WatchEvent<Uint8Array>,
+  exec: readonly string[],
+  context: CommandContext,
+  programs: RunningPrograms,
+): Promise<void> {
   const value = event.type === "delete" ? none : event.kv.value;
-  const failure = await new Promise<string | undefined>((resolve) => {
-    const child = spawn(program, args, {
-      stdio: ["ignore", "inherit", "inherit"],
-      env: {
-        ...context.io.environment,
-        ETCD_WATCH_REVISION: String(event.modRevision),
-        ETCD_WATCH_EVENT_TYPE: goQuote(event.type === "delete" ? "DELETE" : "PUT"),
-        ETCD_WATCH_KEY: goQuote(event.keyBytes),
-        ETCD_WATCH_VALUE: goQuote(value),
-      },
-    });
-    child.once("error", (error) => resolve(error.message));
-    child.once("exit", (code, signal) => {
-      if (code === 0) resolve(undefined);
-      else resolve(signal === null ? `exit status ${code}` : `signal: ${signal}`);
-    });
+  const failure = await programs.run(exec, {
+    environment: {
+      ...programEnvironment(context),
+      ETCD_WATCH_REVISION: String(event.modRevision),
+      ETCD_WATCH_EVENT_TYPE: goQuote(event.type === "delete" ? "DELETE" : "PUT"),
+      ETCD_WATCH_KEY: goQuote(event.keyBytes),
+      ETCD_WATCH_VALUE: goQuote(value),
+    },
+    stopTimeoutMs: context.flags.durationMs("stop-timeout"),
+    // The command may start a server in the background.
+    leftovers: "leave",
+    stdio: ["ignore", "inherit", "inherit"],
+    warn: (text) => context.warn(text),
   });
   if (failure === undefined) return;
   const shown = exec.map((word) => goQuote(word)).join(" ");
@@ -196,7 +249,7 @@ async function runFor(event: WatchEvent<Uint8Array>, exec: readonly string[], co
  * Reads commands from stdin: `watch [flags] <key> [range_end] [-- command]` starts a watch, and `progress` requests a
  * progress notification. Stops at EOF or when any watch fails.
  */
-async function runInteractive(context: CommandContext): Promise<void> {
+async function runInteractive(context: CommandContext, programs: RunningPrograms): Promise<void> {
   const lines = new LineReader(context.io.input);
   const running: Promise<never>[] = [];
   const watches = new Set<Watch<Uint8Array>>();
@@ -229,7 +282,7 @@ async function runInteractive(context: CommandContext): Promise<void> {
         return first === watch && progressAsked > 0 && progressAsked-- > 0;
       };
       running.push(
-        readEvents(context, watch, command, isProgressWanted).then(() => {
+        readEvents(context, watch, command, programs, isProgressWanted).then(() => {
           throw new SilentExit(0);
         }),
       );

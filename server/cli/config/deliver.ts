@@ -15,9 +15,10 @@ import { badArguments, CommandError, exitStatus, SilentExit } from "../client/co
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { escapeControls } from "../printers/report.ts";
+import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
+import { SignalForwarder } from "../process/signals.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
-import { SignalForwarder } from "../service/signals.ts";
-import { configCommand, keysFlag, keysVariable, readKeys, readLabels, readTextFile } from "./arguments.ts";
+import { configCommand, keysFlag, readKeys, readLabels, readTextFile } from "./arguments.ts";
 import { toVariables } from "./environment.ts";
 import { updateFile } from "./rendered-file.ts";
 import { Supervisor } from "./supervisor.ts";
@@ -130,6 +131,7 @@ const render = configCommand({
     flag.boolean("watch", "Keep running, and render every change"),
     sourceFlag,
     keysFlag,
+    passEnvFlag,
     ...instanceFlags,
   ],
   async run(context, name) {
@@ -137,6 +139,9 @@ const render = configCommand({
     const [templatePath, path, mode] = [flags.string("template"), flags.string("output"), flags.string("mode")];
     if (templatePath === "" || path === "") throw badArguments("config render requires --template and --output");
     if (!/^0?[0-7]{3}$/.test(mode)) throw badArguments(`invalid --mode: expected octal, such as 0640, got ${mode}`);
+    if (!flags.isSet("reload-command") && !flags.isSet("check-command")) {
+      rejectProgramFlags(context, "--reload-command or --check-command");
+    }
     const templateText = await readTextFile(templatePath);
     const template = orInvalid(`parse ${templatePath}`, () => parseTemplate(templateText));
     const file = {
@@ -144,6 +149,7 @@ const render = configCommand({
       mode: Number.parseInt(mode, 8),
       reloadCommand: flags.string("reload-command"),
       reloadTimeoutMs: flags.durationMs("reload-timeout"),
+      environment: programEnvironment(context),
       warn: (message: string) => context.warn(message),
     };
     using stop = onStop();
@@ -151,7 +157,7 @@ const render = configCommand({
       const text = orInvalid(`render ${templatePath}`, () => template(values));
       context.warn((await updateFile(text, file)) ? `updated ${path}` : `${path} is up to date`);
     };
-    const delivery = { watchFlag: "watch", check: readCheck(flags), signal: stop.signal, apply } as const;
+    const delivery = { watchFlag: "watch", check: readCheck(context), signal: stop.signal, apply } as const;
     const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
       if (!stop.signal.aborted) throw error;
       throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
@@ -193,28 +199,29 @@ const exec = configCommand({
       "A restarted program that exits within this time rejects the values; failed health checks are ignored during it",
       "5s",
     ),
-    flag.duration("stop-timeout", "Time between SIGTERM and SIGKILL in a restart", "30s"),
+    stopTimeoutFlag,
     flag.string("cache-file", "File that keeps the last values, to start from while the cluster is unavailable"),
     sourceFlag,
     keysFlag,
+    passEnvFlag,
     ...instanceFlags,
   ],
   async run(context, name) {
-    const { args, dashAt, flags, io } = context;
+    const { args, dashAt, flags } = context;
     if (dashAt !== 1 || args.length < 2) {
       throw badArguments("config exec requires a name and a program after --: run quorate config exec NAME -- PROGRAM");
     }
     const prefix = flags.string("env-prefix");
     if (!/^\w*$/.test(prefix)) throw badArguments(`invalid --env-prefix: expected letters, digits or _, got ${prefix}`);
     // The program gets the secrets of this configuration, but not the keys, which may decrypt others too.
-    const { [keysVariable]: _keys, ...inherited } = io.environment;
+    const inherited = programEnvironment(context);
     const supervisor = new Supervisor({
       command: args.slice(1),
       startPeriodMs: flags.durationMs("start-period"),
       stopTimeoutMs: flags.durationMs("stop-timeout"),
       warn: (message) => context.warn(message),
     });
-    const check = readCheck(flags);
+    const check = readCheck(context);
     using signals = new SignalForwarder();
     signals.forwardOthersTo(supervisor);
     const { config, client } = await subscribe(context, name, {

@@ -1,12 +1,12 @@
 // The output file of `config render`, and the command that makes a program load it.
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { readFileIfExists, writeFileAtomic } from "../../../recipes/internal/atomic-file.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { timeoutSignal } from "../../../recipes/internal/waiting.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
+import type { Environment } from "../client/flag-values.ts";
+import { startShellCommand } from "../process/program.ts";
 
 export interface RenderedFileOptions {
   readonly path: string;
@@ -14,6 +14,8 @@ export interface RenderedFileOptions {
   /** Shell command to run after a change; empty for none. */
   readonly reloadCommand: string;
   readonly reloadTimeoutMs: number;
+  /** The environment of the reload command. */
+  readonly environment: Environment;
   readonly warn: (message: string) => void;
 }
 
@@ -66,23 +68,25 @@ async function replaceAndReload(text: string, options: RenderedFileOptions): Pro
  * Runs the reload command and returns why it failed, if it did. Its output goes to stderr only: it may quote a secret,
  * and the reason is stored in the cluster.
  */
-async function reload({ reloadCommand, reloadTimeoutMs }: RenderedFileOptions): Promise<string | undefined> {
-  // Use a new process group, so that a timeout also kills the command's children.
-  const child = spawn("/bin/sh", ["-c", reloadCommand], { stdio: ["ignore", 2, 2], detached: true });
-  const exited = once(child, "exit");
-  const timer = new AbortController();
+async function reload(options: RenderedFileOptions): Promise<string | undefined> {
+  const { reloadCommand, reloadTimeoutMs, environment, warn } = options;
+  const timeout = timeoutSignal(reloadTimeoutMs);
   try {
-    const exit = await Promise.race([exited, sleep(reloadTimeoutMs, timer.signal)]);
-    if (exit !== undefined) {
-      const [code, signal] = exit;
-      return code === 0 ? undefined : signal === null ? `exited with status ${code}` : `was killed by ${signal}`;
-    }
-    process.kill(-child.pid!, "SIGKILL");
-    await exited;
-    return `timed out after ${reloadTimeoutMs} ms`;
+    const { child, ended } = await startShellCommand(reloadCommand, timeout.signal, {
+      environment,
+      // The command may start the server in the background.
+      leftovers: "leave",
+      stdio: ["ignore", 2, 2],
+      warn,
+    });
+    await ended;
+    if (timeout.signal.aborted) return `timed out after ${reloadTimeoutMs} ms`;
+    const { exitCode, signalCode } = child;
+    if (exitCode === 0) return undefined;
+    return signalCode === null ? `exited with status ${exitCode}` : `was killed by ${signalCode}`;
   } catch (error) {
     return `could not be run: ${(error as Error).message}`;
   } finally {
-    timer.abort();
+    timeout.dispose();
   }
 }

@@ -2,21 +2,19 @@
 import { isDeepStrictEqual } from "node:util";
 import { sleep } from "../../../sdk/internal/sleep.ts";
 import type { Environment } from "../client/flag-values.ts";
-import { type Program, startProgram } from "../service/program.ts";
+import { Program, terminationSignals } from "../process/program.ts";
 
 export interface SupervisorOptions {
   readonly command: readonly string[];
   /** A restarted program that exits within this time has rejected its variables. */
   readonly startPeriodMs: number;
-  /** Time between SIGTERM and SIGKILL in a restart. */
+  /** Time between SIGTERM and SIGKILL. */
   readonly stopTimeoutMs: number;
   readonly warn: (message: string) => void;
 }
 
-const terminating: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGQUIT"];
-
 /** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
-export class Supervisor implements Program {
+export class Supervisor {
   readonly ended: Promise<number>;
   readonly #options: SupervisorOptions;
   #resolveEnded!: (status: number) => void;
@@ -50,12 +48,12 @@ export class Supervisor implements Program {
     return performance.now() - this.#run.startedAtMs < this.#options.startPeriodMs;
   }
 
-  signal(name: NodeJS.Signals): void {
-    if (terminating.includes(name)) {
+  forward(name: NodeJS.Signals): void {
+    if (terminationSignals.includes(name)) {
       this.#stopSignal = name;
       this.#stopping.abort();
     }
-    this.#run?.program.signal(name);
+    this.#run?.program.forward(name);
   }
 
   /**
@@ -82,14 +80,16 @@ export class Supervisor implements Program {
   }
 
   async #restart(previous: Program, environment: Environment): Promise<void> {
-    const { startPeriodMs, stopTimeoutMs, warn } = this.#options;
+    const { startPeriodMs, warn } = this.#options;
     warn("the configuration has changed; restarting the program");
-    previous.signal("SIGTERM");
-    if ((await exitWithin(previous, stopTimeoutMs)) === undefined) previous.signal("SIGKILL");
+    previous.stop();
     await previous.ended;
     if (this.#stopSignal !== undefined) throw new Error("the program is shutting down");
-    const status = await exitWithin(await this.#start(environment), startPeriodMs);
+    const program = await this.#start(environment);
+    const status = await exitWithin(program, startPeriodMs);
     if (status !== undefined && this.#stopSignal === undefined) {
+      // What it left behind may hold a port that the next run needs.
+      await program.ended;
       throw new Error(`the program exited with status ${status} within the start period`);
     }
   }
@@ -104,10 +104,11 @@ export class Supervisor implements Program {
   }
 
   async #start(environment: Environment): Promise<Program> {
-    const program = await startProgram(this.#options.command, environment, this.#options.warn);
+    const { command, stopTimeoutMs, warn } = this.#options;
+    const program = await Program.start(command, { environment, stopTimeoutMs, leftovers: "stop", warn });
     this.#run = { program, environment, startedAtMs: performance.now() };
     // A signal that arrived during the spawn went to the previous program.
-    if (this.#stopSignal !== undefined) program.signal(this.#stopSignal);
+    if (this.#stopSignal !== undefined) program.forward(this.#stopSignal);
     return program;
   }
 
@@ -123,7 +124,7 @@ export class Supervisor implements Program {
 /** Resolves with the program's exit status, or with `undefined` if it is still running after `timeoutMs`. */
 async function exitWithin(program: Program, timeoutMs: number): Promise<number | undefined> {
   const timer = new AbortController();
-  const status = await Promise.race([program.ended, sleep(timeoutMs, timer.signal)]);
+  const status = await Promise.race([program.exited, sleep(timeoutMs, timer.signal)]);
   timer.abort();
   return status ?? undefined;
 }

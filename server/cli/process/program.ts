@@ -1,63 +1,215 @@
-// Runs the child program of `service run`. It gets its own process group, so terminal signals reach it only when
-// forwarded. A watchdog shell kills the group if this process dies first.
-import { type ChildProcess, spawn } from "node:child_process";
+// Runs the programs and shell commands of all client commands. A program is a tree of processes: signals reach all of
+// them, and it has ended only when all of them have. See "Child processes" in ../DESIGN.md.
+import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { constants } from "node:os";
+import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { aborted } from "../client/until-signal.ts";
+import { type Guarded, SignalWitness, watchdog } from "./helpers.ts";
+import { hasProcessTable, ProcessTree, readProcess } from "./process-tree.ts";
 
-/**
- * The watchdog reads the process group ID and waits for EOF on stdin, which occurs however the parent exits. It then
- * sends SIGTERM to the group, and SIGKILL after 5 s.
- */
-const guardScript = `
-read -r group || exit 0
-while read -r _; do :; done
-kill -s TERM -- "-$group" 2>/dev/null || exit 0
-for _ in 1 2 3 4 5; do
-  sleep 1
-  kill -s 0 -- "-$group" 2>/dev/null || exit 0
-done
-kill -s KILL -- "-$group" 2>/dev/null
-`;
+export const terminationSignals: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGQUIT"];
 
-export interface Program {
-  /** Resolves with the exit status, or 128 plus the signal number, as in a shell. */
+export interface ProgramOptions {
+  /** The complete environment; see `programEnvironment`. */
+  readonly environment: Environment;
+  /** Time from a termination signal to SIGKILL. */
+  readonly stopTimeoutMs: number;
+  /** The same if this process is killed. Default: 5 s. */
+  readonly orphanTimeoutMs?: number;
+  /**
+   * What happens to the other processes when the first one exits by itself. After a termination signal, they are always
+   * awaited.
+   */
+  readonly leftovers: "await" | "stop" | "leave";
+  /** Whether the program may use our controlling terminal, whose signals then reach it directly. Default: true. */
+  readonly sharesTerminal?: boolean;
+  /** Default: ours. */
+  readonly stdio?: StdioOptions;
+  readonly warn: (text: string) => void;
+}
+
+const defaultOrphanTimeoutMs = 5000;
+
+/** The running programs that have a session of their own, and therefore do not receive the terminal's signals. */
+const detached = new Set<ProcessTree>();
+
+function onSuspend(): void {
+  // The kernel discards SIGTSTP for a process group whose parent is in another session.
+  for (const tree of detached) tree.signal("SIGSTOP");
+  process.off("SIGTSTP", onSuspend);
+  // Returns when this process continues.
+  process.kill(process.pid, "SIGTSTP");
+  process.on("SIGTSTP", onSuspend);
+  for (const tree of detached) tree.signal("SIGCONT");
+}
+
+/** Makes Ctrl-Z suspend `tree` with this process, until the returned function is called. */
+function suspendTogether(tree: ProcessTree): () => void {
+  if (detached.add(tree).size === 1) process.on("SIGTSTP", onSuspend);
+  return () => {
+    detached.delete(tree);
+    if (detached.size === 0) process.off("SIGTSTP", onSuspend);
+  };
+}
+
+export class Program {
+  /** Resolves when the program has ended, with the status of its first process, or 128 plus the signal number. */
   readonly ended: Promise<number>;
-  /** Sends a signal if the program is still running. */
-  signal(name: NodeJS.Signals): void;
-}
+  /** Resolves when the first process has exited. */
+  readonly exited: Promise<number>;
+  /** The first process. */
+  readonly child: ChildProcess;
+  readonly #options: ProgramOptions;
+  readonly #guarded: Guarded;
+  readonly #tree: ProcessTree;
+  readonly #witness: SignalWitness | undefined;
+  readonly #killing = new AbortController();
+  readonly #timers: NodeJS.Timeout[] = [];
+  /** The last termination signal that the program received. */
+  #stopSignal: NodeJS.Signals | undefined;
+  #hasExited = false;
+  #hasEnded = false;
 
-/** @throws CommandError if the program cannot be started. */
-export async function startProgram(
-  [file = "", ...args]: readonly string[],
-  environment: Environment,
-  warn: (text: string) => void,
-): Promise<Program> {
-  // Start the watchdog first, so that the program never runs without it.
-  const guard = spawn("/bin/sh", ["-c", guardScript], { detached: true, stdio: ["pipe", "ignore", "ignore"] });
-  guard.on("error", ({ message }) =>
-    warn(`failed to start the watchdog: ${message}; the program will keep running if this command is killed`),
-  );
-  guard.stdin.on("error", () => undefined);
-  guard.unref();
-  const child = spawn(file, args, { stdio: "inherit", detached: true, env: { ...environment } });
-  const ended = new Promise<number>((resolve) => {
-    child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
-  });
-  try {
-    await started(child);
-  } catch (error) {
-    guard.stdin.end();
-    throw new CommandError(`failed to run ${file}: ${(error as Error).message}`);
+  /** @throws CommandError if the program cannot be started. */
+  static async start([file = "", ...args]: readonly string[], options: ProgramOptions): Promise<Program> {
+    const { environment, sharesTerminal = true, stdio = "inherit", orphanTimeoutMs = defaultOrphanTimeoutMs } = options;
+    watchdog.start(options.warn);
+    // Node.js creates a process group only together with a session, which has no controlling terminal.
+    const self = sharesTerminal && hasProcessTable ? readProcess("self") : undefined;
+    const witness = self?.hasTerminal ? new SignalWitness() : undefined;
+    const marker = `_QUORATE_PROGRAM_${randomBytes(8).toString("hex")}`;
+    try {
+      const child = spawn(file, args, {
+        stdio,
+        detached: witness === undefined && process.platform !== "win32",
+        env: witness === undefined ? { ...environment } : { ...environment, [marker]: "1" },
+      });
+      const { pid } = child;
+      if (pid === undefined) throw (await once(child, "error"))[0];
+      const shared = witness && { session: self!.session, startTicks: readProcess(pid)?.startTicks ?? 0, marker };
+      const guarded = { id: shared ? { pid, shared } : { pid }, killAfterMs: orphanTimeoutMs, isStopping: false };
+      return new Program(child, guarded, witness, options);
+    } catch (error) {
+      witness?.close();
+      throw new CommandError(`failed to run ${file}: ${(error as Error).message}`);
+    }
   }
-  guard.stdin.write(`${child.pid}\n`);
-  void ended.then(() => guard.stdin.end());
-  return { ended, signal: (name) => void child.kill(name) };
+
+  private constructor(
+    child: ChildProcess,
+    guarded: Guarded,
+    witness: SignalWitness | undefined,
+    options: ProgramOptions,
+  ) {
+    this.child = child;
+    this.#guarded = guarded;
+    this.#witness = witness;
+    this.#options = options;
+    this.#tree = new ProcessTree(guarded.id);
+    // The only errors of a running child are signals that may not be sent to it.
+    child.on("error", ({ message }) => options.warn(`failed to signal the program: ${message}`));
+    this.exited = new Promise((resolve) => {
+      child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
+    });
+    this.ended = this.#supervise();
+  }
+
+  /** How the first process failed, in the words of etcdctl; `undefined` if it has not. */
+  get failure(): string | undefined {
+    const { exitCode, signalCode } = this.child;
+    return signalCode !== null ? `signal: ${signalCode}` : exitCode ? `exit status ${exitCode}` : undefined;
+  }
+
+  /**
+   * Passes on a signal that this process received. A termination signal goes to all processes. Any other goes only to the
+   * first, because a server that reloads on SIGHUP would lose its workers to it.
+   */
+  forward(name: NodeJS.Signals): void {
+    const deliver = (isDelivered: boolean): void => {
+      if (terminationSignals.includes(name)) this.#terminate(name, isDelivered);
+      else if (!isDelivered) this.child.kill(name);
+    };
+    if (this.#witness === undefined) deliver(false);
+    else void this.#witness.hasReceived(name).then(deliver);
+  }
+
+  /** Sends SIGTERM unless the program is already stopping, and SIGKILL after `timeoutMs`. */
+  stop(timeoutMs = this.#options.stopTimeoutMs): void {
+    if (!this.#guarded.isStopping) this.#terminate("SIGTERM", false);
+    this.#killAfter(timeoutMs);
+  }
+
+  #terminate(name: NodeJS.Signals, isDelivered: boolean): void {
+    if (this.#hasEnded) return;
+    this.#stopSignal = name;
+    if (!isDelivered) this.#tree.signal(name);
+    if (this.#hasExited) this.#tree.terminateIgnoring(name);
+    // An interactive program may handle Ctrl-C and keep running.
+    if (isDelivered && name !== "SIGTERM" && !this.#hasExited) return;
+    this.#guarded.isStopping = true;
+    watchdog.update();
+    this.#killAfter(this.#options.stopTimeoutMs);
+  }
+
+  #killAfter(timeoutMs: number): void {
+    if (this.#hasEnded) return;
+    const kill = (): void => {
+      if (timeoutMs > 0 && !this.#killing.signal.aborted) {
+        this.#options.warn(`the program did not stop within ${timeoutMs} ms; sending SIGKILL`);
+      }
+      this.#killing.abort();
+      this.#tree.signal("SIGKILL");
+    };
+    this.#timers.push(setTimeout(kill, Math.min(timeoutMs, maxTimerMs)));
+  }
+
+  async #supervise(): Promise<number> {
+    const { leftovers, warn } = this.#options;
+    watchdog.programs.add(this.#guarded);
+    watchdog.update();
+    const undoSuspend = this.#witness === undefined ? suspendTogether(this.#tree) : undefined;
+    const status = await this.exited;
+    this.#hasExited = true;
+    // If Ctrl-C ended the first process, its exit can be reported before the signal.
+    if (await this.#witness?.hasReceived("SIGINT", { peek: true })) this.#stopSignal ??= "SIGINT";
+    if (this.#stopSignal !== undefined || leftovers !== "leave") {
+      if (this.#stopSignal !== undefined) this.#terminate(this.#stopSignal, true);
+      else if (leftovers === "stop") this.stop();
+      else if (!this.#tree.isEmpty()) warn("the command has exited; waiting for the processes that it started");
+      await this.#tree.waitUntilEmpty(this.#killing.signal);
+    }
+    this.#hasEnded = true;
+    for (const timer of this.#timers) clearTimeout(timer);
+    undoSuspend?.();
+    this.#witness?.close();
+    watchdog.programs.delete(this.#guarded);
+    watchdog.update();
+    return status;
+  }
 }
 
-function started(child: ChildProcess): Promise<void> {
-  return new Promise((resolve, reject) => {
-    child.once("spawn", resolve);
-    child.once("error", reject);
+/** How long a killed shell command is awaited. A process of another user cannot be killed. */
+const killWaitMs = 1000;
+
+/** Starts a check or reload command, without a terminal. It is killed when `signal` aborts. */
+export async function startShellCommand(
+  command: string,
+  signal: AbortSignal,
+  options: Pick<ProgramOptions, "environment" | "leftovers" | "stdio" | "warn">,
+): Promise<{ readonly child: ChildProcess; readonly ended: Promise<unknown> }> {
+  const program = await Program.start(["/bin/sh", "-c", command], {
+    ...options,
+    stopTimeoutMs: 0,
+    sharesTerminal: false,
   });
+  const done = new AbortController();
+  const killed = aborted(signal, done.signal).then(() => {
+    program.stop();
+    return sleep(killWaitMs, done.signal);
+  });
+  return { child: program.child, ended: Promise.race([program.ended, killed]).finally(() => done.abort()) };
 }

@@ -1,8 +1,9 @@
-// Signal handling for `service run`. The first termination signal starts the drain, and a second one skips the drain
-// delay. SIGHUP, SIGUSR1 and SIGUSR2 are forwarded to the program.
-import type { Program } from "./program.ts";
+// Signal handling for commands that run a program. Termination signals are held back until `forwardAllTo`, so that
+// `service run` can drain first; a second one skips its drain delay.
+import { type Program, terminationSignals } from "./program.ts";
 
-const ending = ["SIGTERM", "SIGINT", "SIGQUIT"] as const;
+export type SignalTarget = Pick<Program, "forward">;
+
 const others = ["SIGHUP", "SIGUSR1", "SIGUSR2"] as const;
 
 export class SignalForwarder implements Disposable {
@@ -11,10 +12,10 @@ export class SignalForwarder implements Disposable {
   readonly #undo: (() => void)[] = [];
   /** The last termination signal that has not been forwarded yet. */
   #held: NodeJS.Signals | undefined;
-  #program: Program | undefined;
+  #program: SignalTarget | undefined;
 
   constructor() {
-    for (const name of ending) this.#on(name, () => this.#onEnding(name));
+    for (const name of terminationSignals) this.#on(name, () => this.#onEnding(name));
   }
 
   /** Aborts on the first termination signal. */
@@ -28,14 +29,14 @@ export class SignalForwarder implements Disposable {
   }
 
   /** Forwards the non-terminating signals to the program. */
-  forwardOthersTo(program: Program): void {
-    for (const name of others) this.#on(name, () => program.signal(name));
+  forwardOthersTo(program: SignalTarget): void {
+    for (const name of others) this.#on(name, () => program.forward(name));
   }
 
   /** Forwards the pending termination signal and all later ones to the program. */
-  forwardAllTo(program: Program): void {
+  forwardAllTo(program: SignalTarget): void {
     this.#program = program;
-    if (this.#held !== undefined) program.signal(this.#held);
+    if (this.#held !== undefined) program.forward(this.#held);
   }
 
   [Symbol.dispose](): void {
@@ -49,7 +50,7 @@ export class SignalForwarder implements Disposable {
 
   #onEnding(name: NodeJS.Signals): void {
     this.#held = name;
-    if (this.#program !== undefined) this.#program.signal(name);
+    if (this.#program !== undefined) this.#program.forward(name);
     else if (this.stop.aborted) this.#hurrying.abort();
     else this.#stopping.abort();
   }

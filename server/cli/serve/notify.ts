@@ -6,7 +6,8 @@ import type { Logger } from "../../lib/logger.ts";
 export function notifyReady(logger: Logger): void {
   const socket = process.env["NOTIFY_SOCKET"] ?? "";
   if (socket === "") return;
-  execFile("systemd-notify", ["--ready", `--pid=${process.pid}`], (error) => {
+  const env = { PATH: process.env["PATH"], NOTIFY_SOCKET: socket };
+  execFile("systemd-notify", ["--ready", `--pid=${process.pid}`], { env }, (error) => {
     if (error === null) return;
     logger.log("warn", "failed to notify systemd of readiness; check that systemd-notify is installed", {
       error: error.message,

@@ -8,6 +8,8 @@ import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { variablesOf } from "../client/global-flags.ts";
+import { withoutCredentials } from "../process/environment.ts";
 import { readHostPort } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
@@ -105,7 +107,6 @@ const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 /** A sidecar that ran for this long resets its restart backoff. */
 const stableAfterMs = 60_000;
 
-/** Starts the sidecars and restarts them with backoff until closed. */
 /** Starts the sidecars, which connect to the first client URL of the member. */
 export function startSidecars(
   sidecars: readonly Sidecar[],
@@ -124,6 +125,19 @@ function connectionFlags(url: string, { clientTls }: MemberConfig): readonly str
   const hasFiles = clientTls !== undefined && "certFile" in clientTls;
   const own = hasFiles ? [`--cert=${clientTls.certFile}`, `--key=${clientTls.keyFile}`] : [];
   return [endpoint, "--insecure-skip-tls-verify=true", ...own];
+}
+
+/**
+ * A sidecar gets the client variables that it connects with, but none of the member's credentials, which include those
+ * for S3. The console gets no login, because its users log in themselves.
+ */
+function sidecarEnvironment(name: Sidecar["name"]): NodeJS.ProcessEnv {
+  const login = name === "console" ? [] : ["user", "password", "auth-jwt-token"];
+  const passed = ["cert", "key", "pki-dir", ...login].flatMap(variablesOf);
+  // SRV discovery could select another cluster.
+  const isWanted = ([variable]: [string, unknown]): boolean =>
+    !variable.startsWith("AWS_") && !variablesOf("discovery-srv").includes(variable);
+  return Object.fromEntries(Object.entries(withoutCredentials(process.env, passed)).filter(isWanted));
 }
 
 export class SidecarProcess {
@@ -161,6 +175,7 @@ export class SidecarProcess {
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
     const child = fork(program, [name, ...this.#connection, ...flags], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
+      env: sidecarEnvironment(name),
     });
     child.unref();
     child.channel?.unref();

@@ -1,11 +1,13 @@
 // The --check-* flags of `service register`, `service run` and `service add`.
-import { spawn } from "node:child_process";
 import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
 import { checkedChecks } from "../../../recipes/registry/check-options.ts";
 import { createProbe } from "../../../recipes/registry/probes.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
+import { programEnvironment } from "../process/environment.ts";
+import { startShellCommand } from "../process/program.ts";
 
 export const probeFlags = [
   flag.string("check-http", "Health check: URL that must return a status from 200 to 399"),
@@ -15,7 +17,7 @@ export const probeFlags = [
   flag.duration("check-timeout", "Timeout of each health check", "2s"),
 ];
 
-/** The flags that {@link readCheck} reads. */
+/** The flags that {@link readCheck} reads, besides --pass-env. */
 export const checkFlags = [
   ...probeFlags,
   flag.string("check-command", "Health check: shell command that must exit with status 0"),
@@ -39,7 +41,8 @@ export function readProbes(flags: FlagValues): readonly CheckOptions[] {
 }
 
 /** Returns the health check that this process runs itself, or `undefined` if there is none. */
-export function readCheck(flags: FlagValues): HealthCheck | undefined {
+export function readCheck(context: CommandContext): HealthCheck | undefined {
+  const { flags } = context;
   const given = [...probeTypes, "command"].filter((type) => flags.string(`check-${type}`) !== "");
   if (given.length === 0) return undefined;
   if (given.length > 1) {
@@ -47,36 +50,32 @@ export function readCheck(flags: FlagValues): HealthCheck | undefined {
     throw badArguments(`${names} are mutually exclusive: use one, or combine them in a --check-command`);
   }
   const [probe] = readProbes(flags);
-  const run = probe === undefined ? checkCommand(flags.string("check-command")) : createProbe(probe, "any");
+  const run = probe === undefined ? checkCommand(context) : createProbe(probe, "any");
   return { run, ...timingOf(flags) };
 }
 
 /** Number of trailing stderr characters kept for the failure message. */
 const maxReasonLength = 300;
 
-function checkCommand(command: string): HealthCheck["run"] {
-  return ({ signal }) =>
-    new Promise<void>((resolve, reject) => {
-      // Use a new process group, so that a timeout also kills the command's children.
-      const child = spawn("/bin/sh", ["-c", command], { stdio: ["ignore", "ignore", "pipe"], detached: true });
-      const end = (): void => {
-        if (child.pid !== undefined && child.exitCode === null && child.signalCode === null) {
-          process.kill(-child.pid, "SIGKILL");
-        }
-      };
-      signal.addEventListener("abort", end, { once: true });
-      let result = "";
-      child.stderr.on("data", (chunk: Buffer) => {
-        result = (result + chunk.toString()).slice(-maxReasonLength);
-      });
-      child.once("error", reject);
-      child.once("exit", (code, killedBy) => {
-        signal.removeEventListener("abort", end);
-        child.stderr.destroy();
-        if (code === 0) return resolve();
-        const reason = result.trim().split("\n").at(-1) ?? "";
-        const status = killedBy === null ? `exit status ${code}` : `signal ${killedBy}`;
-        reject(new Error(reason === "" ? status : `${status}: ${reason}`));
-      });
+function checkCommand(context: CommandContext): HealthCheck["run"] {
+  return async ({ signal }) => {
+    const { child, ended } = await startShellCommand(context.flags.string("check-command"), signal, {
+      environment: programEnvironment(context),
+      // Whatever a check leaves running would accumulate.
+      leftovers: "stop",
+      stdio: ["ignore", "ignore", "pipe"],
+      warn: (text) => context.warn(text),
     });
+    let result = "";
+    child.stderr!.on("data", (chunk: Buffer) => {
+      result = (result + chunk.toString()).slice(-maxReasonLength);
+    });
+    await ended;
+    child.stderr!.destroy();
+    if (child.exitCode === 0) return;
+    const reason = result.trim().split("\n").at(-1) ?? "";
+    const status =
+      child.exitCode === null ? `signal ${child.signalCode ?? "SIGKILL"}` : `exit status ${child.exitCode}`;
+    throw new Error(reason === "" ? status : `${status}: ${reason}`);
+  };
 }

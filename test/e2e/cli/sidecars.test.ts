@@ -1,6 +1,7 @@
 // The console and discovery sidecars start and stop with their member.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { SessionState } from "../../../server/console/shared/session.ts";
@@ -13,7 +14,12 @@ test("requested sidecars start with the member and exit when it is killed", asyn
   const quorate = targets().find(({ name }) => name === "quorate")!;
   const server = await quorate.start({
     // An etcdctl user's shell may have this set.
-    env: { ETCDCTL_USER: "root:secret" },
+    env: {
+      ETCDCTL_USER: "root:secret",
+      QUORATE_CONFIG_KEYS: "key",
+      ETCD_ROOT_PASSWORD: "pw",
+      AWS_SECRET_ACCESS_KEY: "s3",
+    },
     args: [
       "--console",
       "--console-write",
@@ -42,6 +48,11 @@ test("requested sidecars start with the member and exit when it is killed", asyn
     await waitFor("the console responds", isConsoleUp);
     await waitFor("the DNS server responds", isDnsUp);
     await waitFor("the Consul API responds", isConsulUp);
+    const sidecars = readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, "utf8").trim().split(" ");
+    const credentials = sidecars.map((pid) =>
+      readFileSync(`/proc/${pid}/environ`, "utf8").match(/ETCDCTL_USER|CONFIG_KEYS|ROOT_PASSWORD|AWS_SECRET/g),
+    );
+    assert.deepEqual(credentials, [null, ["ETCDCTL_USER"]], "only the discovery server logs in");
     await server.kill("SIGKILL");
     for (const isThere of [isConsoleUp, isDnsUp, isConsulUp]) {
       await waitFor("the sidecars have stopped", async () => !(await isThere()));

@@ -1,0 +1,171 @@
+// Finds and signals all processes of a program: the one that was started, and those that it started.
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { constants } from "node:os";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+
+/** Identifies a tree, also in another process. */
+export interface TreeId {
+  readonly pid: number;
+  /** Set if the program shares our session. Otherwise it leads a session and a process group of its own. */
+  readonly shared?: {
+    readonly session: number;
+    /** Start time of `pid`, which tells it from a later process with the same ID. */
+    readonly startTicks: number;
+    /** A variable in the program's environment. It identifies descendants whose parent has exited. */
+    readonly marker: string;
+  };
+}
+
+interface ProcessInfo {
+  readonly pid: number;
+  readonly name: string;
+  readonly parent: number;
+  readonly group: number;
+  readonly session: number;
+  readonly hasTerminal: boolean;
+  readonly startTicks: number;
+  /** Bit n - 1 is set if signal n is ignored. */
+  readonly ignoredSignals: number;
+}
+
+const pollMs = 25;
+/** Limits the search for processes that were started while the table was being read. */
+const maxScanRounds = 10;
+
+function readProcFile(pid: number | "self", name: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${name}`, "latin1");
+  } catch {
+    // The process has exited or belongs to another user, or the system has no /proc.
+    return "";
+  }
+}
+
+/** Returns `undefined` also for a zombie, which stays forever if PID 1 does not reap it, as Node.js does not. */
+export function readProcess(pid: number | "self"): ProcessInfo | undefined {
+  const text = readProcFile(pid, "stat");
+  if (text === "") return undefined;
+  const nameEnd = text.lastIndexOf(")");
+  const fields = text.slice(nameEnd + 2).split(" ");
+  /** Fields are numbered as in proc(5). */
+  const field = (number: number): number => Number(fields[number - 3]);
+  // The state is that of the main thread, which can exit before the others.
+  if (/[ZX]/.test(fields[0]!) && field(20) <= 1) return undefined;
+  return {
+    pid: Number.parseInt(text, 10),
+    name: text.slice(text.indexOf("(") + 1, nameEnd),
+    parent: field(4),
+    group: field(5),
+    session: field(6),
+    hasTerminal: field(7) !== 0,
+    startTicks: field(22),
+    ignoredSignals: field(33),
+  };
+}
+
+/** Whether /proc describes our PID namespace. Without it, only the program's process group can be reached. */
+export const hasProcessTable = existsSync("/proc/self/stat") && readProcess("self")?.pid === process.pid;
+
+function readSession(session: number): ProcessInfo[] {
+  const seen = new Set<string>();
+  const found: ProcessInfo[] = [];
+  // A process can fork and exit between the listing and its turn, so list again until nothing is new.
+  for (let round = 0; round < maxScanRounds; round++) {
+    const names = readdirSync("/proc").filter((name) => /^\d+$/.test(name) && !seen.has(name));
+    if (names.length === 0) break;
+    for (const name of names) {
+      seen.add(name);
+      const info = readProcess(Number(name));
+      if (info?.session === session) found.push(info);
+    }
+  }
+  return found;
+}
+
+/** Returns whether the process or, for a negative ID, the group exists. */
+function send(id: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(id, signal);
+  } catch (error) {
+    // A process of another user, for example under sudo, cannot be signaled but is still awaited.
+    return (error as NodeJS.ErrnoException).code === "EPERM";
+  }
+}
+
+/**
+ * The processes of one program. They include other process groups of its session, such as the one that `timeout`
+ * creates, but no daemons, which start a session of their own.
+ */
+export class ProcessTree {
+  readonly #id: TreeId;
+  /** Start times of the members that have been seen, by process ID. */
+  #known = new Map<number, number>();
+
+  constructor(id: TreeId) {
+    this.#id = id;
+    if (id.shared !== undefined) this.#known.set(id.pid, id.shared.startTicks);
+  }
+
+  /** Sends a signal to every process once. */
+  signal(name: NodeJS.Signals): void {
+    if (!hasProcessTable) return void send(this.#group, name);
+    const members = this.#members();
+    // npm passes these signals on to its script, and many programs take a second one as the order to exit at once.
+    const isForwarder = ({ name: title, pid }: ProcessInfo): boolean =>
+      (name === "SIGTERM" || name === "SIGINT") && /^npm( |$)/.test(title) && members.some((it) => it.parent === pid);
+    // A signal to a group also reaches a process that was started after the scan.
+    const targets =
+      this.#id.shared === undefined && !members.some(isForwarder)
+        ? members.map(({ group }) => -group)
+        : members.filter((member) => !isForwarder(member)).map(({ pid }) => pid);
+    for (const target of new Set(targets)) send(target, name);
+  }
+
+  /** Sends SIGTERM to the processes that ignore `name`, as the background commands of a script do with SIGINT. */
+  terminateIgnoring(name: NodeJS.Signals): void {
+    const bit = 1 << (constants.signals[name] - 1);
+    for (const { pid, ignoredSignals } of this.#members()) if (ignoredSignals & bit) send(pid, "SIGTERM");
+  }
+
+  isEmpty(): boolean {
+    if (!hasProcessTable) return !send(this.#group, 0);
+    // Reading one process is much cheaper than a scan.
+    for (const [pid, startTicks] of this.#known) {
+      const info = readProcess(pid);
+      if (info?.startTicks === startTicks && info.session === this.#session) return false;
+    }
+    return this.#members().length === 0;
+  }
+
+  /** Resolves when no process is left. Kills all that it finds once `kill` has aborted. */
+  async waitUntilEmpty(kill: AbortSignal): Promise<void> {
+    while (!this.isEmpty()) {
+      if (kill.aborted) this.signal("SIGKILL");
+      await sleep(pollMs);
+    }
+  }
+
+  /** Windows has no process groups. */
+  get #group(): number {
+    return process.platform === "win32" ? this.#id.pid : -this.#id.pid;
+  }
+
+  get #session(): number {
+    return this.#id.shared?.session ?? this.#id.pid;
+  }
+
+  #members(): readonly ProcessInfo[] {
+    if (!hasProcessTable) return [];
+    const { shared } = this.#id;
+    const all = readSession(this.#session);
+    const isOurs = ({ pid, startTicks }: ProcessInfo): boolean =>
+      shared === undefined ||
+      this.#known.get(pid) === startTicks ||
+      (startTicks >= shared.startTicks && readProcFile(pid, "environ").includes(shared.marker));
+    const members = new Set(all.filter(isOurs));
+    // The loop also visits the entries that it adds.
+    for (const { pid } of members) for (const info of all) if (info.parent === pid) members.add(info);
+    this.#known = new Map([...members].map(({ pid, startTicks }) => [pid, startTicks]));
+    return [...members];
+  }
+}
