@@ -7,6 +7,8 @@ import { type KeyRange, rangeEndOf, startOf } from "../state/key-range.ts";
 /** Longer keys and names are truncated, because clients choose them. */
 export const maxLoggedBytes = 256;
 const maxLoggedOperations = 16;
+/** Range deletes are listed beyond that limit, so that other writes cannot hide them. The default of --max-txn-ops. */
+const maxLoggedRangeDeletes = 128;
 
 /** Converts a key or name to text of bounded length. Invalid UTF-8 becomes U+FFFD. */
 export function loggedText(bytes: ByteString): string {
@@ -18,6 +20,12 @@ export const describeRange = (range: KeyRange): LogFields => ({
   key: loggedText(startOf(range)),
   ...(range.kind === "key" ? {} : { rangeEnd: loggedText(rangeEndOf(range)) }),
 });
+
+/** Whether an operation can delete more than one key at once, in either branch and at any depth of a txn. */
+export function deletesRange(operation: Operation): boolean {
+  if (operation.kind === "txn") return operation.success.some(deletesRange) || operation.failure.some(deletesRange);
+  return operation.kind === "delete-range" && operation.range.kind !== "key";
+}
 
 /** Returns the keys and IDs that a command refers to. For a txn, `key` is the first key. */
 export function describeCommand(command: Command | Operation): LogFields {
@@ -56,12 +64,16 @@ export function describeCommand(command: Command | Operation): LogFields {
 function describeTxn(txn: TxnOperation): LogFields {
   const writes: LogFields[] = [];
   let writeCount = 0;
+  let rangeDeleteCount = 0;
   let firstRead = txn.compares[0]?.range;
   const visit = (operation: Operation): void => {
     if (operation.kind === "txn") for (const branch of [operation.success, operation.failure]) branch.forEach(visit);
     else if (operation.kind === "range") firstRead ??= operation.range;
-    else if (operation.kind !== "empty" && writeCount++ < maxLoggedOperations)
-      writes.push({ kind: operation.kind, ...describeCommand(operation) });
+    else if (operation.kind !== "empty") {
+      const isEarly = writeCount++ < maxLoggedOperations;
+      if ((deletesRange(operation) && rangeDeleteCount++ < maxLoggedRangeDeletes) || isEarly)
+        writes.push({ kind: operation.kind, ...describeCommand(operation) });
+    }
   };
   visit(txn);
   return { key: writes[0]?.["key"] ?? (firstRead && loggedText(startOf(firstRead))), writeCount, writes };

@@ -437,7 +437,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "default",
         "Destination of audit events: default (the server log), off, or stdout, stderr or a file path for JSON lines.",
       ),
-      used("audit-log-writes", "boolean", "false", "Also audit writes of keys and leases. Values are never logged."),
+      used(
+        "audit-log-writes",
+        "boolean",
+        "false",
+        "Audit all writes of keys and leases, not only range deletes. Values are never logged.",
+      ),
       used(
         "warning-unary-request-duration",
         "duration",

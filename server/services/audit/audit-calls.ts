@@ -1,13 +1,13 @@
 // Audits RPCs, whether they arrive over gRPC, the gateway or the v2 API. An RPC is audited unless it is known to be a
 // read or a write of data, so a new administrative RPC needs no code here.
 import { Status } from "nice-grpc-common";
-import { loggedText } from "../../replica/describe-command.ts";
+import { deletesRange, loggedText } from "../../replica/describe-command.ts";
 import type { CallObserver } from "../../transport/grpc/call-observer.ts";
 import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
 import type { AuditEvent } from "./audit-log.ts";
-import { requestFieldsOf } from "./request-fields.ts";
+import { operationOf, requestFieldsOf } from "./request-fields.ts";
 
 const writes = /\/(Put|DeleteRange|Txn|LeaseGrant|LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign)$/;
 const reads =
@@ -18,6 +18,12 @@ const isDenial = (status: GrpcStatus): boolean =>
   status.code === Status.PERMISSION_DENIED ||
   isUnknownCaller(status) ||
   status.details.startsWith("auth: authentication failed");
+
+/** The history names the author of a write only until the next compaction, which a large delete can itself trigger. */
+function isRangeDelete(request: unknown): boolean {
+  const operation = operationOf(request);
+  return operation !== undefined && deletesRange(operation);
+}
 
 /**
  * Wraps `observer` to also record audit events. They are recorded when the handler ends, not the call, because a client
@@ -43,7 +49,7 @@ export function auditCalls(
       observer.afterHandler?.(method, status, call);
       const isOk = status.code === Status.OK;
       const isDenied = !isOk && isDenial(status);
-      if (!isDenied && !isAudited(method)) return;
+      if (!isDenied && !isAudited(method) && !isRangeDelete(call.request)) return;
       const action = method.path.slice(method.path.lastIndexOf(".") + 1);
       const details = requestFieldsOf(call.request);
       // Listing alarms and a read-only txn are reads.

@@ -25,11 +25,17 @@ const enumNames: { readonly [field: string]: readonly string[] } = {
 
 const maxListItems = 8;
 
+/** Returns the operation of a KV request, which is decoded into a command; undefined for any other request. */
+export const operationOf = (request: unknown): Operation | undefined =>
+  typeof request === "object" && request !== null && "operation" in request && "bytes" in request
+    ? (request.operation as Operation)
+    : undefined;
+
 /** Returns the loggable fields of a decoded request. */
 export function requestFieldsOf(request: unknown): LogFields {
   if (typeof request !== "object" || request === null) return {};
-  // KV requests are decoded into commands.
-  if ("operation" in request && "bytes" in request) return describeCommand(request.operation as Operation);
+  const operation = operationOf(request);
+  if (operation !== undefined) return describeCommand(operation);
   const entries = Object.entries(request).filter(([name]) => loggedFields.has(name));
   const nameOf = (name: string): string => (name === "action" && "alarm" in request ? "alarmAction" : name);
   return Object.fromEntries(entries.map(([name, value]) => [name, loggedValue(nameOf(name), value)]));

@@ -109,6 +109,73 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   if (process.platform !== "win32") assert.equal(statSync(path).mode & 0o777, 0o600);
 });
 
+test("range deletes are audited by default with their author, however they arrive", async (t) => {
+  const path = join(tempDir(t), "audit.log");
+  await using member = await startLocalMember(tempDir(t), undefined, [`--audit-log=${path}`, "--bcrypt-cost=4"]);
+  const url = member.clientUrls[0]!;
+  await using plain = await connect({ endpoints: url });
+  await plain.auth.users.add("root", "secret");
+  await plain.auth.users.grantRole("root", "root");
+  await plain.auth.enable();
+  await using root = await connect({ endpoints: url, credentials: { username: "root", password: "secret" } });
+  const v2 = async (method: string, path: string): Promise<void> => {
+    const headers = { authorization: `Basic ${btoa("root:secret")}` };
+    const response = await fetch(url + path, { method, headers });
+    assert(response.ok, await response.text());
+  };
+  const range = (key: string) => ({ key: btoa(`${key}/`), range_end: btoa(`${key}0`) });
+
+  await root.kv.delete("single");
+  await root
+    .txn()
+    .then(op.put("a", ""), op.delete("single"), op.list({ prefix: "a" }))
+    .commit();
+  await root.namespace("app/").kv.delete({ prefix: "sdk/" });
+  const puts = Array.from({ length: 20 }, (_, i) => op.put(`padding/${i}`, ""));
+  await root
+    .txn()
+    .then(...puts, op.delete({ prefix: "txn/" }))
+    .commit();
+  await root
+    .txn()
+    .then(
+      root
+        .txn()
+        .else(op.delete({ prefix: "nested/" }))
+        .asOp(),
+    )
+    .commit();
+  await runInProcess([`--endpoints=${url}`, "--user=root:secret", "del", "--from-key", "z"]);
+  const login = await fetch(`${url}/v3/auth/authenticate`, {
+    method: "POST",
+    body: '{"name":"root","password":"secret"}',
+  });
+  const headers = { authorization: ((await login.json()) as { token: string }).token };
+  for (const [name, body] of [
+    ["deleterange", range("gateway")],
+    ["txn", { success: [{ request_delete_range: range("gateway-txn") }] }],
+  ] as const)
+    await (await fetch(`${url}/v3/kv/${name}`, { method: "POST", headers, body: JSON.stringify(body) })).text();
+  await v2("PUT", "/v2/keys/dir/file?value=1");
+  await v2("DELETE", "/v2/keys/dir?recursive=true");
+
+  const events = eventsIn(path).filter(({ action }) => action.startsWith("KV/"));
+  const lastKeyOf = ({ key, writes }: LogFields) => (writes as LogFields[] | undefined)?.at(-1)?.["key"] ?? key;
+  assert.deepEqual(
+    events.map((event) => `${summaryOf(event)} ${lastKeyOf(event.details)}`),
+    [
+      "KV/DeleteRange success root app/sdk/",
+      "KV/Txn success root txn/",
+      "KV/Txn success root nested/",
+      "KV/DeleteRange success root z",
+      "KV/DeleteRange success root gateway/",
+      "KV/Txn success root gateway-txn/",
+      "KV/Txn success root /v2/keys/dir/",
+    ],
+  );
+  for (const { address } of events) assert.match(address ?? "", /^127\.0\.0\.1:\d+$/);
+});
+
 test("writes are audited by option, in the server log by default", async (t) => {
   const logger = createMemoryLogger();
   await using member = await startLocalMember(tempDir(t), undefined, ["--audit-log-writes"], logger);
