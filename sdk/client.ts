@@ -183,6 +183,14 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     return this.#guard.clusterId;
   }
 
+  /**
+   * A random 32-bit number that a Quorate cluster shares only with its restores. Use it with `clusterId` to tell clusters
+   * apart, because that is derived from their peer URLs. `undefined` for etcd, and until the first connection.
+   */
+  get lineageId(): number | undefined {
+    return this.#guard.lineageId;
+  }
+
   /** Starts a transaction. See {@link Txn}. */
   txn(): Txn {
     return this.#root.txn();

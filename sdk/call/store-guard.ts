@@ -35,6 +35,11 @@ export class StoreGuard {
     return this.#clusterId;
   }
 
+  /** The lineage ID of the first member that reported one. */
+  get lineageId(): number | undefined {
+    return this.#lineageId;
+  }
+
   /** The highest revision seen in any response or event. */
   get revision(): bigint {
     return this.#revision;
@@ -65,11 +70,16 @@ export class StoreGuard {
     return lineageId === (this.#lineageId ?? Number(this.#clusterId >> 32n));
   }
 
-  /** Like {@link check}, and records the lineage ID of the first member that reports one. */
+  /** Like {@link check}, and also rejects another lineage: clusters that were started with equal flags have equal IDs. */
   checkLineage({ header, lineageId }: LineageResponse, endpoint: string): void {
     if (header === undefined) return;
-    this.#checkCluster({ ...header, lineageId }, endpoint, "notApplied");
+    const found = { ...header, lineageId };
+    this.#checkCluster(found, endpoint, "notApplied");
     this.#lineageId ??= lineageId;
+    if (lineageId === this.#lineageId) return;
+    const text = `${endpoint} belongs to another cluster with the same cluster ID, or has been started again without its data`;
+    const code = isBehind(header, this.#revision) ? "REVISION_REGRESSED" : "CLUSTER_MISMATCH";
+    throw new StoreMismatchError(code, text, found, { endpoint, outcome: "notApplied" });
   }
 
   /** Throws {@link StoreMismatchError} if the store has been replaced since `generation`. */

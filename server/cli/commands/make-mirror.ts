@@ -53,7 +53,9 @@ async function run(context: CommandContext): Promise<void> {
   // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
   const source = await context.connect(await context.endpoints(), { onStoreReplaced: "reject" });
   const destination = await context.connectToDestination(endpoint);
-  if (source.clusterId === destination.clusterId && isOverlapping(prefix, destinationPrefix)) {
+  // Unrelated clusters can have the same cluster ID. Only Quorate's have a lineage ID that tells them apart.
+  const lineageIds = new Set([source.lineageId, destination.lineageId].filter((id) => id !== undefined));
+  if (source.clusterId === destination.clusterId && lineageIds.size < 2 && isOverlapping(prefix, destinationPrefix)) {
     throw badArguments("source and destination prefixes overlap in the same cluster: set a different --dest-prefix");
   }
   const mirror = new Mirror({

@@ -151,11 +151,13 @@ async function apply(
   const { prefix, from, to, includesLeased } = range;
   const client = await context.client();
   const path = context.flags.string("plan-file") || `quorate-undo-${to}-${from}.jsonl`;
-  const header = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased];
+  const fields = [client.clusterId, Buffer.from(prefix).toString("hex"), to, from, includesLeased].map(String);
+  // Unrelated clusters can have the same cluster ID. The plans of release 0.3 have no lineage ID.
+  const headers = [JSON.stringify([...fields, client.lineageId]), JSON.stringify(fields)] as const;
   async function* writes(): AsyncGenerator<Difference> {
     for await (const difference of found) if (isWrite(difference)) yield difference;
   }
-  await using plan = await PlanFile.open(path, JSON.stringify(header.map(String)), writes());
+  await using plan = await PlanFile.open(path, headers, writes());
   const { progress } = plan;
   if (plan.processed > 0) context.warn(`resuming from ${path}: ${plan.processed} of ${progress.total} keys are done`);
 
