@@ -448,7 +448,8 @@ async function buildMember(
   isStarting = false;
   clientDoor.onStarted();
 
-  parts.add(await startAutoMaintenance({ ...env, ...identity, config, core, memory, dirs, random, logger, metrics }));
+  const maintenance = { ...env, ...identity, config, core, memory, dirs, random, randomId, logger, metrics };
+  parts.add(await startAutoMaintenance(maintenance));
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;

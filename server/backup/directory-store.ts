@@ -3,9 +3,7 @@ import { createReadStream } from "node:fs";
 import { mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
-import type { Chunks, ObjectStore, Verify } from "./object-store.ts";
-
-const partSuffix = ".part";
+import { type ByteRange, type Chunks, type ObjectStore, partSuffix, type Verify } from "./object-store.ts";
 
 export class DirectoryStore implements ObjectStore {
   readonly #dir: string;
@@ -29,8 +27,8 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  async *read(name: string, signal: AbortSignal): Chunks {
-    yield* createReadStream(this.urlOf(name), { signal });
+  async *read(name: string, signal: AbortSignal, range?: ByteRange): Chunks {
+    yield* createReadStream(this.urlOf(name), { signal, ...range });
   }
 
   async write(name: string, chunks: Chunks, verify: Verify, signal: AbortSignal): Promise<void> {

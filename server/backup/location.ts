@@ -1,13 +1,20 @@
-// A backup location: a directory or an S3 prefix that holds snapshot files. The name of a backup carries its cluster ID,
+// A backup location: a directory or an S3 prefix that holds snapshot files. The name of a backup carries its cluster,
 // time and revision, so a listing needs no index that could disagree with the files.
 import { createWriteStream } from "node:fs";
+import { isIP } from "node:net";
 import { basename, dirname } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
+import { BboltReader, CorruptFileError } from "../bbolt/file-reader.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { Chunks, ObjectStore, S3Address, StoredFile, Verify } from "./object-store.ts";
+import { readOrigin } from "./snapshot-origin.ts";
 
 export interface BackupInfo {
+  /** Derived from flags, so unrelated clusters can have the same one. */
   readonly clusterId: bigint;
+  /** The cluster's random identity. Its upper half is the lineage ID. Undefined for a backup of release 0.3. */
+  readonly identity: bigint | undefined;
   /** Unix time of the snapshot, in milliseconds, rounded down to a second. */
   readonly createdAtMs: number;
   readonly revision: number;
@@ -34,28 +41,36 @@ export class BackupLocationError extends Error {
   override readonly name = "BackupLocationError";
 }
 
-/** Returns `quorate-<cluster ID>-<UTC time>-r<revision>.db`. */
-export function backupNameOf({ clusterId, createdAtMs, revision }: BackupInfo): string {
+export const formatIdentity = (identity: bigint): string => identity.toString(16).padStart(16, "0");
+
+/** Returns `quorate-<cluster ID>-<identity>-<UTC time>-r<revision>.db`. */
+export function backupNameOf({ clusterId, identity, createdAtMs, revision }: BackupInfo): string {
+  const cluster = clusterId.toString(16) + (identity === undefined ? "" : `-${formatIdentity(identity)}`);
   const time = new Date(createdAtMs).toISOString().replace(/[-:]|\.\d+/g, "");
-  return `quorate-${clusterId.toString(16)}-${time}-r${revision}.db`;
+  return `quorate-${cluster}-${time}-r${revision}.db`;
 }
 
 /** Returns undefined unless `name` is exactly what {@link backupNameOf} produces. */
 export function parseBackupName(name: string): BackupInfo | undefined {
-  const match = /^quorate-([0-9a-f]{1,16})-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
+  const match = /^quorate-([0-9a-f]{1,16})(?:-([0-9a-f]{16}))?-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
   if (match === null) return undefined;
-  const [, clusterId = "", time = "", revision] = match;
+  const [, clusterId, identity, time = "", revision] = match;
   const createdAtMs = Date.parse(time.replace(/^(....)(..)(.....)(..)/, "$1-$2-$3:$4:"));
   if (Number.isNaN(createdAtMs)) return undefined;
-  const info = { clusterId: BigInt(`0x${clusterId}`), createdAtMs, revision: Number(revision) };
+  const info = {
+    clusterId: BigInt(`0x${clusterId}`),
+    identity: identity === undefined ? undefined : BigInt(`0x${identity}`),
+    createdAtMs,
+    revision: Number(revision),
+  };
   return backupNameOf(info) === name ? info : undefined;
 }
 
 export const isS3Url = (url: string): boolean => url.startsWith("s3://");
 
 /**
- * Parses `s3://bucket/prefix?endpoint=URL&region=NAME`. As in the AWS CLI, the prefix is not percent-decoded. Returns
- * undefined for a directory.
+ * Parses `s3://bucket/prefix?endpoint=URL&region=NAME&path-style=BOOLEAN`. As in the AWS CLI, the prefix is not
+ * percent-decoded. Returns undefined for a directory.
  *
  * @throws BackupLocationError The message does not repeat the URL, which may contain credentials.
  */
@@ -66,13 +81,23 @@ export function parseLocation(url: string): S3Address | undefined {
   if (match === null) throw invalid("expected a directory or s3://bucket/prefix, without credentials");
   const [, bucket = "", path = "", query] = match;
   const parameters = new URLSearchParams(query);
-  if ([...parameters.keys()].some((name) => name !== "endpoint" && name !== "region"))
-    throw invalid("only the parameters endpoint and region are supported; set credentials in AWS_* variables");
+  if ([...parameters.keys()].some((name) => !["endpoint", "region", "path-style"].includes(name)))
+    throw invalid(
+      "only the parameters endpoint, region and path-style are supported; set credentials in AWS_* variables",
+    );
   const endpoint = parameters.get("endpoint") ?? undefined;
   if (endpoint !== undefined && !(/^https?:\/\/[^@]+$/.test(endpoint) && URL.canParse(endpoint)))
     throw invalid("the endpoint must be an http or https URL without credentials");
+  const pathStyle = parameters.get("path-style") ?? undefined;
+  if (pathStyle !== undefined && pathStyle !== "true" && pathStyle !== "false")
+    throw invalid("path-style must be true or false");
+  // The AWS SDK would silently use path style in these cases.
+  const host = endpoint === undefined ? "" : new URL(endpoint).hostname.replace(/^\[|\]$/g, "");
+  if (pathStyle === "false" && (isIP(host) !== 0 || !/^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$/.test(bucket)))
+    throw invalid("path-style=false needs an endpoint with a host name, and a bucket name that is a DNS label");
+  const isPathStyle = pathStyle === undefined ? undefined : pathStyle === "true";
   const prefix = path === "" || path.endsWith("/") ? path : `${path}/`;
-  return { bucket, prefix, endpoint, region: parameters.get("region") ?? undefined };
+  return { bucket, prefix, endpoint, region: parameters.get("region") ?? undefined, isPathStyle };
 }
 
 /** Splits the path or `s3://` URL of a file into its location and its name. */
@@ -94,6 +119,9 @@ export async function openBackupLocation(url: string): Promise<BackupLocation> {
   const { S3Store } = await import("./s3-store.ts");
   return new BackupLocation(url, new S3Store(address));
 }
+
+/** Reading the origin of a valid snapshot takes about five small reads. */
+const originLimits = { reads: 32, bytes: 2 ** 20 };
 
 /** Every method throws {@link BackupLocationError}, or the abort reason of its signal. */
 export class BackupLocation {
@@ -126,6 +154,35 @@ export class BackupLocation {
           snapshots.push({ ...file, url: this.#store.urlOf(file.name) });
       }
       return snapshots.sort((a, b) => a.modifiedAtMs - b.modifiedAtMs);
+    });
+  }
+
+  /**
+   * Reads the lineage ID from a few pages of a backup, which is how those of release 0.3 are told apart. Resolves with
+   * undefined if the file is corrupt or has none.
+   */
+  readLineage({ name, url, sizeBytes }: StoredBackup, signal: AbortSignal): Promise<number | undefined> {
+    return this.#attempt(`read ${url}`, signal, async () => {
+      // The reader is synchronous, so it is run again after each range that it lacked has been fetched.
+      const fetched = new Map<string, Buffer>();
+      while (fetched.size < originLimits.reads) {
+        let missing: readonly [offset: number, length: number] | undefined;
+        const read = (offset: number, length: number): Buffer => {
+          const bytes = fetched.get(`${offset},${length}`);
+          if (bytes === undefined && offset < sizeBytes && length <= originLimits.bytes) missing ??= [offset, length];
+          return bytes ?? Buffer.alloc(0);
+        };
+        let lineageId = 0;
+        try {
+          ({ lineageId } = readOrigin(new BboltReader({ read, sizeBytes: () => sizeBytes })));
+        } catch (error) {
+          if (!(error instanceof CorruptFileError)) throw error;
+        }
+        if (missing === undefined) return lineageId || undefined;
+        const [start, length] = missing;
+        fetched.set(missing.join(), await buffer(this.#store.read(name, signal, { start, end: start + length - 1 })));
+      }
+      return undefined;
     });
   }
 
@@ -162,10 +219,10 @@ export class BackupLocation {
   }
 
   /** Deletes what interrupted uploads of a cluster have left behind, if they began before `beforeMs`. */
-  removeIncomplete(clusterId: bigint, beforeMs: number, signal: AbortSignal): Promise<void> {
+  removeIncomplete(identity: bigint, beforeMs: number, signal: AbortSignal): Promise<void> {
     const isStale = (name: string): boolean => {
       const info = parseBackupName(name);
-      return info?.clusterId === clusterId && info.createdAtMs < beforeMs;
+      return info?.identity === identity && info.createdAtMs < beforeMs;
     };
     return this.#attempt(`delete incomplete uploads in ${this.url}`, signal, () =>
       this.#store.removeIncomplete(isStale, signal),

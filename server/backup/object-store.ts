@@ -5,6 +5,15 @@ export type Chunks = AsyncIterable<Uint8Array>;
 /** Receives a file as it was read back from storage, and rejects if the file must not be kept. */
 export type Verify = (stored: Chunks) => Promise<void>;
 
+/** Both offsets are inclusive. */
+export interface ByteRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+/** Appended to the name of a file to mark a write that has not finished. */
+export const partSuffix = ".part";
+
 export interface StoredFile {
   readonly name: string;
   readonly sizeBytes: number;
@@ -17,7 +26,7 @@ export interface ObjectStore {
   urlOf(name: string): string;
   /** Yields the files whose names start with `prefix`. Subdirectories are not searched. */
   list(prefix: string, signal: AbortSignal): AsyncIterable<StoredFile>;
-  read(name: string, signal: AbortSignal): Chunks;
+  read(name: string, signal: AbortSignal, range?: ByteRange): Chunks;
   /**
    * Writes a file durably and verifies it. A partial file is never listed, and one that fails verification is deleted.
    * The store may keep the chunks, so the caller must not reuse their memory.
@@ -36,4 +45,6 @@ export interface S3Address {
   readonly prefix: string;
   readonly endpoint: string | undefined;
   readonly region: string | undefined;
+  /** Whether the bucket is named in the path instead of the host name. Default: only with a custom endpoint. */
+  readonly isPathStyle: boolean | undefined;
 }

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { describeClusters, groupByCluster } from "./clusters.ts";
 import {
   type BackupLocation,
   BackupLocationError,
@@ -19,8 +20,8 @@ export interface RestoreSource extends Disposable {
 }
 
 /**
- * A directory or an S3 prefix stands for its latest backup. An S3 URL is an object if its name has an extension, unless
- * there are backups under it.
+ * A directory or an S3 prefix stands for its latest backup, if all of them are from one cluster. An S3 URL is an object
+ * if its name has an extension, unless there are backups under it.
  *
  * @param onProgress Receives the bytes downloaded, and the total if it is known.
  * @throws BackupLocationError, or the signal's abort reason.
@@ -55,35 +56,28 @@ export async function openRestoreSource(
 
 /** A newer manual snapshot may be from any cluster or revision, so it is neither chosen nor ignored. */
 async function choose(url: string, backups: readonly StoredBackup[], signal: AbortSignal): Promise<StoredBackup> {
-  const manual = (await withLocation(url, (location) => location.listManual(signal))).at(-1);
-  const latest = backups.at(-1);
-  if (manual === undefined || (latest !== undefined && manual.modifiedAtMs < latest.createdAtMs))
-    return latestOf(url, backups);
-  const cause =
-    latest === undefined
-      ? `${url} has no scheduled backup, but it has ${manual.url}`
-      : `${manual.url} was written after the latest scheduled backup, ${latest.url}`;
-  throw new BackupLocationError(`failed to choose a backup: ${cause}. Name the file to restore`);
-}
-
-function latestOf(url: string, backups: readonly StoredBackup[]): StoredBackup {
-  const latest = backups.at(-1);
-  if (latest === undefined) throw new BackupLocationError(`failed to choose a backup: there is none in ${url}`);
-  // After a disaster, members that were restarted without their data may have backed up an empty cluster.
-  const ahead = backups.findLast(({ revision }) => revision > latest.revision);
-  if (ahead !== undefined) {
-    throw new BackupLocationError(
-      `failed to choose a backup: the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
-        "so it is from another cluster, an exact restore or a wrong clock. Name the file to restore",
+  const fail = (cause: string): Error => new BackupLocationError(`failed to choose a backup: ${cause}`);
+  const [manuals, clusters] = await withLocation(
+    url,
+    async (location) => [await location.listManual(signal), await groupByCluster(location, backups, signal)] as const,
+  );
+  // Even a cluster that began after another had ended need not be its successor: it may be a staging copy.
+  if (clusters.length > 1)
+    throw fail(
+      `${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${describeClusters(clusters)}`,
     );
+  const [manual, latest] = [manuals.at(-1), backups.at(-1)];
+  if (latest === undefined) {
+    if (manual === undefined) throw fail(`there is none in ${url}`);
+    throw fail(`${url} has no scheduled backup, but it has ${manual.url}. Name the file to restore`);
   }
-  // A restored cluster begins after its predecessor has ended. Clusters that overlap only share the location.
-  const isOther = ({ clusterId }: StoredBackup): boolean => clusterId !== latest.clusterId;
-  const other = backups.slice(backups.findIndex((backup) => !isOther(backup))).findLast(isOther);
-  if (other === undefined) return latest;
-  throw new BackupLocationError(
-    `failed to choose a backup: clusters ${other.clusterId.toString(16)} and ${latest.clusterId.toString(16)} both saved ` +
-      `backups in ${url} during the same period. Name the file to restore; \`quorate snapshot list\` shows them`,
+  if (manual !== undefined && manual.modifiedAtMs >= latest.createdAtMs)
+    throw fail(`${manual.url} was written after the latest scheduled backup, ${latest.url}. Name the file to restore`);
+  const ahead = backups.findLast(({ revision }) => revision > latest.revision);
+  if (ahead === undefined) return latest;
+  throw fail(
+    `the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
+      "so it is from a copy of the data directory or from a wrong clock. Name the file to restore",
   );
 }
 

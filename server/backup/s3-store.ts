@@ -6,16 +6,34 @@ import {
   DeleteObjectCommand,
   GetObjectCommand,
   ListMultipartUploadsCommand,
+  PutObjectCommand,
   paginateListObjectsV2,
   S3Client,
+  type S3ServiceException,
 } from "@aws-sdk/client-s3";
 import { Upload } from "@aws-sdk/lib-storage";
-import type { Chunks, ObjectStore, S3Address, Verify } from "./object-store.ts";
+import {
+  type ByteRange,
+  type Chunks,
+  type ObjectStore,
+  partSuffix,
+  type S3Address,
+  type Verify,
+} from "./object-store.ts";
 
 const connectionTimeoutMs = 10_000;
 const idleTimeoutMs = 60_000;
 /** An upload buffers about three parts. S3 allows 10,000 parts, which limits a backup to 78 GiB. */
 const partBytes = 8 * 2 ** 20;
+
+/** Returns what to change in the location's URL, for errors whose own text does not say. */
+function remedyFor({ name, message }: Error, region: string, isPathStyle: boolean): string | undefined {
+  if (name === "AuthorizationHeaderMalformed")
+    return `The request was signed for the region ${region}; add region=NAME with the server's region to the location`;
+  if (isPathStyle && /virtual.?host|path.?style/i.test(`${name} ${message}`))
+    return "Add path-style=false to the location, to name the bucket in the host name";
+  return undefined;
+}
 
 export class S3Store implements ObjectStore {
   readonly #address: S3Address;
@@ -27,21 +45,35 @@ export class S3Store implements ObjectStore {
     // The SDK is pinned, so its notice about future releases on Node.js 20 would only break the JSON log.
     env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
     const endpoint = address.endpoint ?? (env["AWS_ENDPOINT_URL_S3"] || env["AWS_ENDPOINT_URL"] || undefined);
+    const region = address.region ?? (env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || "us-east-1");
+    // Self-hosted S3 servers rarely have a DNS name per bucket.
+    const forcePathStyle = address.isPathStyle ?? endpoint !== undefined;
     this.#client = new S3Client({
-      region: address.region ?? (env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || "us-east-1"),
+      region,
+      forcePathStyle,
       followRegionRedirects: true,
-      // Other S3 servers rarely have a DNS name per bucket, and not all of them accept the SDK's checksum headers.
-      // Backups are verified by reading them back.
+      // Not all S3 servers handle the SDK's checksum headers. Backups are verified by reading them back.
       ...(endpoint === undefined
         ? {}
-        : { endpoint, forcePathStyle: true, requestChecksumCalculation: "WHEN_REQUIRED" }),
+        : { endpoint, requestChecksumCalculation: "WHEN_REQUIRED", responseChecksumValidation: "WHEN_REQUIRED" }),
       requestHandler: { connectionTimeout: connectionTimeoutMs, socketTimeout: idleTimeoutMs },
     });
+    this.#client.middlewareStack.add(
+      (next) => (request) =>
+        next(request).catch((error: Error) => {
+          const remedy = remedyFor(error, region, forcePathStyle);
+          if (remedy !== undefined) error.message = `${error.message.replace(/\.$/, "")}. ${remedy}`;
+          throw error;
+        }),
+      { step: "initialize" },
+    );
   }
 
   urlOf(name: string): string {
-    const { bucket, prefix, endpoint, region } = this.#address;
-    const query = [endpoint && `endpoint=${endpoint}`, region && `region=${region}`].filter(Boolean).join("&");
+    const { bucket, prefix, endpoint, region, isPathStyle } = this.#address;
+    const query = Object.entries({ endpoint, region, "path-style": isPathStyle })
+      .flatMap(([parameter, value]) => (value === undefined ? [] : [`${parameter}=${value}`]))
+      .join("&");
     return `s3://${bucket}/${prefix}${name}${query && `?${query}`}`;
   }
 
@@ -57,12 +89,17 @@ export class S3Store implements ObjectStore {
         yield { name: Key.slice(prefix.length), sizeBytes: Size, modifiedAtMs: LastModified?.getTime() ?? Date.now() };
   }
 
-  async *read(name: string, abortSignal: AbortSignal): Chunks {
-    const { Body } = await this.#client.send(new GetObjectCommand(this.#objectOf(name)), { abortSignal });
+  async *read(name: string, abortSignal: AbortSignal, range?: ByteRange): Chunks {
+    const request = { ...this.#objectOf(name), Range: range && `bytes=${range.start}-${range.end}` };
+    const { Body } = await this.#client.send(new GetObjectCommand(request), { abortSignal });
     yield* Body as Readable;
   }
 
   async write(name: string, chunks: Chunks, verify: Verify, signal: AbortSignal): Promise<void> {
+    // MinIO finds an upload reliably only by its exact key, so an empty object keeps the key until the upload has ended.
+    const marker = name + partSuffix;
+    const empty = { ...this.#objectOf(marker), Body: Buffer.alloc(0), ContentLength: 0 };
+    await this.#client.send(new PutObjectCommand(empty), { abortSignal: signal });
     signal.throwIfAborted();
     const params = { ...this.#objectOf(name), Body: Readable.from(chunks, { objectMode: false }) };
     const upload = new Upload({ client: this.#client, params, partSize: partBytes, queueSize: 2 });
@@ -79,20 +116,49 @@ export class S3Store implements ObjectStore {
       });
       throw error;
     }
+    // The backup is good regardless. removeIncomplete tries again, and reports a failure.
+    await this.remove(marker, signal).catch(() => undefined);
   }
 
   async remove(name: string, abortSignal: AbortSignal): Promise<void> {
     await this.#client.send(new DeleteObjectCommand(this.#objectOf(name)), { abortSignal });
   }
 
-  /** Handles the first 1,000 uploads; the next call continues with the rest. */
-  async removeIncomplete(isStale: (name: string) => boolean, abortSignal: AbortSignal): Promise<void> {
-    const { bucket: Bucket, prefix: Prefix } = this.#address;
-    const listing = await this.#client.send(new ListMultipartUploadsCommand({ Bucket, Prefix }), { abortSignal });
-    for (const { Key = "", UploadId } of listing.Uploads ?? []) {
-      if (!Key.startsWith(Prefix) || !isStale(Key.slice(Prefix.length))) continue;
+  async removeIncomplete(isStale: (name: string) => boolean, signal: AbortSignal): Promise<void> {
+    const marked: string[] = [];
+    for await (const { name } of this.list("", signal))
+      if (name.endsWith(partSuffix)) marked.push(name.slice(0, -partSuffix.length));
+    for (const name of marked.filter(isStale)) {
+      const isListed = await this.#abortUploads(name, isStale, signal);
+      await this.remove(name + partSuffix, signal);
+      if (!isListed) {
+        throw new Error(
+          `the server does not implement ListMultipartUploads, and may keep parts of ${name}. ` +
+            "Add a lifecycle rule that aborts incomplete uploads",
+        );
+      }
+    }
+    // A marker may have been deleted by hand, or while a former leader was still about to upload.
+    await this.#abortUploads("", isStale, signal);
+  }
+
+  /** Handles the first 1,000 uploads under `namePrefix`. Returns false if the server cannot list uploads. */
+  async #abortUploads(
+    namePrefix: string,
+    isStale: (name: string) => boolean,
+    abortSignal: AbortSignal,
+  ): Promise<boolean> {
+    const { bucket: Bucket, prefix } = this.#address;
+    const listing = await this.#client
+      .send(new ListMultipartUploadsCommand({ Bucket, Prefix: prefix + namePrefix }), { abortSignal })
+      .catch((error: S3ServiceException) => {
+        if (![405, 501].includes(error.$metadata?.httpStatusCode ?? 0)) throw error;
+      });
+    for (const { Key = "", UploadId } of listing?.Uploads ?? []) {
+      if (!Key.startsWith(prefix) || !isStale(Key.slice(prefix.length))) continue;
       await this.#client.send(new AbortMultipartUploadCommand({ Bucket, Key, UploadId }), { abortSignal });
     }
+    return listing !== undefined;
   }
 
   close(): void {

@@ -5,7 +5,14 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
-import { type BackupInfo, type BackupLocation, BackupLocationError, type StoredBackup } from "./location.ts";
+import type { BackupLedger } from "./ledger.ts";
+import {
+  type BackupInfo,
+  type BackupLocation,
+  BackupLocationError,
+  formatIdentity,
+  type StoredBackup,
+} from "./location.ts";
 import type { Chunks } from "./object-store.ts";
 import type { Snapshot } from "./snapshots.ts";
 
@@ -22,13 +29,13 @@ export interface BackupSchedulerOptions {
   /** Resolves with the current revision once the local state includes all committed writes. */
   readonly catchUp: () => Promise<number>;
   readonly takeSnapshot: (signal: AbortSignal) => Promise<Snapshot & { readonly revision: number }>;
-  /** Returns the time of the last backup that a leader recorded in the cluster. */
-  readonly recordedMs: () => number | undefined;
-  readonly record: (backup: BackupInfo) => Promise<void>;
+  readonly ledger: BackupLedger;
 }
 
 export const maxCheckIntervalMs = 12_000;
 const leaderCheckIntervalMs = 100;
+/** How often the leader looks for foreign backups between two of its own. */
+const surveyIntervalMs = 60_000;
 const minRetryMs = 10_000;
 const maxRetryMs = 10 * 60_000;
 /** An attempt may take one interval, but at least this long. */
@@ -47,6 +54,12 @@ export class BackupScheduler {
   #verifiedMs: number | undefined;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
+  #surveyAtMs = Number.NEGATIVE_INFINITY;
+  #foreignCount = 0;
+  /** The clusters whose backups the last listing found, so that each is logged once. */
+  #foreignClusters = new Set<string>();
+  /** The lineage IDs of the backups of release 0.3 in the last listing, by name. */
+  #lineages = new Map<string, number | undefined>();
 
   /** Starts the schedule. */
   constructor(options: BackupSchedulerOptions) {
@@ -57,9 +70,9 @@ export class BackupScheduler {
 
   /** The age of the last known backup, or the time since this member started. */
   get ageMs(): number {
-    const { clock, recordedMs } = this.#options;
+    const { clock, ledger } = this.#options;
     // A time from a fast clock would keep the age at 0 while backups fail.
-    const times = [recordedMs() ?? 0, this.#verifiedMs ?? 0].filter(
+    const times = [ledger.lastMs ?? 0, this.#verifiedMs ?? 0].filter(
       (ms) => ms <= clock.wallMs() || this.#isCurrent(ms),
     );
     const lastMs = Math.max(0, ...times);
@@ -71,18 +84,24 @@ export class BackupScheduler {
     return this.#failures;
   }
 
+  /** The number of backups in the location that this cluster did not save. Only the leader knows it. */
+  get foreignCount(): number {
+    return this.#options.isLeader() ? this.#foreignCount : 0;
+  }
+
   /** Never rejects. */
   async #run(): Promise<void> {
     const { clock, intervalMs, isLeader } = this.#options;
     const { signal } = this.#closed;
     while (!signal.aborted) {
       if (isLeader() && clock.nowMs() >= this.#retryAtMs && this.#isDue()) await this.#attempt();
+      else if (isLeader() && clock.nowMs() >= this.#surveyAtMs) await this.#survey();
       await sleep(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
     }
   }
 
   #isDue(): boolean {
-    return !this.#isCurrent(this.#verifiedMs) && !this.#isCurrent(this.#options.recordedMs());
+    return !this.#isCurrent(this.#verifiedMs) && !this.#isCurrent(this.#options.ledger.lastMs);
   }
 
   /**
@@ -96,11 +115,12 @@ export class BackupScheduler {
     return periodsAhead === 0 || periodsAhead === 1;
   }
 
-  async #attempt(): Promise<void> {
-    const { clock, logger, metrics, intervalMs, isLeader } = this.#options;
+  /** Runs `work` with a signal that aborts when the time is up, or this member closes or is no longer the leader. */
+  async #whileLeader(timeoutMs: number, work: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
+    const { clock, isLeader } = this.#options;
     const abort = new AbortController();
     const signal = AbortSignal.any([abort.signal, this.#closed.signal]);
-    const deadlineMs = clock.nowMs() + Math.max(intervalMs, minTimeoutMs);
+    const deadlineMs = clock.nowMs() + timeoutMs;
     const watch = async (): Promise<void> => {
       while (!signal.aborted && isLeader() && clock.nowMs() < deadlineMs)
         await sleep(clock, leaderCheckIntervalMs, signal);
@@ -108,39 +128,107 @@ export class BackupScheduler {
     };
     void watch();
     try {
-      await this.#backUp(signal);
-      this.#failures = 0;
+      await work(signal);
     } catch (cause) {
-      if (this.#closed.signal.aborted) return;
-      const error = ((signal.aborted ? signal.reason : cause) as Error).message;
-      if (!isLeader()) return logger.log("info", "left the backup to the next leader", { error });
-      const retryMs = Math.min(minRetryMs * 2 ** this.#failures++, maxRetryMs, intervalMs);
-      this.#retryAtMs = clock.nowMs() + retryMs;
-      metrics.counter("quorate_backup_failures_total").add(1);
-      logger.log("error", "failed to save backup", { audit: "backup.save", error, "retry-in": `${retryMs / 1000}s` });
+      throw signal.aborted ? signal.reason : cause;
     } finally {
       abort.abort();
     }
   }
 
+  async #attempt(): Promise<void> {
+    const { clock, logger, metrics, intervalMs, isLeader } = this.#options;
+    try {
+      await this.#whileLeader(Math.max(intervalMs, minTimeoutMs), (signal) => this.#backUp(signal));
+      this.#failures = 0;
+    } catch (cause) {
+      if (this.#closed.signal.aborted) return;
+      const error = (cause as Error).message;
+      if (!isLeader()) return logger.log("info", "left the backup to the next leader", { error });
+      const retryMs = Math.min(minRetryMs * 2 ** this.#failures++, maxRetryMs, intervalMs);
+      this.#retryAtMs = clock.nowMs() + retryMs;
+      metrics.counter("quorate_backup_failures_total").add(1);
+      logger.log("error", "failed to save backup", { audit: "backup.save", error, "retry-in": `${retryMs / 1000}s` });
+    }
+  }
+
+  async #survey(): Promise<void> {
+    const { clock, logger, catchUp } = this.#options;
+    this.#surveyAtMs = clock.nowMs() + surveyIntervalMs;
+    await this.#whileLeader(surveyIntervalMs, async (signal) => this.#listOwn(await catchUp(), signal)).catch(
+      // If the cause persists, the next backup fails and reports it.
+      (error: Error) => logger.log("debug", "failed to check the backup location", { error: error.message }),
+    );
+  }
+
+  /** Returns this cluster's backups, oldest first, and reports the others. */
+  async #listOwn(revision: number, signal: AbortSignal): Promise<StoredBackup[]> {
+    const { location, ledger, clock, logger } = this.#options;
+    this.#surveyAtMs = clock.nowMs() + surveyIntervalMs;
+    const backups = await location.list(signal).catch(ignoreMissingDir);
+    const fromCopy = backups.find((backup) => ledger.isFromCopy(backup, revision));
+    if (fromCopy !== undefined) {
+      await ledger.renewIdentity();
+      this.#verifiedMs = undefined;
+      logger.log("warn", "another copy of this cluster's data directory has saved a backup; chose a new identity", {
+        url: fromCopy.url,
+        identity: formatIdentity(ledger.identity),
+      });
+    }
+    const own: StoredBackup[] = [];
+    const latestForeign = new Map<string, StoredBackup>();
+    const lineages = new Map<string, number | undefined>();
+    for (const backup of backups) {
+      const { name, clusterId, identity } = backup;
+      const readLineage = async (): Promise<number | undefined> => {
+        // A file that cannot be read counts as foreign, and must not prevent a backup.
+        const lineageId =
+          this.#lineages.get(name) ?? (await location.readLineage(backup, signal).catch(() => undefined));
+        lineages.set(name, lineageId);
+        return lineageId;
+      };
+      if (await ledger.isOwn(backup, revision, readLineage)) own.push(backup);
+      else latestForeign.set(`${clusterId} ${identity}`, backup);
+    }
+    signal.throwIfAborted();
+    for (const [cluster, { url }] of latestForeign) {
+      if (this.#foreignClusters.has(cluster)) continue;
+      logger.log("warn", "the backup location holds backups of another cluster", {
+        latest: url,
+        "own-identity": formatIdentity(ledger.identity),
+        advice: "They are never pruned. Give each cluster its own --backup-location, and move or delete these files.",
+      });
+    }
+    this.#lineages = lineages;
+    this.#foreignClusters = new Set(latestForeign.keys());
+    this.#foreignCount = backups.length - own.length;
+    return own;
+  }
+
   async #backUp(signal: AbortSignal): Promise<void> {
-    const { location, clusterId, logger, metrics, catchUp, record } = this.#options;
+    const { location, ledger, clock, logger, metrics, catchUp } = this.#options;
     const revision = await catchUp();
     if (!this.#isDue()) return;
-    // A backup of a later revision belongs to an earlier cluster with the same ID, and may be all that is left of it.
-    const earlier = (await location.list(signal).catch(ignoreMissingDir)).filter(
-      (backup) => backup.clusterId === clusterId && backup.revision <= revision,
+    const own = await this.#listOwn(revision, signal);
+    // Before the upload, because the remains may occupy the space that it needs.
+    await location
+      .removeIncomplete(ledger.identity, clock.wallMs(), signal)
+      .catch(ignoreMissingDir)
+      .catch((error: Error) => {
+        signal.throwIfAborted();
+        logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
+      });
+    const earlier = ledger.isNew ? [] : own;
+    const existing = earlier.findLast(
+      ({ identity, createdAtMs }) => identity !== undefined && this.#isCurrent(createdAtMs),
     );
-    const existing = earlier.findLast(({ createdAtMs }) => this.#isCurrent(createdAtMs));
     const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
     const backup = isAdopted ? existing : await this.#save(signal);
     this.#verifiedMs = backup.createdAtMs;
-    await record(backup).catch((error: unknown) => {
-      if (!signal.aborted) logger.log("warn", "failed to record the backup in the cluster", { error: String(error) });
-    });
+    await ledger.finish(backup);
     // By revision, because backups with times from a fast clock would otherwise outlast all newer ones.
     const others = earlier.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
-    await this.#prune(others, backup, signal).catch((error: Error) => {
+    await this.#prune(others, signal).catch((error: Error) => {
       if (signal.aborted) return;
       metrics.counter("quorate_backup_failures_total").add(1);
       logger.log("error", "failed to prune backups; the next backup will retry", { error: error.message });
@@ -162,11 +250,17 @@ export class BackupScheduler {
   }
 
   async #save(signal: AbortSignal): Promise<BackupInfo> {
-    const { location, clusterId, clock, logger, takeSnapshot } = this.#options;
+    const { location, ledger, clusterId, clock, logger, takeSnapshot } = this.#options;
     const startedMs = clock.nowMs();
     const createdAtMs = Math.floor(clock.wallMs() / 1000) * 1000;
     const snapshot = await takeSnapshot(signal);
-    const backup = { clusterId, createdAtMs, revision: snapshot.revision };
+    const backup = { clusterId, identity: ledger.identity, createdAtMs, revision: snapshot.revision };
+    // The next leader would take an unrecorded upload for that of a copy. A cluster that still cannot write when the
+    // attempt is retried needs its backup regardless.
+    if (!(await ledger.begin(backup)) && this.#failures === 0) {
+      await snapshot.close();
+      throw new Error("the cluster did not record the upload");
+    }
     let lastChunk: Uint8Array = new Uint8Array();
     async function* copies(): Chunks {
       for await (const chunk of snapshot.chunks()) {
@@ -188,14 +282,13 @@ export class BackupScheduler {
     return backup;
   }
 
-  /** Runs only after `latest` has been verified. `others` never includes it, whatever the clocks say. */
-  async #prune(others: readonly StoredBackup[], latest: BackupInfo, signal: AbortSignal): Promise<void> {
+  /** Runs only after the latest backup has been verified. `others` never includes it, whatever the clocks say. */
+  async #prune(others: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
     const { location, maxBackups, logger } = this.#options;
     for (const backup of others.slice(0, Math.max(0, others.length + 1 - maxBackups))) {
       await location.remove(backup, signal);
       logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
     }
-    await location.removeIncomplete(latest.clusterId, latest.createdAtMs, signal);
   }
 
   /** Aborts a running backup, but does not wait for it: a hung file system must not block shutdown. Idempotent. */

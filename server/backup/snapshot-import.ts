@@ -14,7 +14,7 @@ import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
-import { decodeRole, decodeUser } from "../state/auth/user-role-codec.ts";
+import { decodeRole, decodeUser, textOfName } from "../state/auth/user-role-codec.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
 import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";
 import { HistoryImporter } from "../state/mvcc/history-importer.ts";
@@ -42,6 +42,8 @@ export interface ImportOptions {
 export interface ImportResult {
   readonly revision: number;
   readonly isAuthEnabled: boolean;
+  /** The imported users, in the order of their names. */
+  readonly users: readonly { readonly name: string; readonly roles: readonly string[] }[];
   /** The number of alarms in the snapshot. They are not imported, because their members are not in the new cluster. */
   readonly alarmCount: number;
   readonly revokedLeaseCount: number;
@@ -78,7 +80,7 @@ export async function importSnapshot(
   const mvcc = new MvccStore(backend);
   const leases = new LeaseStore(backend, mvcc.keySpace);
   importLeases(file, leases);
-  const isAuthEnabled = importAuth(file, backend);
+  const auth = importAuth(file, backend);
   const history = new HistoryImporter(mvcc, leases);
   const lockLeases = new Set<bigint>();
   const pause = createPause(backend, options);
@@ -117,7 +119,7 @@ export async function importSnapshot(
   await backend.flush(() => undefined);
   const alarmCount = [...file.rows("alarm")].length;
   const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };
-  return { revision, isAuthEnabled, alarmCount, ...leaseCounts, maxLockTtlMs };
+  return { revision, ...auth, alarmCount, ...leaseCounts, maxLockTtlMs };
 }
 
 /**
@@ -149,11 +151,15 @@ function importLeases(file: BboltReader, leases: LeaseStore): void {
   }
 }
 
-/** Imports users and roles, and returns whether auth is enabled. */
-function importAuth(file: BboltReader, backend: Backend): boolean {
+/** Imports users, roles and whether auth is enabled. */
+function importAuth(file: BboltReader, backend: Backend): Pick<ImportResult, "isAuthEnabled" | "users"> {
   const auth = new AuthStore(backend);
   for (const row of file.rows("authRoles")) auth.setRole(decoded("authRoles", row, decodeRole));
-  for (const row of file.rows("authUsers")) auth.setUser(decoded("authUsers", row, decodeUser));
+  const users = Array.from(file.rows("authUsers"), (row) => {
+    const user = decoded("authUsers", row, decodeUser);
+    auth.setUser(user);
+    return { name: textOfName(user.name), roles: user.roles.map(textOfName) };
+  });
   let { isEnabled, revision } = initialAuthPosition;
   for (const row of file.rows("auth")) {
     const name = byteStringFrom(row.key);
@@ -161,7 +167,7 @@ function importAuth(file: BboltReader, backend: Backend): boolean {
     else if (name === "authRevision") revision = decoded("auth", row, decodeNumber);
   }
   writeAuthPosition(backend, { isEnabled, revision });
-  return isEnabled;
+  return { isAuthEnabled: isEnabled, users };
 }
 
 /** Imports the key history, and returns the revision of its last event. */

@@ -11,7 +11,13 @@ import { checkAddresses, checkPeerLinks } from "./doctor/network.ts";
 import { checkPrefixQuotas } from "./doctor/prefix-quotas.ts";
 import { checkQuorum } from "./doctor/quorum.ts";
 import { checkReachability } from "./doctor/reachability.ts";
-import { checkBackups, checkCorruption, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
+import {
+  checkBackupLocation,
+  checkBackups,
+  checkCorruption,
+  checkSpace,
+  checkStorageHealth,
+} from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
 import { endOfCertificate, readCertificate } from "./read-certificate.ts";
@@ -30,6 +36,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkSpace,
   checkPrefixQuotas,
   checkBackups,
+  checkBackupLocation,
   checkDisks,
   checkClocks,
   checkDescriptors,

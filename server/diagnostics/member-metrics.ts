@@ -68,6 +68,8 @@ export interface BackupMetrics {
   /** Time since the cluster's last backup, or since the member's start if there is none. */
   readonly ageSeconds: number;
   readonly intervalSeconds: number;
+  /** Backups of other clusters in the location. Only the leader reports them. */
+  readonly foreignFiles: number;
   /** Failed attempts since this member's last success. */
   readonly failures: number;
 }
@@ -110,10 +112,11 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
       .filter((id) => id !== memberId);
   const known = remotesOf("etcd_network_known_peers");
   const active = remotesOf("etcd_network_active_peers").filter((id) => known.includes(id));
-  const [ageSeconds = 0, intervalSeconds = 0, failures = 0] = [
+  const [ageSeconds = 0, intervalSeconds = 0, failures = 0, foreignFiles = 0] = [
     "age_seconds",
     "interval_seconds",
     "consecutive_failures",
+    "foreign_files",
   ].map((name) => first(`quorate_backup_${name}`));
   return {
     readAtMs,
@@ -147,7 +150,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     certificates: (samples.get("quorate_certificate_expiry_timestamp_seconds") ?? [])
       .filter(({ value }) => value > 0)
       .map(({ labels, value }) => ({ use: labelOf(labels, "use") ?? "", endsAtMs: value * 1000 })),
-    backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures } : undefined,
+    backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
     prefixQuotas: prefixQuotasOf(samples),
     rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],
   };

@@ -194,6 +194,8 @@ export const texts = {
     "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader takes the backups, so set --backup-location on every member. Until then, this command saves a backup here.",
   "backup.partial":
     "{member} has no --backup-location, although other members do. Backups stop while it is the leader, so restart it with that flag.",
+  "backup.foreign":
+    "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and move or delete the files of former clusters; quorate snapshot list shows them.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---

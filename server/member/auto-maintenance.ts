@@ -23,6 +23,7 @@ export interface AutoMaintenanceOptions {
   readonly clusterId: bigint;
   readonly clock: Clock;
   readonly random: Random;
+  readonly randomId: () => bigint;
   readonly logger: Logger;
   readonly metrics: PrometheusMetrics;
 }

@@ -12,13 +12,11 @@ export interface ScheduledBackupsOptions {
   readonly replica: Replica;
   readonly clusterId: bigint;
   readonly spoolDir: string;
+  readonly randomId: () => bigint;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: PrometheusMetrics;
 }
-
-/** Holds `{ createdAtMs, revision }` of the last backup, as JSON. */
-const settingName = "backup/last";
 
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the backups. */
 export async function startScheduledBackups(
@@ -30,6 +28,7 @@ export async function startScheduledBackups(
   const logger = options.logger.child("backup/scheduler");
   const { openBackupLocation } = await import("../backup/location.ts");
   const { BackupScheduler } = await import("../backup/scheduler.ts");
+  const { BackupLedger } = await import("../backup/ledger.ts");
   const location = await openBackupLocation(config.location);
   let sealedRevision = 0;
   const onSeal = (): void => {
@@ -41,6 +40,17 @@ export async function startScheduledBackups(
     dir: options.spoolDir,
     clock,
     logger,
+  });
+  const ledger = new BackupLedger({
+    ...options,
+    logger,
+    historyId: () => machine.historyId,
+    hasSettings: () => machine.featureVersion >= requiredFeatureVersions.setting,
+    getSetting: (name) => machine.settings.get(name),
+    setSetting: async (name, value) => {
+      const { result } = await replica.proposeInternal({ kind: "setting", name, value }, systemUser);
+      if (result.kind === "rejected") throw result.error;
+    },
   });
   const scheduler = new BackupScheduler({
     ...config,
@@ -55,21 +65,13 @@ export async function startScheduledBackups(
       return machine.mvcc.currentRevision;
     },
     takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
-    recordedMs: () => {
-      const value = machine.settings.get(settingName);
-      return value === undefined ? undefined : (JSON.parse(value) as { createdAtMs: number }).createdAtMs;
-    },
-    record: async ({ createdAtMs, revision }) => {
-      if (machine.featureVersion < requiredFeatureVersions.setting) return;
-      const value = JSON.stringify({ createdAtMs, revision });
-      const { result } = await replica.proposeInternal({ kind: "setting", name: settingName, value }, systemUser);
-      if (result.kind === "rejected") throw result.error;
-    },
+    ledger,
   });
   metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);
   metrics.beforeScrape(() => {
     metrics.gauge("quorate_backup_age_seconds").set(scheduler.ageMs / 1000);
     metrics.gauge("quorate_backup_consecutive_failures").set(scheduler.consecutiveFailures);
+    metrics.gauge("quorate_backup_foreign_files").set(scheduler.foreignCount);
   });
   return async () => {
     scheduler.close();

@@ -303,6 +303,10 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "gauge",
     help: "Scheduled backups that have failed on this member since its last success. Only the leader's value is current.",
   },
+  quorate_backup_foreign_files: {
+    kind: "gauge",
+    help: "Scheduled backups in the backup location that this cluster did not save; 0 on members other than the leader.",
+  },
   quorate_backup_failures_total: { kind: "counter", help: "Failed attempts of this member to save or prune backups." },
   quorate_mvcc_history_events: {
     kind: "gauge",

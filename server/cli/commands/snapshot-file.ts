@@ -54,7 +54,8 @@ const restore: Command = {
   usage: "<file|directory|s3://...>",
   summary: "Creates the data directory of a new member from a Quorate or etcd snapshot",
   details:
-    "A directory or an S3 prefix stands for its latest scheduled backup; the command fails if it holds a newer snapshot. " +
+    "A directory or an S3 prefix stands for its latest scheduled backup; the command fails if it holds a newer " +
+    "snapshot or backups of several clusters. " +
     "Stop the old cluster, restore one member, start it, and " +
     "start the others with --join. The revision is bumped above all earlier ones and marked compacted, sessions are " +
     "revoked with their keys, and the first start waits until the old sessions have expired.",
@@ -136,8 +137,8 @@ async function printNextSteps(
   member: RestoreOptions["member"],
   result: RestoreResult,
 ): Promise<void> {
-  const { isAuthEnabled, alarmCount, revokedLeaseCount, keptLeaseCount, record } = result;
-  if (isAuthEnabled) context.warn("Users and roles were restored, and authentication is enabled.");
+  const { alarmCount, revokedLeaseCount, keptLeaseCount, record } = result;
+  for (const line of describeUsers(result)) context.warn(line);
   if (alarmCount > 0) context.warn("The alarms in the snapshot were not restored.");
   if (record !== undefined) {
     if (revokedLeaseCount + keptLeaseCount > 0) {
@@ -158,6 +159,19 @@ async function printNextSteps(
     if (running.length > 0) context.warn(`Warning: the member will not start while ${stillRunning(running)}.`);
   }
   for (const line of startInstructions(member, record?.oldPeerUrls ?? [])) context.warn(line);
+}
+
+/** A restore also undoes revocations, so the operator has to see who has access again. */
+function describeUsers({ isAuthEnabled, users }: RestoreResult): string[] {
+  if (users.length === 0) return [];
+  // A name may contain line breaks or terminal escape sequences.
+  const quoted = (name: string): string => (/^[\p{L}\p{N}_.@:/-]+$/u.test(name) ? name : JSON.stringify(name));
+  return [
+    `Authentication is ${isAuthEnabled ? "enabled" : "disabled"}. These users were restored, with the passwords and ` +
+      "permissions that they had in the snapshot:",
+    ...users.map(({ name, roles }) => `  ${quoted(name)} (roles: ${roles.map(quoted).join(", ") || "none"})`),
+    "Repeat every later deletion of a user, password change and revocation.",
+  ];
 }
 
 /** A snapshot does not record whether its cluster managed its certificates, but https peer URLs suggest it. */

@@ -1,6 +1,8 @@
 // `snapshot list`: lists the scheduled backups in a directory or an S3 prefix, without contacting a cluster.
+import { describeClusters, groupByCluster } from "../../backup/clusters.ts";
 import {
   BackupLocationError,
+  formatIdentity,
   type ManualSnapshot,
   openBackupLocation,
   type StoredBackup,
@@ -17,19 +19,28 @@ export const listCommand: Command = {
   details: "The location is the members' --backup-location. S3 credentials come from the usual AWS_* variables.",
   async run(context) {
     const url = context.onlyArgument("snapshot list expects one argument: a directory or s3://bucket/prefix");
-    const { scheduled, manual } = await list(url);
-    const backups = scheduled.map(({ createdAtMs, revision, clusterId, sizeBytes, url }) => ({
+    const { scheduled, manual, clusters } = await list(url);
+    const backups = scheduled.map(({ createdAtMs, revision, clusterId, identity, sizeBytes, url }) => ({
       created: shortTime(new Date(createdAtMs).toISOString()),
       revision,
       clusterId: clusterId.toString(16),
+      identity: identity === undefined ? null : formatIdentity(identity),
       sizeBytes,
       url,
     }));
-    const rows = backups.map(({ created, revision, clusterId, sizeBytes, url }) => [
-      ...[created, String(revision), clusterId, `${(sizeBytes / 1_000_000).toFixed(1)} MB`, url],
+    const rows = backups.map(({ created, revision, clusterId, identity, sizeBytes, url }) => [
+      ...[created, String(revision), clusterId, identity ?? "none", `${(sizeBytes / 1_000_000).toFixed(1)} MB`, url],
     ]);
-    await print(context, backups, () => table(["Created", "Revision", "Cluster ID", "Size", "Location"], rows));
+    await print(context, backups, () =>
+      table(["Created", "Revision", "Cluster ID", "Identity", "Size", "Location"], rows),
+    );
     if (backups.length === 0) context.warn(`There are no backups in ${url}.`);
+    if (clusters.length > 1) {
+      context.warn(
+        `Warning: ${url} holds backups of ${clusters.length} clusters, so a restore has to name its file.\n` +
+          describeClusters(clusters),
+      );
+    }
     for (const file of manual)
       context.warn(
         `Not a scheduled backup: ${file.url}, written ${shortTime(new Date(file.modifiedAtMs).toISOString())}.`,
@@ -37,12 +48,20 @@ export const listCommand: Command = {
   },
 };
 
-async function list(url: string): Promise<{ scheduled: StoredBackup[]; manual: ManualSnapshot[] }> {
+interface Listing {
+  readonly scheduled: readonly StoredBackup[];
+  readonly manual: readonly ManualSnapshot[];
+  readonly clusters: readonly (readonly StoredBackup[])[];
+}
+
+async function list(url: string): Promise<Listing> {
   using stop = onStop();
   try {
     const location = await openBackupLocation(url);
     try {
-      return { scheduled: await location.list(stop.signal), manual: await location.listManual(stop.signal) };
+      const scheduled = await location.list(stop.signal);
+      const clusters = await groupByCluster(location, scheduled, stop.signal);
+      return { scheduled, clusters, manual: await location.listManual(stop.signal) };
     } finally {
       location.close();
     }

@@ -129,6 +129,12 @@ function isFragmented({ dbSizeBytes, dbSizeInUseBytes, quotaBytes }: StatusRepor
   return freeBytes >= minBytes && freeBytes / dbSizeBytes >= minFragmentedShare;
 }
 
+/** Checks that the cluster has its backup location to itself. */
+export function checkBackupLocation({ report }: CheckContext): readonly Finding[] {
+  const count = Math.max(0, ...report.members.map(({ metrics }) => metrics?.backups?.foreignFiles ?? 0));
+  return count === 0 ? [] : [finding("warning", "backup.foreign", { count })];
+}
+
 /** Checks scheduled backups, if any member has a backup location. */
 export function checkBackups({ report }: CheckContext): readonly Finding[] {
   const members = report.members.flatMap((member) => {

@@ -1,7 +1,11 @@
 // Backup locations, in a real directory and on a real S3 server.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import dns from "node:dns";
+import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { createServer, type IncomingMessage, request } from "node:http";
+import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
@@ -16,34 +20,42 @@ import {
 } from "../../../server/backup/location.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
-import { startSeaweedFs } from "../../support/seaweedfs.ts";
+import { type SeaweedFs, startSeaweedFs } from "../../support/seaweedfs.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const { signal } = new AbortController();
-const infoAt = (hour: number, clusterId = 0xabn) => ({
-  clusterId,
+const infoAt = (hour: number, identity = 0xefn) => ({
+  clusterId: 0xabn,
+  identity,
   createdAtMs: Date.UTC(2030, 0, 2, hour),
   revision: 100 + hour,
 });
 
-test("a backup's name carries its cluster ID, time and revision", () => {
-  const name = "quorate-ab-20300102T030000Z-r103.db";
+test("a backup's name carries its cluster ID, identity, time and revision", () => {
+  const name = "quorate-ab-00000000000000ef-20300102T030000Z-r103.db";
   assert.equal(backupNameOf(infoAt(3)), name);
   assert.deepEqual(parseBackupName(name), infoAt(3));
+  assert.deepEqual(parseBackupName("quorate-ab-20300102T030000Z-r103.db"), { ...infoAt(3), identity: undefined });
   const others = [`${name}.part`, `old-${name}`, name.replace("0102", "1340"), name.replace("-r", "-r0"), "backup.db"];
   for (const other of others) assert.equal(parseBackupName(other), undefined, other);
 });
 
 test("location URLs are parsed, and credentials in them are rejected without being repeated", () => {
   assert.equal(parseLocation("/var/backups"), undefined);
-  const address = { bucket: "b", prefix: "p/q/", endpoint: "http://h:1", region: "r" };
+  const address = { bucket: "b", prefix: "p/q/", endpoint: "http://h:1", region: "r", isPathStyle: undefined };
   assert.deepEqual(parseLocation("s3://b/p/q?endpoint=http://h:1&region=r"), address);
   assert.equal(parseLocation("s3://b")?.prefix, "");
   assert.deepEqual(splitBackupUrl("s3://b/p/n.db?endpoint=http://h/"), {
     location: "s3://b/p?endpoint=http://h/",
     name: "n.db",
   });
+  for (const url of [
+    "s3://abc?path-style=no",
+    "s3://a.b?path-style=false",
+    "s3://abc?endpoint=http://[::1]&path-style=false",
+  ])
+    assert.throws(() => parseLocation(url), /invalid backup location: path-style/, url);
   for (const url of ["gs://b", "s3://", "s3://k:hunter2@b", "s3://b?key=hunter2", "s3://b?endpoint=http://k:hunter2@h"])
     assert.throws(() => parseLocation(url), /^BackupLocationError: invalid backup location: (?!.*hunter2)/, url);
 });
@@ -99,7 +111,7 @@ async function checkLocation(t: TestContext, { url, put, beginUpload, incomplete
 
   const kept = [backupNameOf(infoAt(9)), backupNameOf(infoAt(6, 0xcdn)), "other"];
   for (const name of [backupNameOf(infoAt(6)), ...kept]) await beginUpload(name);
-  await location.removeIncomplete(0xabn, infoAt(8).createdAtMs, signal);
+  await location.removeIncomplete(0xefn, infoAt(8).createdAtMs, signal);
   assert.deepEqual((await incomplete()).toSorted(), kept.toSorted());
 }
 
@@ -117,6 +129,98 @@ test("a directory lists only complete, verified backups", async (t) => {
   });
 });
 
+type Reply = readonly [status: number, xml: string];
+
+const s3Error = (status: number, code: string, message = ""): Reply => [
+  status,
+  `<Error><Code>${code}</Code><Message>${message}</Message></Error>`,
+];
+
+/** Starts a server that responds with `reply`, or forwards to `target` if that returns undefined. Returns its port. */
+async function startFront(
+  t: TestContext,
+  reply: (url: URL, incoming: IncomingMessage) => Reply | undefined,
+  target = "",
+): Promise<number> {
+  const server = createServer((incoming, response) => {
+    const [status, xml] = reply(new URL(incoming.url!, `http://${incoming.headers.host}`), incoming) ?? [];
+    if (status !== undefined) return void response.writeHead(status).end(xml);
+    const { method, headers } = incoming;
+    const forwarded = request(target + incoming.url, { method, headers }, (result) =>
+      result.pipe(response.writeHead(result.statusCode!, result.headers)),
+    );
+    incoming.pipe(forwarded.on("error", () => response.destroy()));
+  }).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  return (server.address() as AddressInfo).port;
+}
+
+/** Makes SeaweedFS list uploads as other servers do. */
+async function checkUploadListings(t: TestContext, s3: SeaweedFs): Promise<void> {
+  let listing: "exact-key" | "none" = "exact-key";
+  const port = await startFront(
+    t,
+    ({ searchParams }, { method }) => {
+      // As if the member had been killed before it could abort its upload.
+      if (method === "DELETE" && searchParams.has("uploadId") && isKilled) return s3Error(403, "AccessDenied");
+      if (method !== "GET" || !searchParams.has("uploads")) return undefined;
+      if (listing === "none") return s3Error(501, "NotImplemented");
+      return searchParams.get("prefix")?.endsWith(".db") ? undefined : [200, "<ListMultipartUploadsResult/>"];
+    },
+    parseLocation(s3.url(""))?.endpoint,
+  );
+  const url = `s3://${s3.bucket}/listings?endpoint=http://127.0.0.1:${port}`;
+  const location = await openBackupLocation(url);
+  t.after(() => location.close());
+  let isKilled = false;
+  const interrupt = async (): Promise<void> => {
+    async function* chunks() {
+      yield Buffer.alloc(9 * 2 ** 20);
+      throw new Error("killed");
+    }
+    isKilled = true;
+    await assert.rejects(location.upload(infoAt(1), chunks(), async () => undefined, signal));
+    isKilled = false;
+  };
+  const uploadCount = async (): Promise<number> =>
+    (await s3.client.send(new ListMultipartUploadsCommand({ Bucket: s3.bucket, Prefix: "listings/" }))).Uploads
+      ?.length ?? 0;
+  const clean = () => location.removeIncomplete(0xefn, infoAt(2).createdAtMs, signal);
+  await interrupt();
+  assert.equal(await uploadCount(), 1);
+  await clean();
+  assert.equal(await uploadCount(), 0);
+
+  listing = "none";
+  await interrupt();
+  await assert.rejects(clean(), /does not implement ListMultipartUploads.*lifecycle rule/);
+  await clean();
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${url}`, "--backup-interval=1s"]);
+  await waitFor("two backups are saved", () => cluster.logged("saved backup").length > 1, 120_000);
+  assert.equal(await cluster.metric(0, "quorate_backup_failures_total"), 0);
+  assert.deepEqual(cluster.logged("failed to delete incomplete uploads"), []);
+}
+
+test("path-style=false names the bucket in the host, and errors say which parameter to add", async (t) => {
+  Object.assign(process.env, { AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret" });
+  const { lookup } = dns;
+  t.mock.method(dns, "lookup", (_host: string, ...rest: [never, never]) => lookup("127.0.0.1", ...rest));
+  const name = backupNameOf(infoAt(1));
+  const port = await startFront(t, ({ hostname, pathname }, { headers }) => {
+    if (hostname !== "backups.s3.test" || pathname !== "/")
+      return s3Error(403, "AccessDenied", "Please use virtual hosted style to access.");
+    if (!headers.authorization?.includes("/garage/s3/")) return s3Error(400, "AuthorizationHeaderMalformed", "scope");
+    return [200, `<ListBucketResult><Contents><Key>${name}</Key></Contents></ListBucketResult>`];
+  });
+  const endpoint = `endpoint=http://s3.test:${port}`;
+  const list = (query: string) => runInProcess(["snapshot", "list", `s3://backups?${endpoint}${query}`]);
+  assert.match((await list("")).stderr, /virtual hosted style to access\. Add path-style=false/);
+  assert.match((await list("&path-style=false")).stderr, /signed for the region [\w-]+; add region=NAME/);
+  const query = "&region=garage&path-style=false";
+  assert.equal(JSON.parse((await list(query)).stdout.toString())[0].url, `s3://backups/${name}?${endpoint}${query}`);
+});
+
 test("an S3 prefix lists only complete, verified backups", async (t) => {
   await using s3 = await startSeaweedFs();
   Object.assign(process.env, s3.env);
@@ -130,6 +234,8 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
       return Uploads.map(({ Key }) => Key!.slice("prod/".length));
     },
   });
+
+  await checkUploadListings(t, s3);
 
   await using cluster = await LocalCluster.start(1, [
     `--backup-location=${s3.url("scheduled")}`,
@@ -146,6 +252,11 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   const urls = (JSON.parse(stdout.toString()) as { url: string }[]).map(({ url }) => url);
   assert(urls.includes(String(cluster.logged("saved backup").at(-1)?.fields["url"])));
   assert(!urls.includes(String(cluster.logged("pruned backup")[0]?.fields["url"])));
+
+  const scheduled = await openBackupLocation(s3.url("scheduled"));
+  t.after(() => scheduled.close());
+  const latest = (await scheduled.list(signal)).at(-1)!;
+  assert.equal(await scheduled.readLineage(latest, signal), Number(latest.identity! >> 32n));
 
   const restore = async (url: string): Promise<string> =>
     (await runInProcess(["snapshot", "restore", url, "--exact", `--data-dir=${join(tempDir(t), "data")}`])).stderr;

@@ -61,15 +61,16 @@ test("a simulated year saves one backup per period and prunes only the cluster's
   await using client = await cluster.connectAsRoot();
   await checkUntil(cluster, "the first backup is saved", () => saved(cluster).length > 0);
   await settle(cluster);
-  const { clusterId } = cluster.members[0]!;
+  const { clusterId, replica } = cluster.members[0]!;
+  const own = { clusterId, identity: replica.machine.historyId, createdAtMs: 0, revision: 1 };
   const foreign = [
     "notes.txt",
-    backupNameOf({ clusterId: clusterId ^ 1n, createdAtMs: 0, revision: 1 }),
-    // From a destroyed cluster that had the same flags.
-    backupNameOf({ clusterId, createdAtMs: 0, revision: 1_000_000 }),
+    backupNameOf({ ...own, identity: own.identity ^ 1n }),
+    `${backupNameOf({ ...own, identity: own.identity ^ 1n })}.part`,
+    backupNameOf({ ...own, identity: undefined }),
+    `${backupNameOf({ ...own, identity: undefined })}.part`,
   ];
-  for (const name of [...foreign, `${backupNameOf({ clusterId, createdAtMs: 0, revision: 1 })}.part`])
-    writeFileSync(join(dir, name), "x");
+  for (const name of [...foreign, `${backupNameOf(own)}.part`]) writeFileSync(join(dir, name), "x");
 
   const before = saved(cluster).length;
   let revision = 0n;
@@ -174,6 +175,25 @@ test("backups with times from a fast clock neither displace newer ones nor hide 
   assert((await cluster.metric(0, "quorate_backup_age_seconds")) >= dayMs / 1000);
 });
 
+test("a cluster that cannot record its uploads saves backups on the retry, and keeps its identity", async (t) => {
+  const dir = tempDir(t);
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag, "--max-backups=1"]);
+  await settle(cluster);
+  const { replica } = cluster.members[0]!;
+  t.mock.method(replica, "proposeInternal", () => Promise.reject(new Error("the disk is full")));
+  for (const count of [2, 3]) {
+    cluster.clock.skipWall(100 * 365 * dayMs);
+    await settle(cluster);
+    cluster.clock.skip(10 * 60_000);
+    await settle(cluster);
+    assert.equal(saved(cluster).length, count);
+  }
+  assert.deepEqual(
+    readdirSync(dir).map((name) => parseBackupName(name)?.identity),
+    [replica.machine.historyId],
+  );
+});
+
 test("a failed backup is counted and retried, and never costs the last good one", async (t) => {
   const dir = join(tempDir(t), "backups");
   writeFileSync(dir, "not a directory");
@@ -189,7 +209,8 @@ test("a failed backup is counted and retried, and never costs the last good one"
 
   rmSync(dir);
   mkdirSync(dir);
-  const good = backupNameOf({ clusterId: cluster.members[0]!.clusterId, createdAtMs: 0, revision: 1 });
+  const { clusterId, replica } = cluster.members[0]!;
+  const good = backupNameOf({ clusterId, identity: replica.machine.historyId, createdAtMs: 0, revision: 1 });
   writeFileSync(join(dir, good), "x");
   cluster.clock.skipWall(100 * 365 * dayMs);
   const read = t.mock.method(DirectoryStore.prototype, "read", async function* () {

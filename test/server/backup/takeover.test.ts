@@ -71,6 +71,21 @@ describe("snapshot restore", { concurrency: true }, () => {
     assert.match((await restore(skip)).text, /2 revoked as sessions.*1 kept.*waits 111 s/s);
   });
 
+  test("lists the users that it brings back, whether or not auth is enabled", async (t) => {
+    const dir = tempDir(t);
+    await using site = await startLocalSite(dir);
+    await using client = await connect(site.clientOptions);
+    await client.auth.users.add("former\nemployee", "secret");
+    const restore = async (name: string, flag: string): Promise<string> => {
+      await site.backUp(0n);
+      return quorate("snapshot", "restore", site.snapshot, `--data-dir=${join(dir, name)}`, flag);
+    };
+    const users = /:\n {2}"former\\nemployee" \(roles: none\)\n {2}root \(roles: root\)\n/.source;
+    assert.match(await restore("a", "--skip-old-cluster-check"), new RegExp(`Authentication is enabled.*${users}`));
+    await client.auth.disable();
+    assert.match(await restore("b", "--exact"), new RegExp(`Authentication is disabled.*${users}`));
+  });
+
   test("gives several members one bump, and different cluster IDs if they disagree", async (t) => {
     const dir = tempDir(t);
     const snapshot = join(dir, "snapshot.db");
@@ -105,8 +120,8 @@ describe("snapshot restore", { concurrency: true }, () => {
     const dir = tempDir(t);
     const backups = join(dir, "backups");
     mkdirSync(backups);
-    const add = (createdAtMs: number, revision: number, clusterId = 1n): string => {
-      const path = join(backups, backupNameOf({ clusterId, createdAtMs, revision }));
+    const add = (createdAtMs: number, revision: number, identity = 1n): string => {
+      const path = join(backups, backupNameOf({ clusterId: 1n, identity, createdAtMs, revision }));
       writeFileSync(path, emptySnapshot());
       return path;
     };
@@ -124,12 +139,13 @@ describe("snapshot restore", { concurrency: true }, () => {
       assert((await runInProcess(["snapshot", "list", backups])).stderr.includes(name));
       utimesSync(join(backups, name), 1, 1);
     }
-    const successor = add(2100, 20, 2n);
-    assert((await restore()).startsWith(`Restored ${successor} `));
-    add(1500, 5, 2n);
-    assert.match(await restore(), /clusters 1 and 2 both saved backups/);
     add(3000, 1);
-    assert.match(await restore(), /-r1\.db, has a lower revision than .*-r20\.db/);
+    assert.match(await restore(), /-r1\.db, has a lower revision than .*-r10\.db/);
+    const other = add(4000, 20, 2n);
+    assert.match(
+      await restore(),
+      new RegExp(`holds backups of 2 clusters.*Identity 0+2: the latest of 1 is ${other}`, "s"),
+    );
   });
 
   test("prints a start command with the member's URLs, and with init for https", async (t) => {

@@ -1,0 +1,146 @@
+// What a cluster knows about its own backups: its identity, the uploads that it has begun, and the last verified one.
+// See "Cluster identity" in DESIGN.md.
+import type { Logger } from "../lib/logger.ts";
+import { historyIdIn, lineageOf } from "../state/cluster/lineage.ts";
+import { type BackupInfo, formatIdentity } from "./location.ts";
+
+export interface BackupLedgerOptions {
+  readonly clusterId: bigint;
+  readonly historyId: () => bigint;
+  /** Whether the cluster's feature version has settings. Without them, the ledger stays empty. */
+  readonly hasSettings: () => boolean;
+  readonly getSetting: (name: string) => string | undefined;
+  readonly setSetting: (name: string, value: string) => Promise<void>;
+  readonly randomId: () => bigint;
+  readonly logger: Logger;
+}
+
+type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;
+
+/** The setting `backup/last`. Release 0.3 writes it too, without an identity. */
+interface LastBackup extends Upload {
+  readonly identity?: string;
+}
+
+/** The setting `backup/ledger`. */
+interface Ledger {
+  /** The history that the ledger belongs to. Settings survive `--force-new-cluster`, but the identity must not. */
+  readonly historyId: string;
+  readonly identity: string;
+  /** The latest uploads that were begun under the identity, oldest first. */
+  readonly uploads: readonly Upload[];
+  /** The time of the last backup that this cluster recorded while its leader ran release 0.3. */
+  readonly legacyUntilMs: number;
+}
+
+const [lastSetting, ledgerSetting] = ["backup/last", "backup/ledger"];
+const maxUploads = 16;
+
+const isSame = (a: Upload, b: Upload): boolean => a.createdAtMs === b.createdAtMs && a.revision === b.revision;
+
+export class BackupLedger {
+  readonly #options: BackupLedgerOptions;
+  /** Uploads that this member began although it could not write the setting, for example because its disk is full. */
+  #unwritten: readonly Upload[] = [];
+
+  constructor(options: BackupLedgerOptions) {
+    this.#options = options;
+  }
+
+  /** The random identity in the names of this cluster's backups. */
+  get identity(): bigint {
+    return BigInt(`0x${this.#read().identity}`);
+  }
+
+  /** The time of the last backup that a leader has verified under the current identity. */
+  get lastMs(): number | undefined {
+    const last = this.#parse<LastBackup>(lastSetting);
+    return last?.identity === this.#read().identity ? last.createdAtMs : undefined;
+  }
+
+  /** Whether the cluster has yet to begin an upload, and so cannot recognize the files of a copy by {@link isFromCopy}. */
+  get isNew(): boolean {
+    return this.#options.hasSettings() && this.#read().uploads.length === 0;
+  }
+
+  /**
+   * Whether this cluster saved the backup.
+   *
+   * @param revision The cluster's current revision.
+   * @param readLineage Reads the lineage ID from the file. Called only if the name has no identity.
+   */
+  async isOwn(backup: BackupInfo, revision: number, readLineage: () => Promise<number | undefined>): Promise<boolean> {
+    if (backup.revision > revision) return false;
+    if (backup.identity !== undefined) return backup.identity === this.identity && !this.isFromCopy(backup, revision);
+    return (
+      backup.clusterId === this.#options.clusterId &&
+      backup.createdAtMs <= this.#read().legacyUntilMs &&
+      (await readLineage()) === lineageOf(this.identity)
+    );
+  }
+
+  /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
+  isFromCopy(backup: BackupInfo, revision: number): boolean {
+    if (backup.identity !== this.identity || !this.#options.hasSettings()) return false;
+    const { uploads } = this.#read();
+    const [oldest] = uploads;
+    if (oldest === undefined) return backup.revision > revision;
+    // Every own backup after the oldest listed upload is listed too. Revisions order them even if a clock was wrong.
+    const isLater = (backup.revision - oldest.revision || backup.createdAtMs - oldest.createdAtMs) > 0;
+    return isLater && !uploads.some((upload) => isSame(upload, backup));
+  }
+
+  /** Replaces the identity. The backups under the previous one become foreign. */
+  async renewIdentity(): Promise<void> {
+    const identity = formatIdentity(historyIdIn(lineageOf(this.identity), this.#options.randomId()));
+    const ledger: Ledger = { ...this.#read(), identity, uploads: [], legacyUntilMs: 0 };
+    await this.#options.setSetting(ledgerSetting, JSON.stringify(ledger));
+    this.#unwritten = [];
+  }
+
+  /** Call before a backup is uploaded. Resolves with whether other members will recognize it. Never rejects. */
+  async begin({ createdAtMs, revision }: Upload): Promise<boolean> {
+    if (!this.#options.hasSettings()) return true;
+    this.#unwritten = [...this.#unwritten, { createdAtMs, revision }].slice(-maxUploads);
+    const isWritten = await this.#tryWrite(ledgerSetting, this.#read());
+    if (isWritten) this.#unwritten = [];
+    return isWritten;
+  }
+
+  /** Call when a backup has been verified. Never rejects. */
+  async finish({ createdAtMs, revision }: Upload): Promise<void> {
+    if (!this.#options.hasSettings()) return;
+    await this.#tryWrite(lastSetting, { createdAtMs, revision, identity: this.#read().identity });
+  }
+
+  async #tryWrite(name: string, value: Ledger | LastBackup): Promise<boolean> {
+    try {
+      await this.#options.setSetting(name, JSON.stringify(value));
+      return true;
+    } catch (error) {
+      this.#options.logger.log("warn", "failed to record the backup in the cluster", { error: String(error) });
+      return false;
+    }
+  }
+
+  #read(): Ledger {
+    const historyId = formatIdentity(this.#options.historyId());
+    const stored = this.#parse<Ledger>(ledgerSetting);
+    const ledger =
+      stored?.historyId === historyId ? stored : { historyId, identity: historyId, uploads: [], legacyUntilMs: 0 };
+    const last = this.#parse<LastBackup>(lastSetting);
+    const legacyMs = last !== undefined && last.identity === undefined ? last.createdAtMs : 0;
+    return {
+      ...ledger,
+      uploads: [...ledger.uploads, ...this.#unwritten]
+        .sort((a, b) => a.revision - b.revision || a.createdAtMs - b.createdAtMs)
+        .slice(-maxUploads),
+      legacyUntilMs: Math.max(ledger.legacyUntilMs, legacyMs),
+    };
+  }
+
+  #parse<T>(name: string): T | undefined {
+    const value = this.#options.getSetting(name);
+    return value === undefined ? undefined : JSON.parse(value);
+  }
+}

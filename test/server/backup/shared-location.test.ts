@@ -1,0 +1,158 @@
+// Several clusters with one backup location. Single members with the default peer URL all have the same cluster ID.
+import assert from "node:assert/strict";
+import { readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { systemEnv } from "../../../server/member/system-env.ts";
+import { startMemberOn } from "../../../server/server.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { quorate } from "../../robustness/disaster/local-site.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { SkippingClock } from "../../support/local-cluster.ts";
+import { copyOf } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { createMemoryLogger } from "../transport/support/test-mux.ts";
+
+/** Periods of this length end only when a test advances the clock. */
+const intervalMs = 100 * 365 * 24 * 3_600_000;
+
+/** Starts a single member that keeps two backups in `location`, and resolves once its scheduler is idle. */
+async function start(dataDir: string, location: string, period = 0, more: readonly string[] = []) {
+  const url = `http://127.0.0.1:${(await freePorts(1))[0]}`;
+  const resolved = await resolveConfig(
+    [
+      ...[`--data-dir=${dataDir}`, `--listen-client-urls=${url}`, `--advertise-client-urls=${url}`],
+      ...["--listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://localhost:2380"],
+      ...[`--backup-location=${location}`, `--backup-interval=${intervalMs}ms`, "--max-backups=2", ...more],
+    ],
+    {},
+  );
+  assert(resolved.kind === "config");
+  const [clock, logger] = [new SkippingClock(), createMemoryLogger()];
+  clock.skipWall(period * intervalMs);
+  const onFailed = (error: unknown): never => assert.fail(error as Error);
+  const env = { ...systemEnv, clock, hasOwnProcess: false };
+  const member = await startMemberOn(env, resolved.config.member, { logger, onFailed });
+  const untilIdle = () => waitFor("the scheduler is idle", () => clock.timersOf(maxCheckIntervalMs) > 0);
+  await untilIdle();
+  const logged = (text: string) => logger.lines.filter(({ message }) => message.includes(text));
+  return {
+    clusterId: member.clusterId,
+    logged,
+    saved: () => logged("saved backup").map(({ fields }) => String(fields["url"])),
+    doctor: async () => (await runInProcess(["doctor", `--endpoints=${url}`])).stdout.toString(),
+    foreignFiles: async () =>
+      Number(/^quorate_backup_foreign_files (.*)$/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1]),
+    /** Writes a key, and lets the scheduler run in the next period. */
+    async nextPeriod() {
+      await using client = await connect({ endpoints: url, requestTimeout: "60s" });
+      await client.kv.put("owner", dataDir);
+      clock.skipWall(intervalMs);
+      clock.fireEarly(maxCheckIntervalMs);
+      await untilIdle();
+    },
+    async nextMinute() {
+      clock.skip(60_000);
+      await untilIdle();
+    },
+    [Symbol.asyncDispose]: () => member.close(),
+  };
+}
+
+const filesIn = (dir: string): string[] =>
+  readdirSync(dir)
+    .map((name) => join(dir, name))
+    .sort();
+const restore = (t: TestContext, source: string) =>
+  runInProcess(["snapshot", "restore", source, "--exact", `--data-dir=${join(tempDir(t), "data")}`]);
+
+test("clusters with one cluster ID save and prune only their own backups, and report the others", async (t) => {
+  const location = tempDir(t);
+  await using staging = await start(tempDir(t), location);
+  assert.doesNotMatch(await staging.doctor(), /backup\.foreign/);
+  await using production = await start(tempDir(t), location);
+  assert.equal(production.clusterId, staging.clusterId);
+  assert.equal(production.saved().length, 1);
+  await staging.nextMinute();
+  for (const cluster of [staging, production]) {
+    assert.equal(await cluster.foreignFiles(), 1);
+    assert.match(await cluster.doctor(), /backup\.foreign/);
+  }
+
+  for (let period = 0; period < 3; period++) for (const cluster of [production, staging]) await cluster.nextPeriod();
+  assert.deepEqual(filesIn(location), [production, staging].flatMap((cluster) => cluster.saved().slice(2)).sort());
+  assert.equal(production.logged("backups of another cluster").length, 1);
+
+  const listed = await runInProcess(["snapshot", "list", location]);
+  const identities = JSON.parse(listed.stdout.toString()).map(({ identity }: { identity: string }) => identity);
+  assert.equal(new Set(identities).size, 2);
+  const rejected = await restore(t, location);
+  assert.equal(rejected.status, 1);
+  for (const { stderr } of [listed, rejected]) {
+    assert.match(stderr, /holds backups of 2 clusters/);
+    for (const cluster of [production, staging]) assert(stderr.includes(cluster.saved().at(-1)!));
+  }
+  assert.equal((await restore(t, production.saved().at(-1)!)).status, 0);
+
+  for (const path of staging.saved().slice(2)) rmSync(path);
+  assert((await restore(t, location)).stderr.startsWith(`Restored ${production.saved().at(-1)} `));
+  await production.nextMinute();
+  assert.doesNotMatch(await production.doctor(), /backup\.foreign/);
+});
+
+/** Ways to start a second cluster from production's data. Each returns the flags of its first start. */
+const derivations: { readonly [name: string]: (from: string, to: string, location: string) => Promise<string[]> } = {
+  async "a restore"(_from, to, location) {
+    await quorate(
+      "snapshot",
+      "restore",
+      location,
+      `--data-dir=${to}`,
+      "--max-session-ttl=0s",
+      "--skip-old-cluster-check",
+    );
+    return [];
+  },
+  async "--force-new-cluster"(from, to) {
+    copyOf(from, to);
+    return ["--force-new-cluster"];
+  },
+};
+
+for (const [name, derive] of Object.entries(derivations)) {
+  test(`a cluster from ${name} keeps the backups of its origin, and is not restored in its place`, async (t) => {
+    const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
+    await (await start(from, location))[Symbol.asyncDispose]();
+    const original = filesIn(location);
+    await using derived = await start(to, location, 0, await derive(from, to, location));
+    for (let period = 0; period < 2; period++) await derived.nextPeriod();
+    assert.deepEqual(filesIn(location), [...original, ...derived.saved().slice(1)].sort());
+    assert.equal(await derived.foreignFiles(), 1);
+    assert.match((await restore(t, location)).stderr, /holds backups of 2 clusters/);
+  });
+}
+
+test("of two copies of a data directory, the second to save a backup chooses a new identity", async (t) => {
+  const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
+  await (await start(from, location))[Symbol.asyncDispose]();
+  await using copy = await start(copyOf(from, to), location);
+  {
+    await using production = await start(from, location);
+    await copy.nextPeriod();
+    await copy.nextPeriod();
+    await production.nextPeriod();
+    assert.equal(production.logged("chose a new identity").length, 1);
+    assert.deepEqual(filesIn(location), [...copy.saved(), ...production.saved()].sort());
+  }
+  const kept = filesIn(location).filter((path) => !copy.saved().includes(path));
+  await using production = await start(from, location, 1);
+  await production.nextPeriod();
+  for (let period = 0; period < 2; period++) await copy.nextPeriod();
+  assert.deepEqual(filesIn(location), [...kept, ...production.saved(), ...copy.saved().slice(2)].sort());
+  for (const cluster of [copy, production]) assert.deepEqual(cluster.logged("chose a new identity"), []);
+  assert.match((await restore(t, location)).stderr, /holds backups of 2 clusters/);
+});
