@@ -1,6 +1,7 @@
 // Options of the checks of persistent instances, and their validation. Stored checks pass through the same validation,
 // because the checker must not trust what other clients have written.
 import { validateHeaderName, validateHeaderValue } from "node:http";
+import { isIP } from "node:net";
 import { type Duration, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
@@ -18,8 +19,10 @@ export interface CheckOptions {
   readonly id?: string | undefined;
   /** A name for display. */
   readonly name?: string | undefined;
-  /** A URL that must return a status from 200 to 399. Redirects are not followed, and the body is not read. */
+  /** A URL that must return a status from 200 to 299. Status 429 is a `warning`. The body is not read. */
   readonly http?: string | undefined;
+  /** Whether an `http` probe follows up to 10 redirects to allowed targets. If not, a redirect fails it. Default: `true`. */
+  readonly followRedirects?: boolean | undefined;
   /** Method of an `http` probe. Default: `GET`. */
   readonly method?: "GET" | "HEAD" | undefined;
   /** Headers of an `http` probe. They are stored unencrypted, and every client that resolves the service can read them. */
@@ -43,6 +46,15 @@ export interface CheckOptions {
   readonly timeout?: Duration | undefined;
   /** Number of consecutive failed probes after which the check is critical. Default: 2. */
   readonly failureThreshold?: number | undefined;
+  /** Number of consecutive failed probes after which a passing check is a `warning`. Default: `failureThreshold`. */
+  readonly warningThreshold?: number | undefined;
+  /** Number of consecutive successful probes after which the check takes their status. Default: 1. */
+  readonly successThreshold?: number | undefined;
+  /**
+   * The IP address of the host that must run the probe, for a target that only this host can reach, such as `localhost`.
+   * The check is critical once no checker has run there for 20 s. Default: the elected checker runs it, on any host.
+   */
+  readonly runOn?: string | undefined;
   /** Status of a new check until its first probe or heartbeat. Default: `critical`. */
   readonly status?: CheckStatus | undefined;
   /** A {@link HealthChecker} removes the instance once this check has been critical for this long. Default: never. */
@@ -70,12 +82,22 @@ export interface ProbeTarget {
 /** Keeps the transactions on an instance far below etcd's limit of 128 operations. */
 export const maxChecks = 16;
 
+/** Limits how long one probe occupies a slot of the checker's `maxConcurrency`. */
+export const maxProbeTimeoutMs = 30_000;
+
+/** How long the result of a probe with `runOn` outlives the checker of that host. */
+export const hostProbeTtlMs = 20_000;
+
+/** Returns the TTL of a check whose result is a heartbeat key, and `undefined` if its result is in the record. */
+export const ttlOf = ({ ttl, runOn }: Check): number | undefined => (runOn === undefined ? ttl : hostProbeTtlMs);
+
 const types = ["http", "tcp", "grpc", "ttl"] as const;
 export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "critical"];
 
 const optionNames = [
   ...["id", "name", ...types, "method", "headers", "tlsSkipVerify", "tlsServerName"],
   ...["interval", "timeout", "failureThreshold", "status", "deregisterAfter"],
+  ...["followRedirects", "warningThreshold", "successThreshold", "runOn"],
 ];
 
 export const typeOfCheck = (check: CheckOptions): (typeof types)[number] =>
@@ -118,7 +140,19 @@ export function checkedCheck(options: CheckOptions): Check {
   }
   checkChoice(method, ["GET", "HEAD"], "check.method");
   checkChoice(options.status, checkStatuses, "check.status");
+  const { followRedirects, warningThreshold, successThreshold, runOn } = options;
   checkFailureThreshold(failureThreshold);
+  checkThreshold(warningThreshold, "warningThreshold");
+  checkThreshold(successThreshold, "successThreshold");
+  if (followRedirects !== undefined && (typeof followRedirects !== "boolean" || http === undefined)) {
+    throw new InvalidArgumentError("invalid check.followRedirects: expected a boolean, in an http check");
+  }
+  if (runOn !== undefined && (typeof runOn !== "string" || isIP(runOn) === 0)) {
+    throw new InvalidArgumentError("invalid check.runOn: expected an IP address");
+  }
+  if (options.ttl !== undefined && (warningThreshold ?? successThreshold ?? runOn) !== undefined) {
+    throw new InvalidArgumentError("invalid check: warningThreshold, successThreshold and runOn do not apply to a ttl");
+  }
   try {
     for (const [header, value] of Object.entries(headers ?? {})) {
       validateHeaderName(header);
@@ -137,13 +171,17 @@ export function checkedCheck(options: CheckOptions): Check {
     ...{ id: id!, name, http, method, headers, tcp, grpc, tlsSkipVerify, tlsServerName, failureThreshold },
     ...{ ttl: duration("ttl"), interval: duration("interval"), timeout: duration("timeout") },
     deregisterAfter: duration("deregisterAfter"),
+    ...{ followRedirects, warningThreshold, successThreshold, runOn },
   };
   return { id: check.id, ...Object.fromEntries(Object.entries(check).filter(([, value]) => value !== undefined)) };
 }
 
-export function checkFailureThreshold(threshold: number | undefined): void {
+export const checkFailureThreshold = (threshold: number | undefined): void =>
+  checkThreshold(threshold, "failureThreshold");
+
+function checkThreshold(threshold: number | undefined, field: string): void {
   if (threshold === undefined || (Number.isInteger(threshold) && threshold >= 1)) return;
-  throw new InvalidArgumentError(`invalid check.failureThreshold: expected an integer of at least 1, got ${threshold}`);
+  throw new InvalidArgumentError(`invalid check.${field}: expected an integer of at least 1, got ${threshold}`);
 }
 
 /** Parses the target of a probe. @throws {InvalidArgumentError} It is malformed. */

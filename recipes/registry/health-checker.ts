@@ -1,6 +1,7 @@
 // Runs the probes of persistent instances. Checkers hold one election per service, so their prefixes may overlap, and a
 // client that can read only one service still sees whether it has a checker.
 import { EventEmitter } from "node:events";
+import { isIP } from "node:net";
 import { hostname } from "node:os";
 import { type Client, type Duration, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
@@ -11,7 +12,9 @@ import { keepProcessAlive, raceAbort, retryDelayMs, type WaitOptions } from "../
 import type { SessionInit } from "../session/session-source.ts";
 import { ProbeAllowList } from "./allow-list.ts";
 import { Catalog } from "./catalog.ts";
-import { InstanceMonitor, type Limiter, type MonitorContext } from "./instance-monitor.ts";
+import type { Limiter } from "./check-runner.ts";
+import { HostProbes } from "./host-probes.ts";
+import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 import type { CheckState } from "./service-instance.ts";
 import { checkerElection, encodeState } from "./state-record.ts";
 
@@ -23,6 +26,11 @@ export interface HealthCheckerOptions {
    * have the same list, because any of them can be elected.
    */
   readonly allow: readonly string[];
+  /**
+   * An IP address by which {@link CheckOptions.runOn} names this host. The addresses of its network interfaces always do,
+   * so this is needed only behind NAT.
+   */
+  readonly hostAddress?: string | undefined;
   /** Check only the services under this prefix, such as `shop/`, and the service `shop` itself. Default: all services. */
   readonly prefix?: string | undefined;
   /** Maximum number of probes in flight. Further probes are delayed. Default: 64. */
@@ -61,12 +69,14 @@ const maxConcurrentWrites = 16;
 /**
  * Runs the probes of persistent instances, returned by {@link Registry.checker}. For each service, one of the running
  * checkers is elected, and another takes over if it stops. Its writes are fenced, so a paused or partitioned checker
- * cannot overwrite the results of its successor. It keeps the process alive until it or its client is closed.
+ * cannot overwrite the results of its successor. Probes with {@link CheckOptions.runOn} need no election: the checkers
+ * on that host run them. It keeps the process alive until it or its client is closed.
  */
 export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements AsyncDisposable {
   readonly #catalog: Catalog;
   readonly #session: SessionInit | undefined;
-  readonly #context: Omit<MonitorContext, "leadership">;
+  readonly #context: CheckerContext;
+  readonly #hostProbes: HostProbes;
   readonly #campaigns = new Map<string, Campaign>();
   /** Includes the campaigns that are resigning. */
   readonly #running = new Set<Promise<void>>();
@@ -81,6 +91,9 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
         `invalid maxConcurrency: expected an integer of at least 1, got ${maxConcurrency}`,
       );
     }
+    if (options.hostAddress !== undefined && isIP(options.hostAddress) === 0) {
+      throw new InvalidArgumentError(`invalid hostAddress: expected an IP address, got ${options.hostAddress}`);
+    }
     this.#session = session;
     this.#context = {
       client,
@@ -90,6 +103,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
       limitWrites: createLimiter(maxConcurrentWrites),
       onError: (error) => emitOrWarn(this, "warning", [error], `health checker failed; retrying: ${reasonOf(error)}`),
     };
+    this.#hostProbes = new HostProbes(this.#context, options.hostAddress);
     this.#catalog = new Catalog(client, { prefix, includeParent: true });
     this.#catalog.on("change", ({ services }) => {
       for (const service of services.keys()) this.#onChange(service);
@@ -108,6 +122,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
     this.#isClosed = true;
     for (const { stop } of this.#campaigns.values()) stop.abort();
     this.#campaigns.clear();
+    this.#hostProbes.close();
     await Promise.all([this.#catalog.close(), ...this.#running]);
   }
 
@@ -123,6 +138,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
   }
 
   #onChange(service: string): void {
+    if (!this.#isClosed) this.#hostProbes.update(service, this.#catalog);
     const campaign = this.#campaigns.get(service);
     // Instances without probes also need a checker, for `deregisterAfter` and to repair their endpoint keys.
     const isNeeded = !this.#isClosed && this.#catalog.persistent(service).length > 0;

@@ -19,8 +19,6 @@ export interface HealthCheck {
 }
 
 export interface HealthProbeOptions {
-  /** The status before the first check. Default: `false`. */
-  readonly isHealthy?: boolean;
   /** Delays a check until it may run. The delay does not count towards its timeout. */
   readonly limit?: (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
 }
@@ -34,7 +32,7 @@ export class HealthProbe {
   readonly #intervalMs: number;
   readonly #timeoutMs: number;
   readonly #failureThreshold: number;
-  #isHealthy: boolean;
+  #isHealthy = false;
   #failure: unknown;
 
   constructor(check: HealthCheck, onResult: (isHealthy: boolean) => void, options: HealthProbeOptions = {}) {
@@ -42,7 +40,6 @@ export class HealthProbe {
     this.#check = check;
     checkFailureThreshold(check.failureThreshold);
     this.#onResult = onResult;
-    this.#isHealthy = options.isHealthy ?? false;
     this.#limit = options.limit ?? ((work) => work());
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
     this.#timeoutMs = toMs(check.timeout ?? "2s", "check.timeout");

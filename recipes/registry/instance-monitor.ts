@@ -5,44 +5,25 @@ import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
-import type { ProbeAllowList } from "./allow-list.ts";
-import type { Check } from "./check-options.ts";
-import { HealthProbe } from "./health-probe.ts";
+import { type Check, ttlOf } from "./check-options.ts";
+import { CheckRunner, definitionOf, type Limiter, type RunnerContext } from "./check-runner.ts";
 import { changeState, type PersistentRef, type PersistentState, type StoredState } from "./persistent-store.ts";
-import { createProbe, ProbeDeniedError } from "./probes.ts";
-import type { ServiceInstance } from "./service-instance.ts";
-import { type CheckResult, failureOutput, outputIntervalMs, type PersistentRecord, resultsOf } from "./state-record.ts";
+import { isDenial } from "./probes.ts";
+import type { CheckState, ServiceInstance } from "./service-instance.ts";
+import { outputIntervalMs, type PersistentRecord, resultsOf } from "./state-record.ts";
 
-/** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */
-export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
-
-export interface MonitorContext {
+export interface CheckerContext extends RunnerContext {
   readonly client: Client;
-  readonly leadership: Leadership;
-  readonly allowList: ProbeAllowList;
-  readonly minIntervalMs: number;
-  readonly limitProbes: Limiter;
   readonly limitWrites: Limiter;
   readonly onError: (error: unknown) => void;
 }
 
-interface RunningProbe {
-  readonly probe: HealthProbe;
-  /** The latest result; `undefined` until the probe has decided. */
-  result?: CheckResult;
+export interface MonitorContext extends CheckerContext {
+  readonly leadership: Leadership;
 }
-
-const defaultIntervalMs = 10_000;
-const defaultTimeoutMs = 2000;
-/** Limits how long one probe occupies a slot of `maxConcurrency`. */
-const maxTimeoutMs = 30_000;
 
 /** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
 const repairIntervalMs = 1000;
-
-/** A result holds only for the definition that was probed. */
-const definitionOf = ({ instanceId, address }: PersistentRecord, check: Check): string =>
-  JSON.stringify([instanceId, address, check]);
 
 const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;
 
@@ -51,10 +32,11 @@ export class InstanceMonitor {
   readonly #ref: PersistentRef;
   readonly #closing = new AbortController();
   /** By {@link definitionOf}. */
-  readonly #probes = new Map<string, RunningProbe>();
+  readonly #probes = new Map<string, CheckRunner>();
   /** When this checker first saw a check critical, by check ID. A new checker starts over, and so errs on the late side. */
   readonly #criticalSinceMs = new Map<string, number>();
   #record: PersistentRecord;
+  #checks: readonly CheckState[] = [];
   /** Whether the catalog shows an endpoint key that contradicts the checks. */
   #needsRepair = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
@@ -73,21 +55,23 @@ export class InstanceMonitor {
     // An instance that is added again gets the full `deregisterAfter` to become healthy.
     if (generationOf(record) !== generationOf(this.#record)) this.#criticalSinceMs.clear();
     this.#record = record;
+    this.#checks = checks;
     for (const { id, status } of checks) {
       if (status !== "critical") this.#criticalSinceMs.delete(id);
       else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, monotonicMs());
     }
     const isRoutable = !record.isDrained && checks.every(({ status }) => status !== "critical");
     this.#needsRepair = isRoutable !== (state === "listed");
-    const probed = record.checks.filter(({ check }) => check.ttl === undefined);
+    const probed = record.checks.filter(({ check }) => ttlOf(check) === undefined);
     const wanted = new Map(probed.map((entry) => [definitionOf(record, entry.check), entry]));
-    for (const [definition, { probe }] of this.#probes) {
+    for (const [definition, probe] of this.#probes) {
       if (wanted.has(definition)) continue;
       probe.close();
       this.#probes.delete(definition);
     }
     for (const [definition, { check, result }] of wanted) {
-      if (!this.#probes.has(definition)) this.#probes.set(definition, this.#startProbe(check, result));
+      if (this.#probes.has(definition)) continue;
+      this.#probes.set(definition, new CheckRunner(this.#context, check, result, () => void this.#sync()));
     }
     void this.#sync();
   }
@@ -95,28 +79,7 @@ export class InstanceMonitor {
   close(): void {
     this.#closing.abort();
     clearTimeout(this.#timer);
-    for (const { probe } of this.#probes.values()) probe.close();
-  }
-
-  #startProbe(check: Check, stored: CheckResult | undefined): RunningProbe {
-    const { allowList, minIntervalMs, limitProbes } = this.#context;
-    const options = {
-      run: createProbe(check, allowList),
-      interval: Math.max(check.interval ?? defaultIntervalMs, minIntervalMs),
-      timeout: Math.min(check.timeout ?? defaultTimeoutMs, maxTimeoutMs),
-      failureThreshold: check.failureThreshold ?? 2,
-    };
-    const onResult = (isHealthy: boolean): void => {
-      const { failure } = running.probe;
-      if (failure === undefined) running.result = { status: "passing", output: "" };
-      else if (!isHealthy) running.result = { status: "critical", output: failureOutput(failure) };
-      void this.#sync();
-    };
-    // Start from the stored status, so that a change of checker does not bypass `failureThreshold`.
-    const isHealthy = stored !== undefined && stored.status !== "critical";
-    const running: RunningProbe = { probe: new HealthProbe(options, onResult, { isHealthy, limit: limitProbes }) };
-    running.probe.start();
-    return running;
+    for (const probe of this.#probes.values()) probe.close();
   }
 
   /** Writes what is pending. Calls during a write are combined into one more round. */
@@ -173,8 +136,8 @@ export class InstanceMonitor {
   #removalAtMs(check: Check): number {
     const running = this.#probes.get(definitionOf(this.#record, check));
     // Only a probe that has run and failed shows that the instance is gone. A wrong allow list must not remove it.
-    const isUnproven =
-      running !== undefined && (running.result === undefined || running.probe.failure instanceof ProbeDeniedError);
+    const output = (running === undefined ? this.#checks.find(({ id }) => id === check.id) : running.result)?.output;
+    const isUnproven = check.ttl === undefined && (output === undefined || isDenial(output));
     const sinceMs = isUnproven ? undefined : this.#criticalSinceMs.get(check.id);
     return (sinceMs ?? Number.POSITIVE_INFINITY) + (check.deregisterAfter ?? Number.POSITIVE_INFINITY);
   }

@@ -5,7 +5,14 @@ import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { noResponseError, readFromCluster, retry, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { advertisedAddress } from "./address.ts";
-import { type Check, type CheckOptions, type CheckStatus, checkedChecks, checkStatuses } from "./check-options.ts";
+import {
+  type Check,
+  type CheckOptions,
+  type CheckStatus,
+  checkedChecks,
+  checkStatuses,
+  ttlOf,
+} from "./check-options.ts";
 import { checkedId, checkedService, checkedWeight, metadataWithZone } from "./endpoint-record.ts";
 import {
   changeState,
@@ -13,10 +20,10 @@ import {
   type PersistentRef,
   type PersistentState,
   readState,
+  renewHeartbeat,
   type StoredState,
-  unlessLeaseExpired,
 } from "./persistent-store.ts";
-import { type CheckResult, type PersistentRecord, truncateOutput } from "./state-record.ts";
+import { checksAnnotation, type PersistentRecord, truncateOutput } from "./state-record.ts";
 
 /** Options of {@link PersistentInstances.add}. */
 export interface PersistentInstanceOptions {
@@ -97,6 +104,9 @@ export class PersistentInstances {
     if (Object.values(annotations).some((value) => typeof value !== "string")) {
       throw new InvalidArgumentError("invalid annotations: expected an object of strings");
     }
+    if (checksAnnotation in annotations) {
+      throw new InvalidArgumentError(`invalid annotations: the name ${checksAnnotation} is reserved`);
+    }
     await this.#change(ref, options, async (stored, signal) => {
       if (stored.isIdTaken) {
         const reason = "a process is registered with that ID; stop it, or choose another ID";
@@ -106,14 +116,10 @@ export class PersistentInstances {
       const heartbeats = new Map<string, Heartbeat>();
       const entries: PersistentRecord["checks"][number][] = [];
       for (const [index, check] of checks.entries()) {
-        const kept = before?.address === address ? before.checks.find((old) => isSame(old.check, check)) : undefined;
-        const status = options.checks![index]!.status ?? "critical";
-        const initial = status === "critical" ? undefined : { status, output: "" };
-        const previous = kept === undefined ? undefined : stored.heartbeats.get(check.id);
-        const result = kept === undefined ? initial : check.ttl === undefined ? kept.result : previous;
-        entries.push({ check, result: check.ttl === undefined ? result : undefined });
-        if (check.ttl === undefined || result === undefined) continue;
-        heartbeats.set(check.id, await this.#renew(check.ttl, previous, result, signal));
+        const old = before?.address === address ? stored : undefined;
+        const { entry, heartbeat } = await this.#carryOver(old, check, options.checks![index]!.status, signal);
+        entries.push(entry);
+        if (heartbeat !== undefined) heartbeats.set(check.id, heartbeat);
       }
       const record = {
         ...{ instanceId: before?.instanceId ?? randomUUID(), generation: (before?.generation ?? 0) + 1 },
@@ -173,10 +179,47 @@ export class PersistentInstances {
       }
       isFound = check !== undefined;
       if (check === undefined) return stored;
-      const heartbeat = await this.#renew(check.ttl!, stored.heartbeats.get(check.id), result, signal);
+      const heartbeat = await renewHeartbeat(this.#client, check.ttl!, stored.heartbeats.get(check.id), result, signal);
       return { record: stored.record, heartbeats: new Map(stored.heartbeats).set(check.id, heartbeat) };
     });
     return isFound;
+  }
+
+  /**
+   * Adds a check to an instance, or replaces the one with the same ID, which keeps its status unless its target has
+   * changed. The other checks and their TTLs are not affected.
+   *
+   * @returns `false` if the instance does not exist.
+   * @throws {InvalidArgumentError} The check is invalid, or the instance would have more than 16.
+   */
+  async setCheck(ref: PersistentRef, check: CheckOptions, options: WaitOptions = {}): Promise<boolean> {
+    checkOptions(options, ["signal", "timeout"], "setCheck");
+    const added = checkedChecks([check])[0]!;
+    let isFound = false;
+    await this.#change(checkedRef(ref), options, async (stored, signal) => {
+      isFound = stored.record !== undefined;
+      const { record, heartbeats } = withoutCheck(stored, added.id);
+      if (record === undefined) return stored;
+      checkedChecks([...record.checks.map((entry) => entry.check), added]);
+      const { entry, heartbeat } = await this.#carryOver(stored, added, check.status, signal);
+      return {
+        record: { ...record, checks: [...record.checks, entry] },
+        heartbeats: heartbeat === undefined ? heartbeats : new Map(heartbeats).set(added.id, heartbeat),
+      };
+    });
+    return isFound;
+  }
+
+  /** Removes a check from an instance. Returns `false` if the instance or the check does not exist. */
+  async removeCheck(ref: PersistentRef, checkId: string, options: WaitOptions = {}): Promise<boolean> {
+    checkOptions(options, ["signal", "timeout"], "removeCheck");
+    let hasExisted = false;
+    await this.#change(checkedRef(ref), options, (stored) => {
+      if (!stored.record?.checks.some(({ check }) => check.id === checkId)) return stored;
+      hasExisted = true;
+      return withoutCheck(stored, checkId);
+    });
+    return hasExisted;
   }
 
   /** Drains or resumes an instance, or changes its weight. Returns `false` if it does not exist. */
@@ -197,19 +240,21 @@ export class PersistentInstances {
     return isFound;
   }
 
-  /** Restarts the TTL of a check, on a new lease if the previous one has expired or has another TTL. */
-  async #renew(
-    ttlMs: number,
-    previous: Heartbeat | undefined,
-    { status, output }: CheckResult,
+  /** Returns the state of a check that is being added: that of the same check in `before`, or else `status`. */
+  async #carryOver(
+    before: PersistentState | undefined,
+    check: Check,
+    status: CheckStatus | undefined,
     signal: AbortSignal,
-  ): Promise<Heartbeat> {
-    const { lease } = this.#client;
-    const isRenewed =
-      previous?.ttlMs === ttlMs &&
-      (await unlessLeaseExpired(lease.keepAliveOnce(previous.leaseId, { signal }))) !== undefined;
-    const ttl = `${Math.ceil(ttlMs / 1000)}s` as const;
-    return { status, output, ttlMs, leaseId: isRenewed ? previous.leaseId : (await lease.grant({ ttl, signal })).id };
+  ): Promise<{ readonly entry: PersistentRecord["checks"][number]; readonly heartbeat?: Heartbeat }> {
+    const kept = before?.record?.checks.find((old) => isSame(old.check, check));
+    const initial = status === undefined || status === "critical" ? undefined : { status, output: "" };
+    const ttlMs = ttlOf(check);
+    if (ttlMs === undefined) return { entry: { check, result: kept === undefined ? initial : kept.result } };
+    const previous = kept === undefined ? undefined : before!.heartbeats.get(check.id);
+    const result = kept === undefined ? initial : previous;
+    if (result === undefined) return { entry: { check } };
+    return { entry: { check }, heartbeat: await renewHeartbeat(this.#client, ttlMs, previous, result, signal) };
   }
 
   #change(
@@ -235,4 +280,9 @@ const subjectOf = ({ service, id }: PersistentRef): string => `instance ${id} of
 
 /** Returns whether the status of one check also holds for the other. */
 const isSame = (a: Check, b: Check): boolean =>
-  a.id === b.id && a.http === b.http && a.tcp === b.tcp && a.grpc === b.grpc;
+  a.id === b.id && a.http === b.http && a.tcp === b.tcp && a.grpc === b.grpc && a.runOn === b.runOn;
+
+const withoutCheck = ({ record, heartbeats }: PersistentState, checkId: string): PersistentState => ({
+  record: record && { ...record, checks: record.checks.filter(({ check }) => check.id !== checkId) },
+  heartbeats: new Map([...heartbeats].filter(([id]) => id !== checkId)),
+});

@@ -7,6 +7,8 @@ import type { Leadership } from "../election/election.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
 import { encodeEndpoint, type Instance, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 import {
+  type CheckResult,
+  encodePersistent,
   encodeState,
   type HeartbeatRecord,
   heartbeatPrefix,
@@ -113,8 +115,23 @@ export async function changeState(
   }
 }
 
+/** Restarts the TTL of a check, on a new lease if the previous one has expired or has another TTL. */
+export async function renewHeartbeat(
+  { lease }: Client,
+  ttlMs: number,
+  previous: Heartbeat | undefined,
+  { status, output }: CheckResult,
+  signal: AbortSignal,
+): Promise<Heartbeat> {
+  const isRenewed =
+    previous?.ttlMs === ttlMs &&
+    (await unlessLeaseExpired(lease.keepAliveOnce(previous.leaseId, { signal }))) !== undefined;
+  const ttl = `${Math.ceil(ttlMs / 1000)}s` as const;
+  return { status, output, ttlMs, leaseId: isRenewed ? previous.leaseId : (await lease.grant({ ttl, signal })).id };
+}
+
 /** Resolves to `undefined` if the call failed because its lease no longer exists. */
-export async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
+async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
   try {
     return await call;
   } catch (error) {
@@ -126,7 +143,8 @@ export async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undef
 function stateWrites(ref: PersistentRef, stored: StoredState, { record, heartbeats }: PersistentState): Op<unknown>[] {
   const key = persistentKey(ref.service, ref.id);
   const writes: Op<unknown>[] = [];
-  if (record !== stored.record) writes.push(record === undefined ? op.delete(key) : op.put(key, encodeState(record)));
+  if (record !== stored.record)
+    writes.push(record === undefined ? op.delete(key) : op.put(key, encodePersistent(record)));
   for (const id of stored.heartbeats.keys()) if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(ref, id)));
   for (const [id, { leaseId, status, output, ttlMs }] of heartbeats) {
     const before = stored.heartbeats.get(id);

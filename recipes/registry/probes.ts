@@ -7,12 +7,20 @@ import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
 import { connect, isIP, isIPv6 } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { isLoopback } from "./address.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 import { type CheckOptions, describeTarget, type ProbeTarget, targetOf } from "./check-options.ts";
 
-/** The allow list does not cover the target. This says nothing about the health of the instance. */
-export class ProbeDeniedError extends Error {
-  override readonly name = "ProbeDeniedError";
+const deniedText = "is not on the allow list of the health checker; add its network and port";
+
+/** Whether a check is critical because the allow list does not cover its target, which says nothing about its health. */
+export const isDenial = (output: string): boolean => output.endsWith(deniedText);
+
+/** What a probe that did not fail has found. */
+interface Outcome {
+  /** The target is alive, but reports that it is overloaded. */
+  readonly warning?: string;
+  readonly redirect?: URL;
 }
 
 /** One attempt of a probe, at one of the addresses of its host. */
@@ -26,9 +34,12 @@ interface Attempt {
 const maxHeaderBytes = 16_384;
 const maxGrpcResponseBytes = 4096;
 const maxAddresses = 8;
+const maxRedirects = 10;
+const redirectStatuses = new Set([301, 302, 303, 307, 308]);
 
 /**
- * Returns a function that runs the probe once, and rejects with the reason if it fails.
+ * Returns a function that runs the probe once. It rejects with the reason if the probe fails, and resolves to the reason
+ * of a warning, if there is one.
  *
  * @param allowList `"any"` is for a process that probes a target of its own choice.
  * @throws {InvalidArgumentError} The target is malformed.
@@ -36,28 +47,52 @@ const maxAddresses = 8;
 export function createProbe(
   check: CheckOptions,
   allowList: ProbeAllowList | "any",
-): (context: { readonly signal: AbortSignal }) => Promise<void> {
+): (context: { readonly signal: AbortSignal }) => Promise<string | undefined> {
+  targetOf(check);
+  return async ({ signal }) => {
+    for (let current = check, redirects = 0; redirects <= maxRedirects; redirects++) {
+      const { warning, redirect } = (await probeOnce(current, allowList, signal)) ?? {};
+      if (redirect === undefined) return warning;
+      current = redirected(current, redirect);
+    }
+    throw new Error(`${describeTarget(check)} redirected more than ${maxRedirects} times`);
+  };
+}
+
+async function probeOnce(
+  check: CheckOptions,
+  allowList: ProbeAllowList | "any",
+  signal: AbortSignal,
+): Promise<Outcome | undefined> {
   const target = targetOf(check);
   const { host, port } = target;
   const probe = check.http !== undefined ? probeHttp : check.grpc !== undefined ? probeGrpc : probeTcp;
-  return async ({ signal }) => {
-    const resolved = await resolveHost(host);
-    const allowed = resolved.filter((address) => allowList === "any" || allowList.allows(address, port));
-    let failure: unknown = new ProbeDeniedError(
-      `${joinHostPort(host, port)} is not on the allow list of the health checker; add its network and port`,
-    );
-    for (const address of allowed.slice(0, maxAddresses)) {
-      signal.throwIfAborted();
-      try {
-        return await probe({ check, target, address, signal });
-      } catch (error) {
-        // A server often listens on only one of the addresses of its name, as with `localhost`.
-        if ((error as NodeJS.ErrnoException).syscall !== "connect") throw error;
-        failure = error;
-      }
+  const resolved = await resolveHost(host);
+  const allowed = resolved.filter((address) => allowList === "any" || allowList.allows(address, port));
+  let failure: unknown = new Error(`${joinHostPort(host, port)} ${deniedText}`);
+  for (const address of allowed.slice(0, maxAddresses)) {
+    signal.throwIfAborted();
+    try {
+      return await probe({ check, target, address, signal });
+    } catch (error) {
+      // A server often listens on only one of the addresses of its name, as with `localhost`.
+      if ((error as NodeJS.ErrnoException).syscall !== "connect") throw error;
+      failure = error;
     }
-    throw failure;
-  };
+  }
+  throw failure;
+}
+
+/** Returns the check for the target of a redirect. Credentials stay with their host, and never move to plaintext. */
+function redirected(check: CheckOptions, location: URL): CheckOptions {
+  const [from, to] = [targetOf(check), targetOf({ http: location.href })];
+  if (isLoopback(to.host) && !isLoopback(from.host) && check.runOn === undefined) {
+    throw new Error(`${describeTarget(check)} redirected to ${to.host}, which is the checker's own host`);
+  }
+  const isTrusted = to.host === from.host && (to.isTls || !from.isTls);
+  const { username, password } = isTrusted ? new URL(check.http!) : { username: "", password: "" };
+  const http = Object.assign(location, { username, password }).href;
+  return isTrusted ? { ...check, http } : { ...check, http, headers: undefined, tlsServerName: undefined };
 }
 
 /** Lookups cannot be canceled and occupy the thread pool, so a host has at most one in flight. */
@@ -81,7 +116,7 @@ function tlsOptions({ check, target }: Attempt): { rejectUnauthorized: boolean; 
   return { rejectUnauthorized: check.tlsSkipVerify !== true, ...(servername === undefined ? {} : { servername }) };
 }
 
-async function probeTcp({ target, address, signal }: Attempt): Promise<void> {
+async function probeTcp({ target, address, signal }: Attempt): Promise<undefined> {
   const socket = connect({ host: address, port: target.port });
   try {
     await once(socket, "connect", { signal });
@@ -90,7 +125,7 @@ async function probeTcp({ target, address, signal }: Attempt): Promise<void> {
   }
 }
 
-async function probeHttp(attempt: Attempt): Promise<void> {
+async function probeHttp(attempt: Attempt): Promise<Outcome | undefined> {
   const { check, target, address, signal } = attempt;
   const url = new URL(check.http!);
   const request = (target.isTls ? httpsRequest : httpRequest)({
@@ -106,9 +141,17 @@ async function probeHttp(attempt: Attempt): Promise<void> {
   // Destroying the request below emits an error if no response has arrived.
   request.on("error", () => undefined);
   try {
-    const [{ statusCode = 0 }] = (await once(request.end(), "response", { signal })) as [IncomingMessage];
-    if (statusCode >= 200 && statusCode < 400) return;
-    throw new Error(`${describeTarget(check)} returned HTTP status ${statusCode}`);
+    const [{ statusCode = 0, headers }] = (await once(request.end(), "response", { signal })) as [IncomingMessage];
+    if (statusCode >= 200 && statusCode < 300) return undefined;
+    const message = `${describeTarget(check)} returned HTTP status ${statusCode}`;
+    if (statusCode === 429) return { warning: message };
+    const { location } = headers;
+    if (!redirectStatuses.has(statusCode) || location === undefined || check.followRedirects === false) {
+      throw new Error(message);
+    }
+    const redirect = URL.canParse(location, url.href) ? new URL(location, url) : undefined;
+    if (redirect === undefined || !/^https?:$/.test(redirect.protocol)) throw new Error(`${message} to no HTTP URL`);
+    return { redirect };
   } finally {
     request.destroy();
   }
@@ -118,7 +161,7 @@ async function probeHttp(attempt: Attempt): Promise<void> {
 const servingStatuses = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 
 /** Calls `grpc.health.v1.Health/Check` over plain HTTP/2, because a gRPC channel would choose the address itself. */
-async function probeGrpc(attempt: Attempt): Promise<void> {
+async function probeGrpc(attempt: Attempt): Promise<undefined> {
   const { target, address, signal } = attempt;
   const destination = { host: address, port: target.port };
   const socket = target.isTls

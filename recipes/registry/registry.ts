@@ -203,7 +203,8 @@ export class Registry {
    * checker.on("change", ({ service, id, check }) => console.log(service, id, check.status, check.output));
    */
   async checker(options: HealthCheckerOptions & WaitOptions): Promise<HealthChecker> {
-    checkOptions(options, ["allow", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"], "checker");
+    const names = ["allow", "hostAddress", "prefix", "maxConcurrency", "minInterval", "signal", "timeout"];
+    checkOptions(options, names, "checker");
     return started(new HealthChecker(this.client, this.#session, options ?? {}), options);
   }
 

@@ -1,6 +1,6 @@
 // The operator's view of a service: every instance with its health, including those that resolvers do not see.
 
-import { type CheckStatus, describeTarget, typeOfCheck } from "./check-options.ts";
+import { type CheckStatus, describeTarget, ttlOf, typeOfCheck } from "./check-options.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { encodeEndpoint, type Instance, parseEndpoint, placeKeyOf, servicePrefix } from "./endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
@@ -157,7 +157,7 @@ function persistentMember(
     health: {
       ...{ service, kind: "persistent", state, checks, annotations: record.annotations },
       reason: state === "drained" ? record.drainReason : state === "unhealthy" ? failure : undefined,
-      isCheckerMissing: !hasChecker && checks.some(({ type }) => type !== "ttl"),
+      isCheckerMissing: !hasChecker && record.checks.some(({ check }) => ttlOf(check) === undefined),
     },
   };
 }

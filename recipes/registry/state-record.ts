@@ -7,7 +7,11 @@
 // Go's resolver takes every JSON object under `<service>/` for an endpoint, even one without an address, and skips other
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers
 // which do not know them treat them as data of another service.
+//
+// Release 0.3 drops the fields of a check that it does not know whenever it rewrites a record, but keeps annotations. A
+// check with later fields is therefore stored twice: in a form that 0.3 can act on, and in full in an annotation.
 
+import { isDeepStrictEqual } from "node:util";
 import { reasonOf } from "../errors.ts";
 import {
   type Check,
@@ -16,6 +20,7 @@ import {
   checkedCheck,
   checkStatuses,
   maxChecks,
+  ttlOf,
 } from "./check-options.ts";
 import { type DrainRequest, isDrainRequest, parseRecord, servicePrefix, stateSegment } from "./endpoint-record.ts";
 
@@ -53,7 +58,7 @@ export interface PersistentRecord extends InstanceRecord {
   readonly generation: number;
   readonly drainReason: string | undefined;
   readonly annotations: Readonly<Record<string, string>>;
-  /** `result` is set for probes that have one. The result of a TTL check is in its heartbeat key. */
+  /** `result` is set for probes that have one. A TTL check and a probe with `runOn` have theirs in a heartbeat key. */
   readonly checks: readonly { readonly check: Check; readonly result?: CheckResult | undefined }[];
 }
 
@@ -87,6 +92,25 @@ export const failureOutput = (error: unknown): string =>
 export const outputIntervalMs = 30_000;
 
 export const encodeState = (record: object): string => JSON.stringify([stateMarker, record]);
+
+/** The annotation that holds the full form of checks. It exists only in the stored record. */
+export const checksAnnotation = "quorate.checks";
+
+/** Returns a check as release 0.3 sees it. A probe with `runOn` becomes a TTL check, so that no other host runs it. */
+function baseOf(check: Check): Check {
+  const { followRedirects: _redirects, warningThreshold: _warning, successThreshold: _success, runOn, ...base } = check;
+  const { id, name, deregisterAfter } = base;
+  return runOn === undefined ? base : checkedCheck({ id, name, ttl: ttlOf(check), deregisterAfter });
+}
+
+export function encodePersistent(record: PersistentRecord): string {
+  const full = record.checks.map(({ check }) => check).filter((check) => !isDeepStrictEqual(baseOf(check), check));
+  return encodeState({
+    ...record,
+    checks: record.checks.map(({ check, result }) => ({ check: baseOf(check), result })),
+    annotations: { ...record.annotations, ...(full.length === 0 ? {} : { [checksAnnotation]: JSON.stringify(full) }) },
+  });
+}
 
 type Fields = { readonly [field: string]: unknown };
 
@@ -127,12 +151,21 @@ const parseResult = ({ status, output }: Fields): CheckResult => ({
   output: text(output),
 });
 
-function parseChecks(value: unknown): PersistentRecord["checks"] {
+function checkList<T>(value: unknown): readonly T[] {
   if (!Array.isArray(value) || value.length > maxChecks) throw new TypeError("expected a short list of checks");
-  return value.map(({ check, result }: { check: CheckOptions; result?: Fields }) => ({
-    check: checkedCheck(check),
-    result: result === undefined ? undefined : parseResult(result),
-  }));
+  return value;
+}
+
+function parseChecks(value: unknown, annotation: string): PersistentRecord["checks"] {
+  const full = checkList<CheckOptions>(parseRecord(annotation)).map(checkedCheck);
+  return checkList<{ check: CheckOptions; result?: Fields }>(value).map(({ check, result }) => {
+    const base = checkedCheck(check);
+    return {
+      // Release 0.3 may have replaced the check and kept the annotation.
+      check: full.find((one) => isDeepStrictEqual(baseOf(one), base)) ?? base,
+      result: result === undefined ? undefined : parseResult(result),
+    };
+  });
 }
 
 export const readStatus = parser(
@@ -146,17 +179,18 @@ export const readStatus = parser(
   }),
 );
 
-export const readPersistent = parser(
-  (fields): PersistentRecord => ({
+export const readPersistent = parser((fields): PersistentRecord => {
+  const { [checksAnnotation]: fullChecks = "[]", ...annotations } = Object.fromEntries(
+    Object.entries(fields["annotations"] as Fields).map(([name, value]) => [name, text(value)]),
+  );
+  return {
     ...parseInstance(fields),
     generation: Number(fields["generation"]),
     drainReason: optionalText(fields["drainReason"]),
-    annotations: Object.fromEntries(
-      Object.entries(fields["annotations"] as Fields).map(([name, value]) => [name, text(value)]),
-    ),
-    checks: parseChecks(fields["checks"]),
-  }),
-);
+    annotations,
+    checks: parseChecks(fields["checks"], fullChecks),
+  };
+});
 
 export const readHeartbeat = parser(
   (fields): HeartbeatRecord => ({ ...parseResult(fields), ttlMs: Number(fields["ttlMs"]) }),
@@ -170,8 +204,12 @@ export function resultsOf(
   heartbeatOf: (checkId: string) => CheckResult | undefined,
 ): readonly (CheckResult & { readonly check: Check })[] {
   return checks.map(({ check, result }) => {
-    const missing = check.ttl === undefined ? "not probed yet" : `no heartbeat within ${check.ttl / 1000} s`;
-    const { status = "critical", output = missing } = (check.ttl === undefined ? result : heartbeatOf(check.id)) ?? {};
-    return { check, status, output };
+    const current = ttlOf(check) === undefined ? result : heartbeatOf(check.id);
+    return { check, status: current?.status ?? "critical", output: current?.output ?? missingOutput(check) };
   });
+}
+
+function missingOutput({ ttl, runOn }: Check): string {
+  if (runOn !== undefined) return `no result from a health checker on ${runOn}`;
+  return ttl === undefined ? "not probed yet" : `no heartbeat within ${ttl / 1000} s`;
 }

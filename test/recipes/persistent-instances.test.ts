@@ -23,9 +23,14 @@ test("invalid instances, checks and checker options are rejected, and calls time
   const add = (...checks: object[]) => registry.persistent.add({ service: "s", address: "a:1", checks });
   for (const check of [
     ...[{}, { tcp: "a:1", ttl: "5s" }, { tcp: "a" }, { grpc: "a:0" }, { http: "file:///etc/passwd" }, { ttl: 0 }],
-    ...[{ method: "DELETE" }, { headers: { a: "b\r\nc: d" } }, { failureThreshold: 0 }, { intervall: 1 }].map(
-      (options) => ({ http: "http://a/", ...options }),
-    ),
+    ...[
+      { method: "DELETE" },
+      { headers: { a: "b\r\nc: d" } },
+      { failureThreshold: 0 },
+      { intervall: 1 },
+      { successThreshold: 0 },
+      { runOn: "a" },
+    ].map((options) => ({ http: "http://a/", ...options })),
   ]) {
     await assert.rejects(add(check), InvalidArgumentError, JSON.stringify(check));
   }
@@ -189,6 +194,41 @@ eachTarget((world) => {
     await untilInstance(registry, service, { state: "listed" });
     await registry.persistent.add({ service, address: "a:1", checks: [{ http: `${target.url}/v2` }] });
     await untilInstance(registry, service, { state: "unhealthy", reason: "http: not probed yet" });
+  });
+
+  test("a probe with runOn is run by the checker of that host, and a wrong allow list there removes nothing", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const registry = new Registry(client);
+    await using target = await startHttpTarget();
+    const add = (name: string, check: CheckOptions) =>
+      registry.persistent.add({
+        service: prefix + name,
+        address: "a:1",
+        checks: [{ ...fast, runOn: "203.0.113.1", ...check }],
+      });
+    await using elected = await registry.checker({ prefix, ...loopback });
+    await add("own", { http: target.url });
+    await add("interface", { tcp: target.address, runOn: "127.0.0.1", interval: "1h" });
+    await untilInstance(registry, `${prefix}interface`, { state: "listed" });
+    const absent = { reason: "http: no result from a health checker on 203.0.113.1", isCheckerMissing: false };
+    await untilInstance(registry, `${prefix}own`, absent);
+    assert.deepEqual([elected.services.length, target.connections], [2, 1]);
+
+    await using host = await registry.checker({ ...loopback, prefix, hostAddress: "203.0.113.1" });
+    await untilInstance(registry, `${prefix}own`, { state: "listed" });
+    await add("denied", { tcp: "127.0.0.2:1" });
+    const reason = "tcp: 127.0.0.2:1 is not on the allow list of the health checker; add its network and port";
+    await untilInstance(registry, `${prefix}denied`, { reason });
+    await add("denied", { tcp: "127.0.0.2:1", deregisterAfter: 1 });
+    await add("gone", { tcp: "127.0.0.1:1", deregisterAfter: 200 });
+    await waitFor("it is removed", async () => (await registry.inspect(`${prefix}gone`)).length === 0);
+    await untilInstance(registry, `${prefix}denied`, { reason });
+
+    await host.close();
+    await expire(client, `${prefix}own`, "http");
+    await untilInstance(registry, `${prefix}own`, absent);
+    assert.deepEqual(await otherResolvers(client, `${prefix}own`), unrouted);
   });
 
   test("the checker lists an instance without checks again after a process has used its ID", async () => {

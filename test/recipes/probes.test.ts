@@ -13,7 +13,7 @@ import { createProbe } from "../../recipes/registry/probes.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { startHttpTarget } from "./health-support.ts";
 
-const probe = (check: CheckOptions, allow = ["127.0.0.1:*"], signal = AbortSignal.timeout(60_000)): Promise<void> =>
+const probe = (check: CheckOptions, allow = ["127.0.0.1:*"], signal = AbortSignal.timeout(60_000)) =>
   createProbe(check, new ProbeAllowList(allow))({ signal });
 
 test("the allow list matches networks and ports, and denies everything else", () => {
@@ -54,12 +54,10 @@ test("a probe connects only to the resolved address that was allowed", async (t)
   }
 });
 
-test("an HTTP probe follows no redirect, reads no body, limits the headers and hides credentials", async () => {
-  await using other = await startHttpTarget();
+test("an HTTP probe reads no body, limits the headers and hides credentials", async () => {
   const seen: unknown[] = [];
   await using target = await startHttpTarget(({ url, method, headers }, response) => {
-    if (url === "/redirect") response.writeHead(302, { location: other.url }).end();
-    else if (url === "/endless") response.write("x");
+    if (url === "/endless") response.write("x");
     else if (url === "/headers") response.writeHead(200, { big: "x".repeat(20_000) }).end();
     else if (url !== "/silent") {
       seen.push(url, method, headers.host, headers.authorization);
@@ -67,15 +65,40 @@ test("an HTTP probe follows no redirect, reads no body, limits the headers and h
     }
   });
   const at = (path: string): CheckOptions => ({ http: `http://${target.address}${path}` });
-  await probe(at("/redirect"));
   await probe(at("/endless"));
-  assert.equal(other.connections, 0);
   await assert.rejects(probe(at("/headers")), { code: "HPE_HEADER_OVERFLOW" });
   await assert.rejects(probe(at("/silent"), undefined, AbortSignal.timeout(20)), /abort/);
   await assert.rejects(probe({ http: `http://u:p@${target.address}/?a`, method: "HEAD", headers: { Host: "db" } }), {
     message: `http://${target.address}/ returned HTTP status 500`,
   });
   assert.deepEqual(seen, ["/?a", "HEAD", "db", `Basic ${btoa("u:p")}`]);
+});
+
+test("an HTTP probe follows redirects to allowed targets only, and warns on status 429", async () => {
+  const credentials: unknown[] = [];
+  await using denied = await startHttpTarget();
+  await using target = await startHttpTarget(({ url = "", headers }, response) => {
+    const [, status, location] = /^\/(\d+)(?:\?(.*))?$/.exec(url)!;
+    if (status === "200") credentials.push([headers.authorization, headers["x-key"]]);
+    response.writeHead(Number(status), location === undefined ? {} : { location }).end();
+  });
+  const get = (path: string, options: CheckOptions = {}) =>
+    probe({ http: `http://u:p@${target.address}${path}`, headers: { "x-key": "k" }, ...options }, [target.address]);
+  assert.equal(await get("/302?/307?/200"), undefined);
+  assert.equal(await get(`/301?http://localhost:${target.port}/200`), undefined);
+  assert.deepEqual(credentials, [
+    [`Basic ${btoa("u:p")}`, "k"],
+    [undefined, undefined],
+  ]);
+  assert.equal(await get("/302?/429"), `http://${target.address}/429 returned HTTP status 429`);
+  await assert.rejects(get("/302?/503"), /status 503/);
+  await assert.rejects(get("/302"), /status 302/);
+  await assert.rejects(get("/304?/200"), /status 304/);
+  await assert.rejects(get("/302?/200", { followRedirects: false }), /status 302/);
+  await assert.rejects(get("/302?ftp://127.0.0.1/"), /no HTTP URL/);
+  await assert.rejects(get(`${"/302?".repeat(11)}/200`), /more than 10 times/);
+  await assert.rejects(get(`/302?${denied.url}`), /not on the allow list/);
+  assert.equal(denied.connections, 0);
 });
 
 test("probes over TLS verify the certificate unless told otherwise, and send the server name", async (t) => {

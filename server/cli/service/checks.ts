@@ -1,6 +1,7 @@
 // The --check-* flags of `service register`, `service run` and `service add`.
 import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
-import { checkedChecks } from "../../../recipes/registry/check-options.ts";
+import { isLoopback, splitAddress } from "../../../recipes/registry/address.ts";
+import { checkedChecks, targetOf } from "../../../recipes/registry/check-options.ts";
 import { createProbe } from "../../../recipes/registry/probes.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -10,7 +11,7 @@ import { programEnvironment } from "../process/environment.ts";
 import { startShellCommand } from "../process/program.ts";
 
 export const probeFlags = [
-  flag.string("check-http", "Health check: URL that must return a status from 200 to 399"),
+  flag.string("check-http", "Health check: URL that must return a status from 200 to 299, or 429, after redirects"),
   flag.string("check-tcp", "Health check: host:port that must accept TCP connections"),
   flag.string("check-grpc", "Health check: host:port[/SERVICE] that must report SERVING (grpc.health.v1)"),
   flag.duration("check-interval", "Interval between health checks", "5s"),
@@ -31,13 +32,31 @@ const timingOf = (flags: FlagValues) => ({
 });
 
 /** Returns the probes that the flags configure. */
-export function readProbes(flags: FlagValues): readonly CheckOptions[] {
+function readProbes(flags: FlagValues, more: CheckOptions = {}): readonly CheckOptions[] {
   const given = probeTypes.filter((type) => flags.string(`check-${type}`) !== "");
   try {
-    return checkedChecks(given.map((type) => ({ [type]: flags.string(`check-${type}`), ...timingOf(flags) })));
+    return checkedChecks(given.map((type) => ({ [type]: flags.string(`check-${type}`), ...timingOf(flags), ...more })));
   } catch (error) {
-    throw badArguments((error as Error).message.replace("invalid check.", "invalid --check-"));
+    throw badArguments(
+      (error as Error).message.replace("invalid check.", "invalid --check-").replace("runOn", "run-on"),
+    );
   }
+}
+
+/** Returns the probes of a persistent instance, which a checker on any host may run. */
+export function readPersistentProbes(
+  flags: FlagValues,
+  address: string,
+  warn: (message: string) => void,
+): readonly CheckOptions[] {
+  const runOn = flags.string("check-run-on") || undefined;
+  const probes = readProbes(flags, { runOn });
+  if (runOn !== undefined && probes.length === 0) throw badArguments("--check-run-on requires a check");
+  const isRemote = !address.startsWith("unix:") && !isLoopback(splitAddress(address).host);
+  if (runOn === undefined && isRemote && probes.some((probe) => isLoopback(targetOf(probe).host))) {
+    warn("a check of localhost probes the host of whichever checker is elected; name the host with --check-run-on");
+  }
+  return probes;
 }
 
 /** Returns the health check that this process runs itself, or `undefined` if there is none. */

@@ -13,7 +13,7 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { runService } from "../client/service.ts";
 import { advise, checked, instanceFlags, readInstance, readWeight } from "./arguments.ts";
-import { probeFlags, readProbes } from "./checks.ts";
+import { probeFlags, readPersistentProbes } from "./checks.ts";
 
 export const noCheckerWarning = (services: readonly string[]): string =>
   `no health checker is running for ${services.join(", ")}, so the status of persistent instances is not updated: ` +
@@ -120,11 +120,18 @@ const add: Command = {
     "The instance stays registered until service remove. With checks, it receives traffic only while all of them " +
     "pass, which requires a running service checker. A replaced instance keeps its weight unless --weight is given." +
     "\n\nExample: quorate service add db --address 10.0.0.5:5432 --check-tcp 10.0.0.5:5432",
-  flags: [...instanceFlags, ...probeFlags],
+  flags: [
+    ...instanceFlags,
+    ...probeFlags,
+    flag.string(
+      "check-run-on",
+      "IP address of the host whose checker must run the checks, as for a check of localhost",
+    ),
+  ],
   async run(context) {
     context.expectAtMost(1, "service add takes one name");
     const instance = readInstance(context, "add");
-    const checks = readProbes(context.flags);
+    const checks = readPersistentProbes(context.flags, instance.address, (message) => context.warn(message));
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
     const { service, id } = await registry.persistent

@@ -202,6 +202,12 @@ function defineTests(target: Target): void {
     assert.equal((await registry.inspect("db"))[0]?.isCheckerMissing, true, "the checker resigned");
     assert.equal((await run("remove", "db", "main")).stdout.toString(), "instance main of db is removed\n");
     assert.deepEqual(await registry.inspect("db"), []);
+
+    const local = ["add", "db", "--address=10.0.0.5:5432", "--id=main", "--check-tcp=localhost:5432"];
+    assert.match((await run(...local)).stderr, /name the host with --check-run-on/);
+    assert.equal((await run(...local, "--check-run-on=10.0.0.5")).stderr, "");
+    assert.match((await registry.inspect("db"))[0]!.reason!, /no result from a health checker on 10\.0\.0\.5/);
+    await run("remove", "db", "main");
   });
 
   on("register keeps an instance registered until it is interrupted", async () => {
@@ -224,7 +230,7 @@ function defineTests(target: Target): void {
     await waitFor("the failed check is logged", () =>
       /web at .* is unhealthy: health check failed: .* returned HTTP status 503/.test(running.stderr),
     );
-    running.setHealth(302);
+    running.setHealth(204);
     await waitFor("the instance is registered again", () => isListed(resolver));
     running.signal("SIGHUP");
     await waitFor("SIGHUP is forwarded", () => running.lines().includes("SIGHUP"));
