@@ -79,11 +79,16 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   const records = query.isVersionKnown ? parts.records : [];
   const targets: { readonly at: number; readonly addresses: readonly string[]; readonly ttlSeconds: number }[] = [];
   let answers = 0;
+  const chained = { count: 0, isCut: false };
   for (; answers < records.length; answers++) {
     const record = records[(first + answers) % records.length]!;
     const at = writer.position;
     if (!writer.add(headerBytes, keptBodyOf(record))) break;
-    const { type, addresses, ttlSeconds } = record;
+    const { type, addresses, ttlSeconds, targetRecords = [] } = record;
+    for (const target of targetRecords) {
+      if (writer.add(at + 2 + fixedBytes, keptBodyOf(target))) chained.count += 1;
+      else chained.isCut = true;
+    }
     if (addresses === undefined) continue;
     targets.push({ at: at + 2 + fixedBytes + (bytesBeforeName[type] ?? 0), addresses, ttlSeconds });
   }
@@ -114,10 +119,10 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
       // Echo the opcode and the RD flag.
       (asked & (0x7800 | flag.wanted)) |
       (parts.isAuthoritative ? flag.authoritative : 0) |
-      (answers < records.length ? flag.truncated : 0) |
+      (answers < records.length || chained.isCut ? flag.truncated : 0) |
       (parts.isRecursive ? flag.available : 0) |
       (code & 0x0f),
-    [questionEnd > headerBytes ? 1 : 0, answers, authorities, additionals],
+    [questionEnd > headerBytes ? 1 : 0, answers + chained.count, authorities, additionals],
   );
   return writer.packet;
 }

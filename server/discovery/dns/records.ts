@@ -15,6 +15,8 @@ export interface DnsRecord {
   readonly data: RecordData;
   /** Addresses of the name in `data`, sent as additional records. */
   readonly addresses?: readonly string[];
+  /** For a CNAME: the records of the name in `data`, sent as further answers. */
+  readonly targetRecords?: readonly DnsRecord[];
 }
 
 export interface Question {
@@ -94,7 +96,10 @@ export function isWritable({ type, data }: DnsRecord): boolean {
 /** Extracts the hosts that are hostnames rather than IP addresses, and therefore need to be resolved. */
 export function namesAmong(hosts: readonly string[]): Required<Pick<ZoneResult, "aliases" | "hasAddresses">> {
   const names = hosts.filter((host) => isIP(host) === 0);
-  return { aliases: [...new Set(names)].filter(isDomainName), hasAddresses: names.length < hosts.length };
+  return {
+    aliases: [...new Set(names.map(canonicalDomain))].filter(isDomainName),
+    hasAddresses: names.length < hosts.length,
+  };
 }
 
 /** Whether `name`, given without a trailing dot, is a valid domain name. */

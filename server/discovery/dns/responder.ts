@@ -4,7 +4,7 @@ import { isIPv6 } from "node:net";
 import type { Logger } from "../../lib/logger.ts";
 import { bytesOf, isTruncated, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
 import { readQuery } from "./query-reader.ts";
-import { type DnsRecord, isWritable, type Question, type Zone, type ZoneResult } from "./records.ts";
+import { type DnsRecord, isWritable, labelsOf, type Question, type Zone, type ZoneResult } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
 
 export interface ResponderOptions {
@@ -36,6 +36,21 @@ const objectBytes = 256;
  * records.
  */
 const goldenShare = (Math.sqrt(5) - 1) / 2;
+
+/** Limits the lookups for one query, because aliases can form loops and wide trees. */
+const maxAliasLookups = 64;
+/** Additional records are optional: a client looks up the SRV targets that have none. */
+const maxResolvedTargets = 16;
+
+/** What aliases lead to. */
+interface Followed {
+  /** Address records from this server's zones. */
+  readonly records: readonly DnsRecord[];
+  /** Names outside those zones. */
+  readonly external: readonly string[];
+  /** Whether one of the zones is unavailable. */
+  readonly hasFailed: boolean;
+}
 
 interface Kept {
   readonly version: number;
@@ -86,6 +101,12 @@ export class Responder {
     }
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
+    const targeted = answer.records.map((record, index) =>
+      index < maxResolvedTargets ? this.#withTargetAddresses(record) : record,
+    );
+    // The version of a result does not cover the names that it refers to, so such a response is not cached.
+    if (targeted.some((record, index) => record !== answer.records[index]))
+      return this.#writeOnce(query, answer, targeted);
     const parts = this.#partsOf(answer, answer.records);
     if (answer.kind === "failed") return writePacket(query, parts);
     if (kept === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
@@ -162,9 +183,31 @@ export class Responder {
     return writePacket(query, { code: responseCodes[why], records: [], isAuthoritative: false, isRecursive });
   }
 
+  /** Resolves names in this server's own zones, which an upstream resolver does not know, through further aliases. */
+  #follow(aliases: readonly string[], type: string): Followed {
+    const followed = { records: [] as DnsRecord[], external: [] as string[], hasFailed: false };
+    const names = new Set(aliases);
+    for (const name of names) {
+      const found = this.#find({ labels: labelsOf(name), type });
+      if (found === undefined) followed.external.push(name);
+      for (const record of found?.records ?? []) followed.records.push(record);
+      followed.hasFailed ||= found?.kind === "failed";
+      for (const alias of found?.aliases ?? []) if (names.size < maxAliasLookups) names.add(alias);
+    }
+    return followed;
+  }
+
+  /** Adds the addresses of an SRV target that is in one of this server's zones. Returns any other record itself. */
+  #withTargetAddresses(record: DnsRecord): DnsRecord {
+    if (record.type !== "SRV" || record.addresses !== undefined) return record;
+    const { target } = record.data as { readonly target: string };
+    const { records, external } = this.#follow([target], "ANY");
+    return external[0] === target ? record : { ...record, addresses: unique(records).map(({ data }) => String(data)) };
+  }
+
   /**
    * Responds for instances registered by hostname: with their addresses, or with a CNAME if there is no upstream
-   * resolver.
+   * resolver. The CNAME is followed by the records of its target if this server has them.
    */
   async #resolve(
     query: Query,
@@ -173,20 +216,28 @@ export class Responder {
     aliases: readonly string[],
   ): Promise<Buffer | undefined> {
     const { upstream, ttlSeconds } = this.#options;
-    if (upstream === undefined) {
-      if (answer.hasAddresses) return this.#writeOnce(query, answer, answer.records);
-      // A CNAME cannot coexist with other records (RFC 1034).
-      const alias: DnsRecord = { type: "CNAME", ttlSeconds, data: aliases[this.#pick(aliases.length)]! };
+    const own = this.#follow(aliases, type);
+    const needsAlias = aliases.length === 1 || (own.records.length === 0 && own.external.length > 0);
+    if (upstream === undefined && !answer.hasAddresses && !own.hasFailed && needsAlias) {
+      // A CNAME cannot coexist with other records (RFC 1034). The client has to resolve an external name itself.
+      const names = own.records.length === 0 && own.external.length > 0 ? own.external : aliases;
+      const records = unique(own.records);
+      const first = this.#pick(records.length);
+      const targetRecords = [...records.slice(first), ...records.slice(0, first)];
+      const alias: DnsRecord = { type: "CNAME", ttlSeconds, data: names[this.#pick(names.length)]!, targetRecords };
       return writePacket(query, this.#partsOf(answer, [alias]));
     }
     const types = type === "ANY" ? (["A", "AAAA"] as const) : [type as "A" | "AAAA"];
-    const found = await Promise.all(aliases.flatMap((name) => types.map((one) => upstream.resolve(name, one))));
-    const records = [...new Set(found.flatMap((addresses) => addresses ?? []))].map(
-      (data): DnsRecord => ({ type: isIPv6(data) ? "AAAA" : "A", ttlSeconds, data }),
-    );
-    const all = [...answer.records, ...records];
+    const found =
+      upstream === undefined
+        ? []
+        : await Promise.all(own.external.flatMap((name) => types.map((one) => upstream.resolve(name, one))));
+    const resolved = found
+      .flatMap((addresses) => addresses ?? [])
+      .map((data): DnsRecord => ({ type: isIPv6(data) ? "AAAA" : "A", ttlSeconds, data }));
+    const all = unique([...answer.records, ...own.records, ...resolved]);
     // Return SERVFAIL, because clients would cache an empty response.
-    const kind = all.length === 0 && found.includes(undefined) ? "failed" : answer.kind;
+    const kind = all.length === 0 && (own.hasFailed || found.includes(undefined)) ? "failed" : answer.kind;
     return this.#writeOnce(query, { ...answer, kind }, all);
   }
 
@@ -195,6 +246,11 @@ export class Responder {
     return writePacket(query, this.#partsOf(answer, records), this.#pick(records.length));
   }
 }
+
+/** Keeps one record of each address. */
+const unique = (records: readonly DnsRecord[]): readonly DnsRecord[] => [
+  ...new Map(records.flatMap((record) => (/^A+$/.test(record.type) ? [[record.data, record] as const] : []))).values(),
+];
 
 async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promise<Buffer> {
   const failure: PacketParts = { code: responseCodes.failed, records: [], isAuthoritative: false, isRecursive: true };

@@ -201,8 +201,42 @@ testEachStore("resolves other names and instance hostnames upstream", async (mem
     return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
   });
   assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
-  // Without an upstream server, the response is a CNAME.
-  assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
+  // Without an upstream server, the response is a CNAME, followed by the address that this server has for its target.
+  assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan", "10.9.9.9"]);
+});
+
+testEachStore("an alias of another service has that service's addresses", async (member) => {
+  await using client = await connect(member.endpoint);
+  await list(client, "db", 1);
+  await list(client, "large", 60);
+  for (const [key, host] of Object.entries({
+    ...{ "alias/1": "db.service.quorate", "chain/1": "Alias.service.quorate.", "wide/1": "large.service.quorate" },
+    ...{ "mixed/1": "db.service.quorate", "mixed/2": "10.0.0.9", "two/1": "db.service.quorate" },
+    ...{ "two/2": "gone.service.quorate", "loop/1": "loop.service.quorate" },
+  })) {
+    await client.kv.put(key, goValue(`${host}:80`));
+  }
+  await using dns = await startDns(client);
+  // Nothing listens on this port, so no answer can come from upstream.
+  await using forwarding = await startDns(client, { upstreamPort: 1 });
+  await waitFor("the registry is known", () => dns.view.isReady && forwarding.view.isReady);
+  const addresses = async (service: string, { port } = dns) =>
+    dataOf(await ask(port, `${service}.service.quorate`, "A"));
+  assert.deepEqual(
+    (await ask(dns.port, "alias.service.quorate", "A")).answers!.map(({ name, type }) => `${name} ${type}`),
+    ["alias.service.quorate CNAME", "db.service.quorate A"],
+  );
+  assert.deepEqual(await addresses("chain"), ["alias.service.quorate", "10.0.0.1"]);
+  assert.deepEqual((await addresses("mixed")).sort(), ["10.0.0.1", "10.0.0.9"]);
+  assert.deepEqual(await addresses("two"), ["10.0.0.1"]);
+  assert.deepEqual(await addresses("loop"), ["loop.service.quorate"]);
+  assert.deepEqual(await addresses("chain", forwarding), ["10.0.0.1"]);
+  assert.equal((await ask(dns.port, "wide.service.quorate", "A")).flag_tc, true);
+  const additional = async () =>
+    dataOf({ answers: (await ask(dns.port, "chain.service.quorate", "SRV")).additionals } as DecodedPacket);
+  assert.deepEqual(await additional(), ["10.0.0.1"]);
+  await client.kv.put("db/10.0.0.1:8080", goValue("10.0.0.2:8080"));
+  await waitFor("the alias follows its target", async () => (await additional()).join() === "10.0.0.2");
 });
 
 testEachStore("rejects or ignores malformed packets and keeps serving", async (member) => {
