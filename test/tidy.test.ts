@@ -161,7 +161,17 @@ const rules: readonly Rule[] = [
     prefix: "server/discovery/dns/",
     may: ["sdk/index.ts", "server/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
   },
-  { prefix: "server/discovery/", may: ["sdk/index.ts", "recipes/index.ts", "server/lib/", "node:"] },
+  {
+    prefix: "server/discovery/",
+    may: [
+      "sdk/index.ts",
+      "recipes/index.ts",
+      "recipes/registry/address.ts",
+      "recipes/registry/check-options.ts",
+      "server/lib/",
+      "node:",
+    ],
+  },
   {
     prefix: "server/console/app/",
     may: [

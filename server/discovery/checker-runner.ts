@@ -10,6 +10,8 @@ import { sleep } from "../lib/sleep.ts";
 export interface CheckerSettings {
   /** The networks and ports that may be probed, such as `10.0.0.0/8:8080`. */
   readonly allow: readonly string[];
+  /** An address of this host that none of its interfaces has, as behind NAT. */
+  readonly hostAddress?: string | undefined;
   readonly maxConcurrency: number;
   readonly minIntervalMs: number;
 }
@@ -36,12 +38,13 @@ export class CheckerRunner {
   }
 
   async #start(client: Client, options: CheckerRunnerOptions): Promise<HealthChecker | undefined> {
-    const { prefix, allow, maxConcurrency, minIntervalMs: minInterval, clock } = options;
+    const { prefix, allow, hostAddress, maxConcurrency, minIntervalMs: minInterval, clock } = options;
     const logger = createSampledLogger(options.logger, clock).child("discovery/checker-runner");
     const { signal } = this.#abort;
     while (!signal.aborted) {
       try {
-        const checker = await new Registry(client).checker({ prefix, allow, maxConcurrency, minInterval, signal });
+        const settings = { prefix, allow, hostAddress, maxConcurrency, minInterval };
+        const checker = await new Registry(client).checker({ ...settings, signal });
         checker.on("warning", (error) => logger.log("warn", "failed to run health checks", { error: String(error) }));
         checker.on("change", ({ service, id, check: { status, output } }) =>
           logger.log("info", "health check changed", { service, id, status, output }),

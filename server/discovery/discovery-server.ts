@@ -14,6 +14,7 @@ import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import type { ConsulFeatures } from "./http/consul/consul-api.ts";
 import { DiscoveryHttp } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
+import type { LocalHost } from "./local-host.ts";
 import { RegistryView } from "./registry-view.ts";
 import type { SelfPreservationOptions } from "./self-preservation.ts";
 
@@ -61,6 +62,8 @@ export interface HttpOptions {
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
   /** Default: only the catalog and health endpoints. */
   readonly consul?: ConsulFeatures | undefined;
+  /** Default: all callers and instances are on this host. */
+  readonly localHost?: LocalHost | undefined;
 }
 
 /** A started component that supports graceful shutdown. */

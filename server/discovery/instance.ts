@@ -37,6 +37,44 @@ export interface ConsulIdentity {
   readonly scope: string;
   /** A hash of the service definition. */
   readonly version: string | undefined;
+  readonly taggedAddresses: TaggedAddresses;
+  /** The weight while a check is a warning. `undefined` if the definition has no weights. */
+  readonly warningWeight: number | undefined;
+}
+
+export interface TaggedAddresses {
+  readonly [tag: string]: { readonly Address: string; readonly Port: number };
+}
+
+/** Returns the stored form of a Consul identity. */
+export const annotationsOf = ({ id, scope, version, taggedAddresses, warningWeight }: ConsulIdentity) => ({
+  consulId: id,
+  consulScope: scope,
+  ...(version === undefined ? {} : { consulVersion: version }),
+  ...(Object.keys(taggedAddresses).length === 0 ? {} : { consulTaggedAddresses: JSON.stringify(taggedAddresses) }),
+  ...(warningWeight === undefined ? {} : { consulWarningWeight: String(warningWeight) }),
+});
+
+/** Any client may have written the annotations, and one field of the wrong type makes Go clients reject a response. */
+function consulIdentityOf(annotations: ServiceInstance["annotations"]): ConsulIdentity | undefined {
+  const { consulId: id, consulScope: scope, consulVersion: version, consulWarningWeight = "" } = annotations;
+  if (id === undefined || scope === undefined) return undefined;
+  const tagged = Object.entries(fieldsOf(tryParse(annotations["consulTaggedAddresses"] ?? "{}"))).flatMap(
+    ([tag, value]) => {
+      const { Address, Port } = fieldsOf(value);
+      return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
+    },
+  );
+  const warningWeight = /^\d{1,5}$/.test(consulWarningWeight) ? Number(consulWarningWeight) : undefined;
+  return { id, scope, version, taggedAddresses: Object.fromEntries(tagged), warningWeight };
+}
+
+function tryParse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 const maxPort = 65_535;
@@ -51,7 +89,6 @@ export function toInstance(source: ServiceInstance): Instance | undefined {
   if (address.startsWith("unix:") || host === "") return undefined;
   const isPersistent = kind === "persistent";
   if (!isPersistent && (state === "leaving" || state === "drained")) return undefined;
-  const { consulId, consulScope: scope, consulVersion: version } = annotations;
   const { tags, ports } = fieldsOf(metadata);
   return {
     service,
@@ -69,7 +106,7 @@ export function toInstance(source: ServiceInstance): Instance | undefined {
     reason,
     checks,
     isCheckerMissing,
-    consul: consulId === undefined || scope === undefined ? undefined : { id: consulId, scope, version },
+    consul: consulIdentityOf(annotations),
   };
 }
 

@@ -1,5 +1,6 @@
 // `discovery`: serves the service registry over DNS and HTTP (server/discovery).
 
+import { isIP } from "node:net";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
 import type { DnsOptions, HttpOptions } from "../../discovery/discovery-server.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
@@ -65,6 +66,10 @@ export const commands: readonly Command[] = [
       flag.duration("check-min-interval", "Minimum interval between the probes of one check", "1s"),
       flag.boolean("consul-register", "Let Consul clients register services; requires --check-allow"),
       flag.string(
+        "consul-advertise-addr",
+        "IP address of this host, for Consul clients that run on it; by default it is detected",
+      ),
+      flag.string(
         "consul-id-scope",
         "Where Consul service IDs are unique: address (of the caller), or global for callers behind a proxy",
         "address",
@@ -95,6 +100,7 @@ async function run(context: CommandContext): Promise<void> {
   if (http === undefined && (registration !== undefined || kvPrefixes.length > 0)) {
     throw badArguments("--consul-register and --consul-kv-prefix require --http-addr");
   }
+  const advertised = readAdvertisedAddress(flags, http);
   const threshold = flags.string("self-preservation-threshold");
   const share = Number(threshold);
   if (threshold.trim() === "" || !(share >= 0 && share <= 1)) {
@@ -105,6 +111,7 @@ async function run(context: CommandContext): Promise<void> {
   // The clients of Consul callers share the connection settings, but never this process's identity.
   const { credentials: _credentials, token: _token, ...shared } = options;
   const { DiscoveryServer } = await import("../../discovery/discovery-server.ts");
+  const { createLocalHost } = await import("../../discovery/local-host.ts");
   const { PrometheusMetrics } = await import("../../services/metrics.ts");
   await runService(context, async (logger) => {
     // The server may start before the cluster, and keeps working if the cluster is restored or replaced.
@@ -112,14 +119,22 @@ async function run(context: CommandContext): Promise<void> {
       connectTo(endpoints, flags, { ...shared, ...identity, lazy: true, onStoreReplaced: "follow" });
     const client = await connect(options);
     const consul = { connect, hasCertificate: flags.string("cert") !== "", registration, kvPrefixes };
+    const memberUrls = async (): Promise<readonly string[]> =>
+      (await client.cluster.list({ timeout: "3s" })).members.flatMap((one) => [...one.peerUrls, ...one.clientUrls]);
+    const localHost = createLocalHost({
+      address: advertised,
+      listenHost: http?.address.host ?? "",
+      endpoints,
+      memberUrls,
+    });
     const server = await DiscoveryServer.start({
       client,
       prefix: flags.string("prefix"),
       losses: { share, keepMs: flags.durationMs("self-preservation-period") },
       datacenter: flags.string("datacenter"),
       dns,
-      http: http && { ...http, consul },
-      checker,
+      http: http && { ...http, consul, localHost },
+      checker: checker && { ...checker, hostAddress: advertised },
       metrics: new PrometheusMetrics({ described: discoveryDescriptions }),
       clock: systemClock,
       logger,
@@ -169,6 +184,14 @@ function readRegistration(flags: FlagValues): RegistrationOptions | undefined {
   }
   const maxRegistrations = readCount(flags, "consul-max-registrations");
   return { idScope, maxRegistrations, deregisterAfterMs: flags.durationMs("consul-deregister-after") };
+}
+
+function readAdvertisedAddress(flags: FlagValues, http: HttpOptions | undefined): string | undefined {
+  const address = flags.string("consul-advertise-addr");
+  if (address === "") return undefined;
+  if (http === undefined) throw badArguments("--consul-advertise-addr requires --http-addr");
+  if (isIP(address) !== 0 && !/^[0.:]+$/.test(address)) return address;
+  throw badArguments(`invalid --consul-advertise-addr: expected an IP address of this host, got "${address}"`);
 }
 
 function readCount(flags: FlagValues, name: string): number {

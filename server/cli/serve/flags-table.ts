@@ -536,6 +536,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "Let Consul clients register services. Requires --registry-http-addr and --registry-check-allow.",
       ),
       used(
+        "registry-consul-advertise-addr",
+        "string",
+        "",
+        "IP address of this host, for Consul clients that run on it. By default it is detected. Requires --registry-http-addr.",
+      ),
+      used(
         "registry-consul-kv-prefix",
         "string",
         "",

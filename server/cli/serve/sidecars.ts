@@ -2,6 +2,7 @@
 // so its load and its crashes do not affect the member.
 
 import { type ChildProcess, fork } from "node:child_process";
+import { isIP } from "node:net";
 import { fileURLToPath } from "node:url";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
@@ -28,6 +29,12 @@ const checks = [
   { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
   { name: "registry-domain", example: "quorate", ...domain },
   {
+    name: "registry-consul-advertise-addr",
+    example: "10.0.0.7",
+    expected: "an IP address of this host",
+    isGood: (text: string) => text === "" || (isIP(text) !== 0 && !/^[0.:]+$/.test(text)),
+  },
+  {
     name: "registry-max-udp-payload-bytes",
     example: "8192",
     expected: "512 to 65507",
@@ -53,8 +60,9 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
     return [{ label: setting.label, found: `"${setting.text}"`, expected, type: typedAs(setting.label, example) }];
   });
   const registers = table.boolean("registry-consul-register");
+  const needsHttp = ["kv-prefix", "advertise-addr"].some((name) => table.string(`registry-consul-${name}`) !== "");
   const required = [
-    ...(registers || table.string("registry-consul-kv-prefix") !== "" ? ["registry-http-addr"] : []),
+    ...(registers || needsHttp ? ["registry-http-addr"] : []),
     ...(registers ? ["registry-check-allow"] : []),
   ];
   const missing = all
@@ -83,7 +91,8 @@ async function isAllowList(text: string): Promise<boolean> {
 export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   // Unset flags are omitted, so that the sidecar's own environment variables apply.
-  const forwarded = ["max-udp-payload-bytes", "check-allow", "consul-register", "consul-kv-prefix"].flatMap((name) => {
+  const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
+  const forwarded = ["max-udp-payload-bytes", "check-allow", ...consul].flatMap((name) => {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });

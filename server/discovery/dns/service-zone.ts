@@ -194,12 +194,13 @@ export class ServiceZone implements Zone {
     const { ttlSeconds } = this.#options;
     switch (type) {
       case "SRV": {
+        const weighted = instances.map(({ instance, port }) => ({ instance: withCurrentWeight(instance), port }));
         const weightOf = integerWeights(
-          instances.map(({ instance }) => instance),
+          weighted.map(({ instance }) => instance),
           srvWeightUnit,
         );
         // A truncated response keeps the first records, so the heaviest instances come first.
-        return instances
+        return weighted
           .toSorted((a, b) => b.instance.weight - a.instance.weight)
           .flatMap(({ instance, port }) =>
             port === undefined ? [] : this.#serviceRecord(instance.host, port, weightOf(instance)),
@@ -219,7 +220,7 @@ export class ServiceZone implements Zone {
   #serviceRecord(host: string, port: number, weight: number): DnsRecord {
     const { ttlSeconds, domain } = this.#options;
     const isAddress = isIP(host) !== 0;
-    const target = isAddress ? `${addressToHex(host)}.addr.${domain}` : host;
+    const target = isAddress ? `${addressToHex(host)}.addr.${domain}` : host.replace(/\.$/, "");
     const data = { priority: srvPriority, weight, port, target };
     return { type: "SRV", ttlSeconds, data, ...(isAddress ? { addresses: [canonical(host)] } : {}) };
   }
@@ -256,7 +257,23 @@ const isAddressType = (type: string): boolean => type === "A" || type === "AAAA"
 /** Excludes instances with weight 0, unless all have weight 0. */
 function hostsOf(instances: readonly Selected[]): readonly string[] {
   const willing = instances.filter(({ instance }) => instance.weight > 0);
-  return [...new Set((willing.length > 0 ? willing : instances).map(({ instance }) => instance.host))];
+  return [...new Set((willing.length > 0 ? willing : instances).flatMap(({ instance }) => addressesOf(instance)))];
+}
+
+/** As in Consul, the tagged addresses `lan_ipv4` and `lan_ipv6` take precedence, so an instance can have both families. */
+function addressesOf({ host, consul }: Instance): readonly string[] {
+  if (consul === undefined) return [host];
+  const tagged = [4, 6].flatMap((version) =>
+    [consul.taggedAddresses[`lan_ipv${version}`]?.Address ?? host].filter((address) => isIP(address) === version),
+  );
+  return tagged.length > 0 ? tagged : [host];
+}
+
+/** Applies Consul's `Weights.Warning`, unless an operator has set the weight to 0. */
+function withCurrentWeight(instance: Instance): Instance {
+  const weight = instance.consul?.warningWeight;
+  const isWarning = instance.weight > 0 && instance.checks.some(({ status }) => status === "warning");
+  return weight !== undefined && isWarning ? { ...instance, weight } : instance;
 }
 
 const hasTag = ({ tags }: Instance, tag: string): boolean => tags.some((other) => other.toLowerCase() === tag);

@@ -7,6 +7,7 @@ import { type AddressInfo, isIPv6, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
+import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
 import { ConsulApi, type ConsulFeatures } from "./consul/consul-api.ts";
@@ -27,6 +28,8 @@ export interface DiscoveryHttpOptions {
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
   /** Default: only the catalog and health endpoints. */
   readonly consul?: ConsulFeatures | undefined;
+  /** Default: all callers and instances are on this host. */
+  readonly localHost?: LocalHost | undefined;
   readonly metrics: MetricsPage;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -67,6 +70,7 @@ export class DiscoveryHttp {
       view,
       datacenter,
       features: options.consul,
+      localHost: options.localHost ?? singleHost,
       logger,
       recent: this.#recent,
       held: new BlockingQueries({ maxCount: maxHeld, clock, metrics }),

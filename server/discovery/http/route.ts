@@ -17,11 +17,12 @@ export interface RouteMatch {
   readonly name: string;
 }
 
-/** Returns the first matching route. @throws {HttpError} 404 or 405. */
+/** Returns the first route among those with the longest matching path. @throws {HttpError} 404 or 405. */
 export function findRoute(routes: readonly Route[], method: string, path: string): RouteMatch {
-  const candidates = routes.filter((one) =>
+  const matches = routes.filter((one) =>
     one.path.length > 1 && one.path.endsWith("/") ? path.startsWith(one.path) : path === one.path,
   );
+  const candidates = matches.filter((one) => matches.every((other) => other.path.length <= one.path.length));
   if (candidates.length === 0) throw new HttpError(404, "not found; GET / lists the endpoints");
   // Health checkers may send HEAD. Node.js omits the response body automatically.
   const isRead = method === "GET" || method === "HEAD";

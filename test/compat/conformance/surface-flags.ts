@@ -181,7 +181,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     inFile("e2e/cli/sidecars")("requested sidecars start with the member and exit when it is killed"),
   ],
   [
-    "registry-check-allow registry-consul-register registry-consul-kv-prefix registry-max-udp-payload-bytes",
+    "registry-check-allow registry-consul-register registry-consul-advertise-addr registry-consul-kv-prefix registry-max-udp-payload-bytes",
     inFile("server/discovery/consul-auth")(
       "the sidecar runs checks as its own user, and Consul requests as the caller",
     ),

@@ -15,6 +15,7 @@ test("`discovery` rejects invalid flags before it starts", async () => {
     [["--consul-register"], /--consul-register requires --check-allow/],
     [["--consul-register", "--check-allow=none", "--consul-id-scope=host"], /expected address or global/],
     [["--consul-kv-prefix=config/", "--http-addr="], /require --http-addr/],
+    [["--consul-advertise-addr=0.0.0.0"], /expected an IP address of this host/],
     [["--domain="], /--domain: .* got ""/],
     [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
   ] as const) {

@@ -169,6 +169,12 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
     [{ Check: { HTTP: "http://10.0.0.7/" } }, 400, /Interval/],
     [{ Check: { HTTP: "file:///etc/passwd", Interval: "1s" } }, 400, /http/i],
     [{ Check: { Args: ["true"], Interval: "1s" } }, 400, /Args is not supported/],
+    [{ Check: { ID: "a", TTL: "1m" } }, 400, /unknown field "ID"/],
+    [{ Check: { TTL: "1m", Interval: "1s" } }, 400, /both TTL and Interval/],
+    [{ Check: { TCP: "a:1", Interval: "1m", Timeout: "31s" } }, 400, /Timeout must be at most 30s/],
+    [{ Check: { TCP: "a:1", Interval: "1s", FailuresBeforeWarning: 2 } }, 400, /must not exceed/],
+    [{ Weights: { Passing: 0, Warning: 0 } }, 400, /greater than 0/],
+    [{ TaggedAddresses: { lan_ipv6: { Address: "10.0.0.7" } } }, 400, /IPv6 address/],
     [{ Name: "billing" }, 403, /prefix "w"/],
     [{ Tags: ["x".repeat(70_000)] }, 413, /65536 bytes/],
   ] as const) {
@@ -176,7 +182,7 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
     assert.equal(reply.status, status, reply.text);
     assert.match(reply.text, reason);
   }
-  assert.equal(logged.filter((message) => message === "rejected a Consul agent request").length, 12);
+  assert.equal(logged.filter((message) => message === "rejected a Consul agent request").length, 18);
   assert.equal((await world.discovery.get(register)).status, 405);
   await assert.rejects(world.consul.session.create(), /sessions and locks are not supported/);
   await assert.rejects(world.consul.kv.set("config/a", "b"), /KV writes are not supported/);

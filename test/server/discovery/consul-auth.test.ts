@@ -38,6 +38,7 @@ test("the sidecar runs checks as its own user, and Consul requests as the caller
     env: { QUORATECTL_USER: "root:root" },
     args: [
       ...["--bcrypt-cost=4", `--registry-http-addr=127.0.0.1:${port}`, "--registry-max-udp-payload-bytes=8192"],
+      "--registry-consul-advertise-addr=10.1.2.3",
       ...["--registry-consul-register", "--registry-consul-kv-prefix=*", `--registry-check-allow=127.0.0.1:${port}`],
     ],
   });
@@ -48,7 +49,13 @@ test("the sidecar runs checks as its own user, and Consul requests as the caller
   const checks = [`${url}/health`, `${server.endpoint}/health`].map((HTTP) => ({ HTTP, Interval: "1s" }));
   const definition = { Name: "web", Port: 80, Checks: [...checks, { CheckID: "ttl", TTL: "1m" }] };
   assert.equal((await send(url, "web:web", "/v1/agent/service/register", definition)).status, 200);
-  const paths = ["service/register", "check/pass/ttl", "service/maintenance/web?enable=1", "service/deregister/web"];
+  const paths = [
+    "service/register",
+    "check/pass/ttl",
+    "service/maintenance/web?enable=1",
+    "service/deregister/web",
+    "check/deregister/ttl",
+  ];
   await Promise.all(
     ["", "other:other", "web:wrong", "0f3c5e2a-leftover-consul-token"].map(async (token) => {
       const replies = [color, ...paths.map((path) => `/v1/agent/${path}`)].map((path) =>
@@ -61,6 +68,8 @@ test("the sidecar runs checks as its own user, and Consul requests as the caller
   assert.equal((await ask(`${url}${color}&token=web:web`)).text, "blue");
   assert.equal((await ask(url + color, { headers: { Authorization: "Bearer web:web" } })).text, "blue");
   assert.equal((await send(url, "web:web", "/v1/kv/config/?recurse")).status, 403);
+  assert.deepEqual((await send(url, "web:web", "/v1/kv/config/web?keys")).json, ["config/web/color"]);
+  assert.equal((await ask(`${url}/v1/agent/self`)).json.Config.NodeName, "10.1.2.3");
 
   // Another user's registration with the same IDs neither replaces nor blocks this one.
   assert.equal(

@@ -4,6 +4,7 @@ import { testEachStore } from "../../support/each-store.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type ConsulWorld, startConsul } from "./consul-support.ts";
+import type { Reply } from "./http-support.ts";
 
 const prefix = "/v1/kv/config/app/?recurse";
 
@@ -30,10 +31,35 @@ testEachStore("the npm Consul client reads keys, prefixes and key names", async 
   assert.equal((await discovery.get("/v1/kv/config/app,dev/color?raw")).text, "red");
   const missing = await discovery.get("/v1/kv/config/other/?recurse");
   assert.deepEqual([missing.status, missing.text, missing.index > 0], [404, "", true]);
-  for (const path of ["secret", "?recurse", "config?keys"]) {
-    assert.equal((await discovery.get(`/v1/kv/${path}`)).status, 403, path);
-  }
 });
+
+testEachStore(
+  "keys outside the served prefixes do not exist, and a wider prefix lists the served keys",
+  async (store) => {
+    const clock = new VirtualClock();
+    await using world = await startConsul(store, {}, { clock }, ["flags/", "config/", "config/app/"]);
+    const { client, discovery } = world;
+    for (const key of ["config/app/a", "config-secret", "flags/a", "flags/b", "secret"]) await client.kv.put(key, "x");
+    for (const path of ["secret", "config", "config-secret?raw", "s?recurse", "config-?keys"]) {
+      const { status, text, index } = await discovery.get(`/v1/kv/${path}`);
+      assert.deepEqual([status, text, index], [404, "", 1], path);
+    }
+    const missing = discovery.get("/v1/kv/secret?index=1&wait=10s");
+    await waitUntilBlocked(world, 1);
+    await clock.advance(11_000);
+    assert.equal((await missing).status, 404);
+
+    const keysOf = ({ json }: Reply) => json.map(({ Key }: { Key: string }) => Key);
+    assert.deepEqual(keysOf(await discovery.get("/v1/kv/config?recurse")), ["config/app/a"]);
+    assert.deepEqual((await discovery.get("/v1/kv/?keys&separator=/")).json, ["config/", "flags/"]);
+    const all = await discovery.get("/v1/kv/?recurse");
+    assert.deepEqual(keysOf(all), ["config/app/a", "flags/a", "flags/b"]);
+    const blocked = discovery.get(`/v1/kv/?recurse&index=${all.index}`);
+    await waitUntilBlocked(world, 1);
+    await client.kv.delete("flags/a");
+    assert.deepEqual(keysOf(await blocked), ["config/app/a", "flags/b"]);
+  },
+);
 
 testEachStore("the index of a prefix rises with each of its changes, and only then, on any server", async (store) => {
   await using world = await startConsul(store);

@@ -32,6 +32,7 @@ export async function startConsul(
   { endpoint }: Store,
   options: Partial<RegistrationOptions> = {},
   settings: DiscoverySettings = {},
+  kvPrefixes: readonly string[] = ["config/"],
 ): Promise<ConsulWorld> {
   const shared = { endpoints: endpoint, ...lenientLiveness };
   const client = await connect(shared);
@@ -39,7 +40,7 @@ export async function startConsul(
     consul: {
       connect: (identity) => connect({ ...shared, ...identity, lazy: true }),
       hasCertificate: false,
-      kvPrefixes: ["config/"],
+      kvPrefixes,
       registration: { idScope: "address", maxRegistrations: 100, deregisterAfterMs: 0, ...options },
     },
     ...settings,

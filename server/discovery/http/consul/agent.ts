@@ -1,29 +1,38 @@
 // Consul's agent endpoints: registration, heartbeats and maintenance mode. A registration is a persistent instance, so
 // it outlives its TTL, and any discovery server can take its next heartbeat.
 import { createHash } from "node:crypto";
-import { isIPv6 } from "node:net";
 import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../recipes/index.ts";
+import { isLoopback } from "../../../../recipes/registry/address.ts";
 import { ClientError } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import type { Instance } from "../../instance.ts";
+import { annotationsOf, type Instance } from "../../instance.ts";
+import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import { type HttpRequest, isEnabled } from "../request.ts";
-import { formatJson, HttpError, type HttpResponse, json, text, unavailable } from "../response.ts";
+import { HttpError, type HttpResponse, text, unavailable } from "../response.ts";
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
+import { agentReadRoutes } from "./agent-reads.ts";
 import { type Callers, isDenied } from "./callers.ts";
-import { checkRecords, serviceRecord } from "./records.ts";
+import { type IdScope, joinAddress, type Origin, originOf } from "./origin.ts";
+import { checkTenancy } from "./parameters.ts";
 import { RegistrationIndex } from "./registration-index.ts";
-import { Fields, parseServiceDefinition, parseStatus, type ServiceDefinition } from "./service-definition.ts";
+import {
+  Fields,
+  parseCheckRegistration,
+  parseServiceDefinition,
+  parseStatus,
+  type ServiceDefinition,
+} from "./service-definition.ts";
 
 export interface RegistrationOptions {
   /**
-   * Where a service ID is unique. Consul has one agent per host, so clients assume `address`: the caller's IP address.
+   * Where a service ID is unique. Consul has one agent per host, so clients assume `address`: the caller's host.
    * `global` is for callers behind a proxy or NAT.
    */
-  readonly idScope: "address" | "global";
+  readonly idScope: IdScope;
   /** Maximum number of instances registered through the Consul API. */
   readonly maxRegistrations: number;
   /** The default of `DeregisterCriticalServiceAfter`. 0 means never. */
@@ -32,6 +41,7 @@ export interface RegistrationOptions {
 
 export interface ConsulAgentOptions extends RegistrationOptions {
   readonly view: RegistryView;
+  readonly localHost: LocalHost;
   readonly recent: ResponseCache;
   readonly callers: Callers;
   readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
@@ -45,6 +55,11 @@ const writeTimeoutMs = 10_000;
 const ownWriteWaitMs = 5_000;
 /** How long a request waits for an unknown ID, which may just have been registered through another server. */
 const unknownIdWaitMs = 500;
+
+/** A request, with the host that it comes from. */
+interface AgentRequest extends HttpRequest {
+  readonly origin: Origin;
+}
 
 export class ConsulAgent {
   readonly #options: ConsulAgentOptions;
@@ -65,6 +80,8 @@ export class ConsulAgent {
       this.#write("/v1/agent/service/register", (request) => this.#register(request)),
       this.#write("/v1/agent/service/deregister/", (request, id) => this.#deregister(request, id)),
       this.#write("/v1/agent/service/maintenance/", (request, id) => this.#setMaintenance(request, id)),
+      this.#write("/v1/agent/check/register", (request) => this.#registerCheck(request)),
+      this.#write("/v1/agent/check/deregister/", (request, id) => this.#deregisterCheck(request, id)),
       heartbeat("pass", "passing"),
       heartbeat("warn", "warning"),
       heartbeat("fail", "critical"),
@@ -72,8 +89,14 @@ export class ConsulAgent {
         const fields = new Fields(await request.readJson(), "the check update");
         await this.#heartbeat(request, id, parseStatus(fields.string("Status")), fields.string("Output"));
       }),
-      this.#list("/v1/agent/services", (instance) => [[instance.consul!.id, serviceRecord(instance, options.view)]]),
-      this.#list("/v1/agent/checks", (instance) => checkRecords(instance, undefined).map((one) => [one.CheckID, one])),
+      ...agentReadRoutes({
+        view: options.view,
+        waitFor: (...args) => this.#waitFor(...args),
+        registrationsOf: async (request) => {
+          const origin = await this.#admit(request);
+          return () => this.#index.of(origin);
+        },
+      }),
     ];
   }
 
@@ -81,17 +104,23 @@ export class ConsulAgent {
     this.#index.close();
   }
 
-  async #register(request: HttpRequest): Promise<void> {
-    const { view, idScope, maxRegistrations, deregisterAfterMs } = this.#options;
-    const definition = parseServiceDefinition(await request.readJson(), deregisterAfterMs);
-    const { id, name, host } = definition;
+  async #register(request: AgentRequest): Promise<void> {
+    const { view, maxRegistrations, deregisterAfterMs } = this.#options;
+    const { origin } = request;
+    const given = parseServiceDefinition(await request.readJson(), deregisterAfterMs);
+    const { id, name } = given;
     if (!name.startsWith(view.prefix)) {
       throw new HttpError(403, `Permission denied: only services with the prefix "${view.prefix}" are served`);
     }
-    if (host === "" && idScope === "global") throw new HttpError(400, "Missing Address: the caller's is unknown");
-    const scope = this.#scopeOf(request);
+    const host = given.host || origin.address;
+    if (host === undefined) throw new HttpError(400, "Missing Address: the caller's is unknown");
+    const definition = { ...given, host, checks: given.checks.map(origin.place) };
+    const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
     await this.#asCaller(request, async (instances) => {
-      const previous = this.#index.byId(scope, id);
+      // All hosts shared the former scope, so an instance there with another address may be another host's.
+      const previous = this.#index
+        .byId(origin, id)
+        .filter((one) => isOwn(one) || one.host === host || isLoopback(one.host));
       const added = previous.some(({ service }) => service === name) ? 0 : 1;
       if (added > 0 && this.#index.size + this.#pendingRegistrations >= maxRegistrations) {
         throw new HttpError(429, `too many registrations (limit ${maxRegistrations}); see --consul-max-registrations`);
@@ -100,13 +129,15 @@ export class ConsulAgent {
       try {
         const version = await this.#store(instances, definition, request);
         await this.#waitFor(request, ownWriteWaitMs, () =>
-          this.#index.byId(scope, id).some((one) => one.service === name && one.consul!.version === version),
+          this.#index
+            .byId(origin, id)
+            .some((one) => isOwn(one) && one.service === name && one.consul!.version === version),
         );
       } finally {
         this.#pendingRegistrations -= added;
       }
       // The ID now belongs to the new name. An instance that the caller cannot remove is another user's.
-      for (const old of previous.filter(({ service }) => service !== name)) {
+      for (const old of previous.filter((one) => one.service !== name || !isOwn(one))) {
         await instances.remove(refOf(old), { timeout: writeTimeoutMs }).catch((error: unknown) => {
           if (!isDenied(error)) throw error;
         });
@@ -115,11 +146,10 @@ export class ConsulAgent {
   }
 
   /** Returns the version of the stored definition. */
-  async #store(instances: PersistentInstances, definition: ServiceDefinition, request: HttpRequest): Promise<string> {
-    const { id, name, port, tags, meta, weight } = definition;
-    const scope = this.#scopeOf(request);
-    const host = definition.host || request.remoteAddress;
-    const address = `${isIPv6(host) ? `[${host}]` : host}${port === undefined ? "" : `:${port}`}`;
+  async #store(instances: PersistentInstances, definition: ServiceDefinition, request: AgentRequest): Promise<string> {
+    const { id, name, host, port, tags, meta, weights, taggedAddresses } = definition;
+    const { scope } = request.origin;
+    const address = joinAddress(host, port);
     const ref = { service: name, id: `${encodeURIComponent(id)}@${scope}` };
     const wait = { timeout: writeTimeoutMs };
     const stored = await instances.get(ref, wait);
@@ -134,6 +164,8 @@ export class ConsulAgent {
       .update(JSON.stringify([definition, replacesChecks]))
       .digest("hex")
       .slice(0, 12);
+    // Without `Weights`, a weight that an operator has set is kept, but not that of an earlier definition.
+    const weight = weights?.passing ?? (stored?.annotations?.["consulWarningWeight"] === undefined ? undefined : 1);
     await instances.add({
       ...ref,
       ...wait,
@@ -142,33 +174,56 @@ export class ConsulAgent {
       ...(meta["zone"] ? { zone: meta["zone"] } : {}),
       ...(weight === undefined ? {} : { weight }),
       checks: [...kept, ...definition.checks],
-      annotations: { consulId: id, consulScope: scope, consulVersion: version },
+      annotations: annotationsOf({ id, scope, version, taggedAddresses, warningWeight: weights?.warning }),
     });
     if (replacesChecks && stored !== undefined) await instances.update(ref, { drained: false }, wait);
     return version;
   }
 
-  async #deregister(request: HttpRequest, id: string): Promise<void> {
-    const find = () => this.#index.byId(this.#scopeOf(request), id);
+  async #registerCheck(request: AgentRequest): Promise<void> {
+    const { serviceId, check: given } = parseCheckRegistration(
+      await request.readJson(),
+      this.#options.deregisterAfterMs,
+    );
+    const check = request.origin.place(given);
+    const find = () => this.#index.byId(request.origin, serviceId);
+    const changed = await this.#applyToAll(request, `service ID "${serviceId}"`, find, (instances, ref) =>
+      instances.setCheck(ref, check, { timeout: writeTimeoutMs }),
+    );
+    await this.#waitFor(request, ownWriteWaitMs, () =>
+      this.#index.byCheck(request.origin, check.id!).some(({ service }) => changed.has(service)),
+    );
+  }
+
+  async #deregisterCheck(request: AgentRequest, id: string): Promise<void> {
+    const find = () => this.#index.byCheck(request.origin, id);
+    const changed = await this.#applyToAll(request, `check ID "${id}"`, find, (instances, ref) =>
+      instances.removeCheck(ref, id, { timeout: writeTimeoutMs }),
+    );
+    await this.#waitFor(request, ownWriteWaitMs, () => !find().some(({ service }) => changed.has(service)));
+  }
+
+  async #deregister(request: AgentRequest, id: string): Promise<void> {
+    const find = () => this.#index.byId(request.origin, id);
     const removed = await this.#applyToAll(request, `service ID "${id}"`, find, (instances, ref) =>
       instances.remove(ref, { timeout: writeTimeoutMs }),
     );
     await this.#waitFor(request, ownWriteWaitMs, () => !find().some(({ service }) => removed.has(service)));
   }
 
-  async #setMaintenance(request: HttpRequest, id: string): Promise<void> {
+  async #setMaintenance(request: AgentRequest, id: string): Promise<void> {
     if (!request.query.has("enable")) throw new HttpError(400, "Missing value for enable");
     const drained = isEnabled(request.query, "enable");
     const reason = request.query.get("reason") ?? "";
     const change = drained && reason !== "" ? { drained, reason } : { drained };
-    const find = () => this.#index.byId(this.#scopeOf(request), id);
+    const find = () => this.#index.byId(request.origin, id);
     await this.#applyToAll(request, `service ID "${id}"`, find, (instances, ref) =>
       instances.update(ref, change, { timeout: writeTimeoutMs }),
     );
   }
 
-  async #heartbeat(request: HttpRequest, check: string, status: CheckStatus, output: string): Promise<void> {
-    const find = () => this.#index.byCheck(this.#scopeOf(request), check);
+  async #heartbeat(request: AgentRequest, check: string, status: CheckStatus, output: string): Promise<void> {
+    const find = () => this.#index.byCheck(request.origin, check);
     await this.#applyToAll(request, `TTL check ID "${check}"`, find, (instances, ref) =>
       instances.heartbeat(ref, { check, status, output, timeout: writeTimeoutMs }),
     );
@@ -216,16 +271,18 @@ export class ConsulAgent {
     }
   }
 
-  #scopeOf({ remoteAddress }: HttpRequest): string {
-    return this.#options.idScope === "global" ? "consul" : remoteAddress;
+  #admit(request: HttpRequest): Promise<Origin> {
+    const { recent, localHost, idScope } = this.#options;
+    recent.assertReady();
+    checkTenancy(request);
+    return originOf(request, localHost, idScope);
   }
 
-  #write(path: string, work: (request: HttpRequest, id: string) => Promise<void>): Route {
+  #write(path: string, work: (request: AgentRequest, id: string) => Promise<void>): Route {
     const handle = async (request: HttpRequest, id: string): Promise<HttpResponse> => {
       try {
         if (path.endsWith("/") && id === "") throw new HttpError(400, `Missing ID: expected ${path}ID`);
-        this.#options.recent.assertReady();
-        await work(request, id);
+        await work({ ...request, origin: await this.#admit(request) }, id);
         return text("");
       } catch (cause) {
         const error = toHttpError(cause, this.#options.view);
@@ -236,16 +293,6 @@ export class ConsulAgent {
       }
     };
     return { path, method: "PUT", handle };
-  }
-
-  /** Lists the caller's own registrations, as the agent on its host would. */
-  #list(path: string, entriesOf: (instance: Instance) => readonly (readonly [string, object])[]): Route {
-    const handle = (request: HttpRequest): HttpResponse => {
-      this.#options.recent.assertReady();
-      const entries = this.#index.inScope(this.#scopeOf(request)).flatMap(entriesOf);
-      return json(formatJson(Object.fromEntries(entries), request.query));
-    };
-    return { path, handle };
   }
 }
 

@@ -31,6 +31,13 @@ export function parseDurationMs(text: string): number | undefined {
   return parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs[unit!]!, 0);
 }
 
+/** Returns how old the data of a response may be: 0 with `consistent`, and no limit by default. */
+export function parseMaxStaleMs(query: URLSearchParams): number {
+  const maxStaleMs = parseDurationMs(query.get("max_stale") ?? "");
+  if (maxStaleMs === undefined) throw new HttpError(400, 'Invalid max_stale: expected a duration, such as "30s"');
+  return query.has("consistent") ? 0 : maxStaleMs || Number.POSITIVE_INFINITY;
+}
+
 /** Returns the wait time with jitter. `random` is in [0, 1]. */
 export function parseWaitMs(text: string | null, random: number): number {
   const waitMs = parseDurationMs(text ?? "");

@@ -1,8 +1,11 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
+import { hostname } from "node:os";
+import { isLoopback } from "../../../../recipes/registry/address.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";
 import { createSampledLogger } from "../../../lib/sampled-logger.ts";
+import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
@@ -10,10 +13,11 @@ import { formatJson, HttpError, type HttpResponse, json } from "../response.ts";
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { ConsulAgent, type RegistrationOptions } from "./agent.ts";
-import { parseIndex, parseWaitMs } from "./blocking.ts";
+import { parseIndex, parseMaxStaleMs, parseWaitMs } from "./blocking.ts";
 import { Callers, type CallersOptions } from "./callers.ts";
 import { ConsulCatalog, type Subject } from "./catalog.ts";
 import { ConsulKv } from "./kv.ts";
+import { checkReadParameters } from "./parameters.ts";
 import { type Reading, Readings } from "./readings.ts";
 
 /** The features that act on the cluster as the caller. */
@@ -28,6 +32,7 @@ export interface ConsulApiOptions {
   readonly features: ConsulFeatures | undefined;
   readonly logger: Logger;
   readonly view: RegistryView;
+  readonly localHost: LocalHost;
   readonly datacenter: string;
   readonly held: BlockingQueries<Subject | symbol>;
   readonly recent: ResponseCache;
@@ -45,10 +50,11 @@ const strangeIndexWaitMs = 5000;
 const leaderGraceMs = 5000;
 
 /** Parameters that do not affect the response body, and are excluded from the cache key. */
-const uncachedParameters = new Set(["token", "index", "wait", "stale", "consistent", "cached", "near"]);
+const uncachedParameters = new Set(["token", "index", "wait", "stale", "consistent", "max_stale", "cached"]);
 
 export class ConsulApi {
   readonly #view: RegistryView;
+  readonly #localHost: LocalHost;
   readonly #datacenter: string;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -61,8 +67,9 @@ export class ConsulApi {
   readonly routes: readonly Route[];
 
   constructor(options: ConsulApiOptions) {
-    const { view, datacenter, features, held, recent, clock, random } = options;
+    const { view, localHost, datacenter, features, held, recent, clock, random } = options;
     this.#view = view;
+    this.#localHost = localHost;
     this.#datacenter = datacenter;
     this.#clock = clock;
     this.#random = random;
@@ -75,7 +82,7 @@ export class ConsulApi {
       const { registration, kvPrefixes: prefixes } = features;
       this.#callers = new Callers({ ...features, clock });
       const common = { callers: this.#callers, held, clock, logger };
-      if (registration !== undefined) this.#agent = new ConsulAgent({ ...common, ...registration, view, recent });
+      this.#agent = registration && new ConsulAgent({ ...common, ...registration, view, localHost, recent });
       if (prefixes.length > 0) this.#kv = new ConsulKv({ ...common, prefixes, random });
     }
     // Clients test only whether there is a leader, so this server stands for the cluster.
@@ -87,12 +94,13 @@ export class ConsulApi {
       { path: "/v1/kv/", handle: (request, key) => this.#readKv(request, key) },
       ...unsupportedRoutes,
       ...(this.#agent?.routes ?? disabledAgentRoutes(logger)),
-      this.#constant("/v1/agent/self", { Config: { Datacenter: datacenter, NodeName: "quorate" } }),
+      { path: "/v1/agent/self", handle: (request) => this.#self(request) },
       this.#constant("/v1/catalog/datacenters", [datacenter]),
       this.#reading("/v1/catalog/services", (...args) => readings.services(...args)),
       this.#reading("/v1/catalog/service/", (...args) => readings.serviceInstances(...args)),
       this.#reading("/v1/catalog/nodes", (...args) => readings.nodes(...args)),
-      this.#reading("/v1/catalog/node/", (...args) => readings.node(...args)),
+      this.#reading("/v1/catalog/node/", async (name, query) => readings.node(name, query, await this.#nodeName())),
+      this.#reading("/v1/health/node/", (...args) => readings.nodeChecks(...args)),
       this.#reading("/v1/health/service/", (...args) => readings.health(...args)),
       this.#reading("/v1/health/checks/", (...args) => readings.checks(...args)),
       this.#reading("/v1/health/state/", (...args) => readings.state(...args)),
@@ -115,26 +123,44 @@ export class ConsulApi {
     if (this.#kv === undefined) {
       throw new HttpError(403, "KV reads are disabled; start quorate discovery with --consul-kv-prefix");
     }
-    this.#checkParameters(request.query);
+    checkReadParameters(request, this.#datacenter);
     return this.#kv.get(request, key);
+  }
+
+  /** A node is named after the host of its instances, so this server's own node is named after its address. */
+  async #nodeName(): Promise<string> {
+    return (await this.#localHost.address()) ?? hostname();
+  }
+
+  async #self({ query }: HttpRequest): Promise<HttpResponse> {
+    const name = await this.#nodeName();
+    const self = { Config: { Datacenter: this.#datacenter, NodeName: name }, Member: { Name: name, Addr: name } };
+    return json(formatJson(self, query));
   }
 
   #constant(path: string, value: unknown): Route {
     return { path, handle: ({ query }) => json(formatJson(value, query)) };
   }
 
-  #reading(path: string, find: (name: string, query: URLSearchParams) => Reading): Route {
+  #reading(path: string, find: (name: string, query: URLSearchParams) => Reading | Promise<Reading>): Route {
     const handle = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
       const { query } = request;
       if (path.endsWith("/") && name === "") throw new HttpError(400, `Missing name: expected ${path}NAME`);
       this.#recent.assertReady();
-      this.#checkParameters(query);
-      if (query.has("consistent") && this.#view.staleForMs() > 0) {
+      checkReadParameters(request, this.#datacenter);
+      const maxStaleMs = parseMaxStaleMs(query);
+      const checkedStaleForMs = (): number => {
+        if (this.#view.staleForMs() <= maxStaleMs) return this.#view.staleForMs();
         throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
+      };
+      checkedStaleForMs();
+      if (["_agent", "_ip"].includes(query.get("near") ?? "")) {
+        // The caller's agent would be on the caller's host.
+        query.set("near", isLoopback(request.remoteAddress) ? await this.#nodeName() : request.remoteAddress);
       }
-      const reading = find(name, query);
+      const reading = await find(name, query);
       await this.#untilChanged(reading.subject, request);
-      const staleForMs = this.#view.staleForMs();
+      const staleForMs = checkedStaleForMs();
       const parameters = new URLSearchParams([...query].filter(([parameter]) => !uncachedParameters.has(parameter)));
       return {
         ...json(this.#recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
@@ -146,19 +172,6 @@ export class ConsulApi {
       };
     };
     return { path, handle };
-  }
-
-  #checkParameters(query: URLSearchParams): void {
-    const datacenter = query.get("dc") ?? "";
-    if (datacenter !== "" && datacenter !== this.#datacenter) {
-      throw new HttpError(500, `No path to datacenter: only ${this.#datacenter} is served`);
-    }
-    for (const name of ["ns", "partition"]) {
-      if (!["", "default"].includes(query.get(name) ?? ""))
-        throw new HttpError(400, `Invalid ${name}: only "default" is supported`);
-    }
-    if (query.has("consistent") && query.has("stale"))
-      throw new HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.");
   }
 
   /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
@@ -185,21 +198,24 @@ const rejectAll = (path: string, status: number, message: string): Route => ({
 
 /** The rejection is logged, because some clients continue unregistered and log nothing. */
 const disabledAgentRoutes = (logger: Logger): readonly Route[] =>
-  ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/services", "/v1/agent/checks"].map((path) => ({
-    path,
-    method: "any",
-    handle: ({ remoteAddress }) => {
-      const error = "registration is disabled; start quorate discovery with --consul-register";
-      logger.log("warn", "rejected a Consul agent request", { path, remote: remoteAddress, error });
-      throw new HttpError(403, error);
-    },
-  }));
+  ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/health/", "/v1/agent/services", "/v1/agent/checks"].map(
+    (path) => ({
+      path,
+      method: "any",
+      handle: ({ remoteAddress }) => {
+        const error = "registration is disabled; start quorate discovery with --consul-register";
+        logger.log("warn", "rejected a Consul agent request", { path, remote: remoteAddress, error });
+        throw new HttpError(403, error);
+      },
+    }),
+  );
 
 const unsupportedRoutes: readonly Route[] = [
   rejectAll("/v1/kv/", 405, "KV writes are not supported; use `quorate put` or an etcd client"),
   rejectAll("/v1/txn", 501, "transactions are not supported; use an etcd client"),
   rejectAll("/v1/session/", 501, "sessions and locks are not supported; use `quorate lock` or an etcd client"),
-  ...["/v1/catalog/register", "/v1/catalog/deregister", "/v1/agent/check/register", "/v1/agent/check/deregister/"].map(
-    (path) => rejectAll(path, 501, `${path} is not supported; use /v1/agent/service/register with Checks`),
+  rejectAll("/v1/agent/maintenance", 501, "node maintenance is not supported; use /v1/agent/service/maintenance/ID"),
+  ...["/v1/catalog/register", "/v1/catalog/deregister"].map((path) =>
+    rejectAll(path, 501, `${path} is not supported; use /v1/agent/service/register with Checks`),
   ),
 ];

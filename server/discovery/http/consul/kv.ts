@@ -6,11 +6,11 @@ import type { Random } from "../../../lib/random.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
 import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
-import { parseIndex, parseWaitMs } from "./blocking.ts";
-import type { Callers } from "./callers.ts";
+import { parseIndex, parseMaxStaleMs, parseWaitMs } from "./blocking.ts";
+import { type Callers, isDenied } from "./callers.ts";
 
 export interface ConsulKvOptions {
-  /** Only keys with one of these prefixes can be read. */
+  /** Only keys with one of these prefixes exist for Consul clients. */
   readonly prefixes: readonly string[];
   readonly callers: Callers;
   readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
@@ -18,6 +18,9 @@ export interface ConsulKvOptions {
   readonly random: Random;
   readonly logger: Logger;
 }
+
+/** Sorted, and without overlap. */
+type Ranges = readonly KeyOrRange[];
 
 interface Snapshot {
   readonly revision: bigint;
@@ -36,6 +39,8 @@ const maxKeys = 10_000;
 const indexFactor = 100_000n;
 /** Added to the number of keys if the revision is the store's, as after a delete, and not that of the newest key. */
 const storeRevisionFlag = 50_000;
+/** No range has this index, so a client notices when its key starts to be served. */
+const notServedIndex = 1n;
 const maxRememberedIndexes = 2_000;
 /** Covers a leader election. */
 const readTimeoutMs = 3_000;
@@ -58,11 +63,17 @@ export class ConsulKv {
     const { prefixes, callers, logger } = this.#options;
     const isPrefix = request.query.has("recurse") || request.query.has("keys");
     if (key === "" && !isPrefix) throw new HttpError(400, "Missing key name");
-    if (!prefixes.some((prefix) => key.startsWith(prefix))) {
-      throw new HttpError(403, `Permission denied: "${key}" is outside --consul-kv-prefix`);
-    }
+    const rangesOf = (name: string) => (isPrefix ? servedPrefixes(name, prefixes) : servedKey(name, prefixes));
+    if (rangesOf(key).length === 0) return this.#notServed(request, key);
     try {
-      return await callers.run(request, (client) => this.#query(client, request, key, isPrefix));
+      return await callers.run(request, (client) =>
+        this.#query(client, request, key, rangesOf(key)).catch((error: unknown) => {
+          // Clients name the directory `config/web/` as `config/web`, which a role on that directory does not cover.
+          const inDirectory = isPrefix && !key.endsWith("/") ? rangesOf(`${key}/`) : [];
+          if (!isDenied(error) || inDirectory.length === 0) throw error;
+          return this.#query(client, request, key, inDirectory);
+        }),
+      );
     } catch (error) {
       if (error instanceof ClientError && error.message.includes("larger than max")) throw tooLarge(key);
       if (!(error instanceof ClientError) && !(error instanceof HttpError && error.status >= 500)) throw error;
@@ -72,24 +83,35 @@ export class ConsulKv {
     }
   }
 
-  async #query(client: Client, request: HttpRequest, key: string, isPrefix: boolean): Promise<HttpResponse> {
+  /** Responds as for a missing key, because clients have defaults for those but give up after an error. */
+  async #notServed({ query, signal }: HttpRequest, key: string): Promise<HttpResponse> {
+    const { held, random, logger } = this.#options;
+    if (parseIndex(query.get("index")) === notServedIndex) await held.hold(Symbol(), waitMsOf(query, random), signal);
+    else logger.log("warn", "a Consul client read a key outside --consul-kv-prefix; responding with 404", { key });
+    const headers = {
+      "X-Consul-Index": `${notServedIndex}`,
+      "X-Consul-KnownLeader": "true",
+      "X-Consul-LastContact": "0",
+    };
+    return { ...text("", 404), headers };
+  }
+
+  async #query(client: Client, request: HttpRequest, key: string, ranges: Ranges): Promise<HttpResponse> {
     const { clock, random } = this.#options;
     const { query, signal } = request;
-    const range = isPrefix ? { prefix: key } : key;
     const seen = parseIndex(query.get("index"));
-    const isSpring = query.has("recurse") && query.get("wait") === "55s";
-    const endMs = clock.nowMs() + (isSpring ? springWaitMs : parseWaitMs(query.get("wait"), random.next()));
+    const endMs = clock.nowMs() + waitMsOf(query, random);
     while (seen > 0) {
-      const revision = await revisionIfUnchanged(client, range, seen, request);
+      const revision = await revisionIfUnchanged(client, ranges, seen, request);
       if (revision === undefined) break;
-      await this.#waitForEvent(client, range, revision, endMs - clock.nowMs(), signal);
+      await this.#waitForEvent(client, ranges, revision, endMs - clock.nowMs(), signal);
       if (clock.nowMs() >= endMs) break;
     }
-    const snapshot = await read(client, range, request, query.has("keys"));
+    const snapshot = await read(client, ranges, request, query.has("keys"));
     if (snapshot.count > maxKeys) throw tooLarge(key);
     if (snapshot.isStale && snapshot.revision < revisionOf(seen)) throw new HttpError(503, "the member is behind");
     const headers = {
-      "X-Consul-Index": String(this.#indexOf(`${isPrefix} ${key}`, snapshot, seen)),
+      "X-Consul-Index": String(this.#indexOf(JSON.stringify(ranges), snapshot, seen)),
       "X-Consul-KnownLeader": String(!snapshot.isStale),
       "X-Consul-LastContact": "0",
     };
@@ -99,16 +121,18 @@ export class ConsulKv {
   /** Waits for a change after `revision`, or for `waitMs`. */
   async #waitForEvent(
     client: Client,
-    range: KeyOrRange,
+    ranges: Ranges,
     revision: bigint,
     waitMs: number,
     signal: AbortSignal,
   ): Promise<void> {
     const { held } = this.#options;
     const subject = Symbol();
-    const watch = client.watch(range, { codec: bytes, startRevision: revision + 1n, resync: "error" });
+    const watches = ranges.map((range) =>
+      client.watch(range, { codec: bytes, startRevision: revision + 1n, resync: "error" }),
+    );
     let failure: unknown;
-    const watching = (async () => {
+    const watching = watches.map(async (watch) => {
       try {
         for await (const _ of watch) break;
       } catch (error) {
@@ -116,13 +140,12 @@ export class ConsulKv {
         if (!(error instanceof ClientError && error.code === "COMPACTED")) failure = error;
       }
       held.onChanged([subject]);
-    })();
+    });
     try {
       await held.hold(subject, Math.max(0, waitMs), signal);
       if (failure !== undefined) throw failure;
     } finally {
-      await watch.close();
-      await watching;
+      await Promise.all([...watches.map((watch) => watch.close()), ...watching]);
     }
   }
 
@@ -138,6 +161,20 @@ export class ConsulKv {
     if (index !== seen) this.#lastIndexes.set(range, index);
     return index;
   }
+}
+
+const waitMsOf = (query: URLSearchParams, random: Random): number =>
+  query.has("recurse") && query.get("wait") === "55s" ? springWaitMs : parseWaitMs(query.get("wait"), random.next());
+
+const servedKey = (key: string, served: readonly string[]): Ranges =>
+  served.some((prefix) => key.startsWith(prefix)) ? [key] : [];
+
+/** Returns the parts of a prefix that are served: `config` has the part `config/`. */
+function servedPrefixes(wanted: string, served: readonly string[]): Ranges {
+  if (served.some((prefix) => wanted.startsWith(prefix))) return [{ prefix: wanted }];
+  const parts = [...new Set(served.filter((prefix) => prefix.startsWith(wanted)))].sort();
+  const isNested = (part: string): boolean => parts.some((other) => other !== part && part.startsWith(other));
+  return parts.filter((part) => !isNested(part)).map((prefix) => ({ prefix }));
 }
 
 const toIndex = (revision: bigint, count: number): bigint => revision * indexFactor + BigInt(count);
@@ -162,32 +199,37 @@ function isUnchanged(snapshot: Snapshot, index: bigint): boolean {
 /** Returns only the revision, so that a blocked query retains no keys. */
 async function revisionIfUnchanged(
   client: Client,
-  range: KeyOrRange,
+  ranges: Ranges,
   index: bigint,
   request: HttpRequest,
 ): Promise<bigint | undefined> {
-  const snapshot = await read(client, range, request, true);
+  const snapshot = await read(client, ranges, request, true);
   return snapshot.count <= maxKeys && isUnchanged(snapshot, index) ? snapshot.revision : undefined;
 }
 
-/** Without a quorum, falls back to one member's state, unless the query has `consistent`. */
-async function read(client: Client, range: KeyOrRange, request: HttpRequest, keysOnly: boolean): Promise<Snapshot> {
+/** Without a quorum, falls back to one member's state, whose age is unknown, unless the query limits the age. */
+async function read(client: Client, ranges: Ranges, request: HttpRequest, keysOnly: boolean): Promise<Snapshot> {
+  const mayBeStale = parseMaxStaleMs(request.query) === Number.POSITIVE_INFINITY;
   const list = async (serializable: boolean): Promise<Snapshot> => {
     const options = { signal: request.signal, timeout: readTimeoutMs, serializable };
-    const { revision, count, items } = await client.kv.list(range, {
-      ...options,
-      codec: bytes,
-      limit: keysOnly ? 1 : maxKeys,
-    });
-    const isComplete = !keysOnly || count <= 1 || count > maxKeys;
-    const all = isComplete ? items : await client.kv.keys(range, { ...options, revision, serializable: true });
-    return { revision, count, items: all, isStale: serializable };
+    let snapshot: Snapshot | undefined;
+    for (const range of ranges) {
+      const at = snapshot === undefined ? {} : { revision: snapshot.revision };
+      const page = await client.kv.list(range, { ...options, ...at, codec: bytes, limit: keysOnly ? 1 : maxKeys });
+      const { revision } = snapshot ?? page;
+      const count = (snapshot?.count ?? 0) + page.count;
+      const isComplete = !keysOnly || page.count <= 1 || count > maxKeys;
+      const items = isComplete ? page.items : await client.kv.keys(range, { ...options, revision, serializable: true });
+      snapshot = { revision, count, items: [...(snapshot?.items ?? []), ...items], isStale: serializable };
+      if (count > maxKeys) break;
+    }
+    return snapshot!;
   };
   try {
     return await list(false);
   } catch (error) {
     const isOutage = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
-    if (!isOutage || request.query.has("consistent")) throw error;
+    if (!isOutage || !mayBeStale) throw error;
     return list(true);
   }
 }

@@ -30,7 +30,7 @@ interface Listed {
 }
 
 /** A minimal instance, from which the sample records for filter validation are built. */
-const bare: Instance = {
+export const bare: Instance = {
   service: "",
   id: "",
   host: "",
@@ -114,17 +114,30 @@ export class Readings {
   nodes(_: string, query: URLSearchParams): Reading {
     const passes = filterOf(query, nodeRecord({ name: "", zone: undefined }, this.#datacenter));
     const read = (): object =>
-      this.#catalog.nodes
+      nearestFirst(this.#catalog.nodes, ({ name }) => name, query)
         .filter(({ zone }) => hasNodeMeta(zone, query))
         .map((node) => nodeRecord(node, this.#datacenter))
         .filter(passes);
     return { subject: "nodes", read };
   }
 
-  node(name: string, query: URLSearchParams): Reading {
+  nodeChecks(name: string, query: URLSearchParams): Reading {
+    const passes = filterOf(query, checkRecords(bare, undefined)[0]!);
+    const read = (): object =>
+      [...(this.#catalog.node(name)?.services.keys() ?? [])]
+        .flatMap((service) => this.#instances(service, query))
+        .filter(({ instance }) => instance.host.toLowerCase() === name.toLowerCase())
+        .flatMap(({ instance, keptSince }) => checkRecords(instance, keptSince))
+        .filter(passes);
+    return { subject: "health", read };
+  }
+
+  /** `self` is the name of this server's own node, which exists even without instances. */
+  node(name: string, query: URLSearchParams, self: string): Reading {
     const passes = filterOf(query, serviceRecord(bare, this.#view));
     const read = (): unknown => {
-      const node = this.#catalog.node(name);
+      const empty = { name, zone: undefined, services: new Map<string, readonly Instance[]>() };
+      const node = this.#catalog.node(name) ?? (name === self ? empty : undefined);
       if (node === undefined) return null;
       const instances = [...node.services.values()]
         .flat()
@@ -154,15 +167,23 @@ export class Readings {
   #instances(name: string, query: URLSearchParams): readonly Listed[] {
     const { all, kept, keptForMs = 0 } = this.#view.service(name);
     const since = new Date(this.#clock.wallMs() - keptForMs);
-    return all
+    return nearestFirst(all, ({ host }) => host, query)
       .filter((instance) => hasTags(instance, query) && hasNodeMeta(instance.zone, query))
       .map((instance) => ({ instance, keptSince: kept.has(instance) ? since : undefined }));
   }
 }
 
-function filterOf(query: URLSearchParams, sample: object): Filter {
+export function filterOf(query: URLSearchParams, sample: object): Filter {
   const filter = query.get("filter") ?? "";
   return filter.trim() === "" ? everything : parseFilter(filter, sample);
+}
+
+/** Applies `near=NODE`. There are no network coordinates, so all other nodes are equally far. */
+function nearestFirst<T>(items: readonly T[], nodeOf: (item: T) => string, query: URLSearchParams): readonly T[] {
+  const near = query.get("near")?.toLowerCase();
+  if (near === undefined) return items;
+  const isFar = (item: T): number => Number(nodeOf(item).toLowerCase() !== near);
+  return items.toSorted((a, b) => isFar(a) - isFar(b));
 }
 
 /** Applies `node-meta=zone:eu-1`. The zone is the only node metadata. */

@@ -1,6 +1,6 @@
 // Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
 import type { CheckStatus } from "../../../../recipes/index.ts";
-import type { Instance } from "../../instance.ts";
+import type { Instance, TaggedAddresses } from "../../instance.ts";
 import { integerWeights } from "../../integer-weights.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
@@ -24,7 +24,7 @@ export interface ServiceRecord {
   readonly Service: string;
   readonly Tags: readonly string[];
   readonly Address: string;
-  readonly TaggedAddresses: { readonly [name: string]: { readonly Address: string; readonly Port: number } };
+  readonly TaggedAddresses: TaggedAddresses;
   readonly Meta: Texts;
   readonly Port: number;
   readonly Weights: { readonly Passing: number; readonly Warning: number };
@@ -78,16 +78,17 @@ export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacent
 }
 
 export function serviceRecord(instance: Instance, view: RegistryView): ServiceRecord {
-  const { service, host, port, ports, tags } = instance;
+  const { service, host, port, ports, tags, consul } = instance;
   return {
     ID: consulIdOf(instance),
     Service: service,
     Tags: tags,
     Address: host,
-    TaggedAddresses: Object.fromEntries([...ports].map(([name, Port]) => [name, { Address: host, Port }])),
+    TaggedAddresses:
+      consul?.taggedAddresses ?? Object.fromEntries([...ports].map(([name, Port]) => [name, { Address: host, Port }])),
     Meta: Object.fromEntries(textsOfMetadata(instance)),
     Port: port ?? 0,
-    Weights: { Passing: weightOf(instance, view), Warning: 1 },
+    Weights: { Passing: weightOf(instance, view), Warning: consul?.warningWeight ?? 1 },
   };
 }
 

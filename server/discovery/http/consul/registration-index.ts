@@ -2,6 +2,7 @@
 // without the service name.
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
+import type { Origin } from "./origin.ts";
 
 export class RegistrationIndex {
   readonly #view: RegistryView;
@@ -23,20 +24,28 @@ export class RegistrationIndex {
     return this.#size;
   }
 
-  inScope(scope: string): readonly Instance[] {
-    return this.#find(scope);
+  /** Returns all registrations of a caller. */
+  of({ scope, formerScope }: Origin): readonly Instance[] {
+    const current = this.#find(scope);
+    const ids = new Set(current.map(({ consul }) => consul!.id));
+    return [...current, ...this.#find(formerScope).filter(({ consul }) => !ids.has(consul!.id))];
   }
 
-  byId(scope: string, id: string): readonly Instance[] {
-    return this.#find(`${scope} service ${id}`);
+  byId(origin: Origin, id: string): readonly Instance[] {
+    return this.#findIn(origin, `service ${id}`);
   }
 
-  byCheck(scope: string, checkId: string): readonly Instance[] {
-    return this.#find(`${scope} check ${checkId}`);
+  byCheck(origin: Origin, checkId: string): readonly Instance[] {
+    return this.#findIn(origin, `check ${checkId}`);
   }
 
   close(): void {
     this.#unsubscribe();
+  }
+
+  #findIn({ scope, formerScope }: Origin, subject: string): readonly Instance[] {
+    const current = this.#find(`${scope} ${subject}`);
+    return current.length > 0 ? current : this.#find(`${formerScope} ${subject}`);
   }
 
   #find(key: string): readonly Instance[] {

@@ -1,7 +1,9 @@
-// Parses the body of `PUT /v1/agent/service/register`. As in Consul, field names are case-insensitive, `null` means
-// absent, and an unknown field is an error.
+// Parses the definitions of services and checks. As in Consul, field names are case-insensitive, `null` means absent, and
+// an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
 import type { CheckOptions, CheckStatus } from "../../../../recipes/index.ts";
+import { maxProbeTimeoutMs } from "../../../../recipes/registry/check-options.ts";
+import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
 import { parseDurationMs } from "./blocking.ts";
 
@@ -13,7 +15,8 @@ export interface ServiceDefinition {
   readonly port: number | undefined;
   readonly tags: readonly string[];
   readonly meta: { readonly [name: string]: string };
-  readonly weight: number | undefined;
+  readonly weights: { readonly passing: number; readonly warning: number } | undefined;
+  readonly taggedAddresses: TaggedAddresses;
   readonly checks: readonly CheckOptions[];
 }
 
@@ -33,6 +36,10 @@ export class Fields {
     for (const [name, field] of Object.entries(value)) {
       if (field !== null) this.#fields.set(normalize(name), { name, value: field });
     }
+  }
+
+  has(name: string): boolean {
+    return this.#fields.has(normalize(name));
   }
 
   take(name: string): unknown {
@@ -101,7 +108,7 @@ export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: 
     throw invalid(`Name and ID must be valid Unicode of at most ${maxNameLength} characters`);
   }
   const host = fields.string("Address").replace(/^\[(.*)\]$/, "$1");
-  if (isIP(host) === 0 ? !/^[\w.-]*$/.test(host) : /^[0.:]+$/.test(host)) {
+  if (isIP(host) === 0 ? !/^[\w.-]*$/.test(host) : isWildcard(host)) {
     throw invalid(`Address must be a hostname or an IP address other than a wildcard, got "${host}"`);
   }
   const meta = fields.map("Meta", "strings", isString);
@@ -109,72 +116,117 @@ export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: 
     if (!/^[\w-]{1,128}$/.test(key)) throw invalid(`Meta key "${key}" must have 1 to 128 letters, digits, _ or -`);
     if (key === "tags" || key === "ports") throw invalid(`Meta key "${key}" is reserved`);
   }
-  const weights = new Fields(fields.take("Weights") ?? {}, "Weights");
-  const weight = weights.uint16("Passing");
-  weights.end(["Warning"]);
+  const weights = parseWeights(new Fields(fields.take("Weights") ?? {}, "Weights"));
+  const taggedAddresses = parseTaggedAddresses(fields.map("TaggedAddresses", "objects", isObject));
   const definitions = [fields.take("Check"), ...fields.list("Checks")].filter((check) => !isEmpty(check));
-  const checks = definitions.map((check, index) =>
-    parseCheck(
-      check,
-      definitions.length === 1 ? `service:${id}` : `service:${id}:${index + 1}`,
-      defaultDeregisterAfterMs,
-    ),
-  );
+  const checks = definitions.map((definition, index) => {
+    const check = new Fields(definition, "a check");
+    const defaultId = definitions.length === 1 ? `service:${id}` : `service:${id}:${index + 1}`;
+    return parseCheck(check, check.string("CheckID") || defaultId, check.string("Name"), defaultDeregisterAfterMs);
+  });
   const [port, tags] = [fields.uint16("Port"), fields.strings("Tags")];
+  takeTenancy(fields);
+  // Tags can be overridden only through `catalog/register`, and only the service mesh uses `Locality`.
+  fields.end(["EnableTagOverride", "Locality"], ["Kind", "Proxy", "Connect", "SocketPath", "Ports", "Token"]);
+  return { id, name, host, port, tags, meta, weights, taggedAddresses, checks };
+}
+
+/** Parses the body of `PUT /v1/agent/check/register`. */
+export function parseCheckRegistration(
+  body: unknown,
+  defaultDeregisterAfterMs: number,
+): { readonly serviceId: string; readonly check: CheckOptions } {
+  const fields = new Fields(body, "the check definition");
+  const [name, serviceId] = [fields.string("Name"), fields.string("ServiceID")];
+  if (name === "") throw new HttpError(400, "Missing check name");
+  if (serviceId === "") throw invalid("a check of a whole node is not supported; set ServiceID");
+  takeTenancy(fields);
+  const [id, checkId] = [fields.string("ID"), fields.string("CheckID")];
+  return { serviceId, check: parseCheck(fields, id || checkId || name, name, defaultDeregisterAfterMs) };
+}
+
+function takeTenancy(fields: Fields): void {
   for (const scope of ["Namespace", "Partition"]) {
     if (!["", "default"].includes(fields.string(scope))) throw invalid(`${scope} must be "default"`);
   }
-  fields.end(
-    ["EnableTagOverride", "TaggedAddresses", "Locality"],
-    ["Kind", "Proxy", "Connect", "SocketPath", "Ports", "Token"],
-  );
-  return { id, name, host, port, tags, meta, weight, checks };
 }
+
+function parseWeights(fields: Fields): ServiceDefinition["weights"] {
+  const isSet = fields.has("Passing") || fields.has("Warning");
+  const [passing, warning = 0] = [fields.uint16("Passing"), fields.uint16("Warning")];
+  fields.end([]);
+  if (isSet && passing === undefined) throw invalid("Weights.Passing must be greater than 0");
+  return passing === undefined ? undefined : { passing, warning };
+}
+
+/** An address is free text, because Kratos stores URLs in it. Only those that DNS serves must be IP addresses. */
+function parseTaggedAddresses(addresses: { readonly [tag: string]: object }): TaggedAddresses {
+  return Object.fromEntries(
+    Object.entries(addresses).map(([tag, value]) => {
+      const fields = new Fields(value, "a tagged address");
+      const tagged = { Address: fields.string("Address"), Port: fields.uint16("Port") ?? 0 };
+      fields.end([]);
+      const version = /^lan_ipv([46])$/.exec(tag)?.[1];
+      if (version !== undefined && (isIP(tagged.Address) !== Number(version) || isWildcard(tagged.Address))) {
+        throw invalid(`TaggedAddresses.${tag} must be an IPv${version} address other than a wildcard`);
+      }
+      return [tag, tagged];
+    }),
+  );
+}
+
+const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
 
 export function parseStatus(status: string): CheckStatus {
   if (status === "passing" || status === "warning" || status === "critical") return status;
   throw invalid(`Status must be passing, warning or critical, got "${status}"`);
 }
 
-function parseCheck(definition: unknown, defaultId: string, defaultDeregisterAfterMs: number): CheckOptions {
-  const fields = new Fields(definition, "a check");
+function parseCheck(fields: Fields, id: string, name: string, defaultDeregisterAfterMs: number): CheckOptions {
   const [http, tcp, grpc] = [fields.string("HTTP"), fields.string("TCP"), fields.string("GRPC")];
   const [ttl, interval] = [fields.durationMs("TTL"), fields.durationMs("Interval")];
   const deregisterAfterMs = fields.durationMs("DeregisterCriticalServiceAfter") ?? defaultDeregisterAfterMs;
-  const name = fields.string("Name");
   const common = {
-    id: fields.string("CheckID") || defaultId,
+    id,
     status: parseStatus(fields.string("Status") || "critical"),
     ...(name === "" ? {} : { name }),
     ...(deregisterAfterMs === 0 ? {} : { deregisterAfter: Math.max(minDeregisterAfterMs, deregisterAfterMs) }),
   };
   const timeout = fields.durationMs("Timeout") ?? defaultProbeTimeoutMs;
   const failureThreshold = fields.uint16("FailuresBeforeCritical") ?? 1;
+  const warningThreshold = fields.uint16("FailuresBeforeWarning");
+  const successThreshold = fields.uint16("SuccessBeforePassing");
+  const redirects = fields.boolean("DisableRedirects") ? { followRedirects: false } : {};
   const tlsServerName = fields.string("TLSServerName");
   const tls = { tlsSkipVerify: fields.boolean("TLSSkipVerify"), ...(tlsServerName === "" ? {} : { tlsServerName }) };
   const method = fields.string("Method").toUpperCase() || "GET";
   const header = Object.entries(fields.map("Header", "string arrays", isStrings));
   const grpcScheme = fields.boolean("GRPCUseTLS") ? "https://" : "";
-  fields.end(
-    ["ID", "Notes", "OutputMaxSize", "SuccessBeforePassing", "FailuresBeforeWarning", "DisableRedirects"],
-    unsupportedCheckFields,
-  );
+  fields.end(["Notes", "OutputMaxSize"], unsupportedCheckFields);
   if ([http, tcp, grpc, ttl].filter(Boolean).length !== 1) {
     throw invalid("a check must have exactly one of TTL, HTTP, TCP and GRPC");
   }
+  if (ttl !== undefined && interval !== undefined) throw invalid("a check cannot have both TTL and Interval");
   if (ttl !== undefined) return { ...common, ttl };
   if (interval === undefined) throw invalid("an HTTP, TCP or GRPC check must have an Interval");
-  const probe = { ...common, interval, timeout, failureThreshold };
-  if (tcp !== "") return { ...probe, tcp };
-  if (grpc !== "") return { ...probe, ...tls, grpc: grpcScheme + grpc };
+  if (timeout > maxProbeTimeoutMs) throw invalid(`Timeout must be at most ${maxProbeTimeoutMs / 1000}s`);
+  if (warningThreshold !== undefined && warningThreshold > failureThreshold) {
+    throw invalid("FailuresBeforeWarning must not exceed FailuresBeforeCritical");
+  }
+  const probe = { ...common, interval, timeout, failureThreshold, warningThreshold, successThreshold };
+  if (tcp !== "") return { ...probe, tcp: withHost(tcp) };
+  if (grpc !== "") return { ...probe, ...tls, grpc: grpcScheme + withHost(grpc) };
   if (method !== "GET" && method !== "HEAD") throw invalid(`Method must be GET or HEAD, got "${method}"`);
   const headers = Object.fromEntries(header.map(([name, values]) => [name, values.join(", ")]));
-  return { ...probe, ...tls, http, method, headers };
+  return { ...probe, ...tls, ...redirects, http, method, headers };
 }
+
+/** In Go, an address without a host, such as `:8080`, means this host. */
+const withHost = (address: string): string => (/^:\d/.test(address) ? `localhost${address}` : address);
 
 const unsupportedCheckFields = [
   ...["Script", "Args", "ScriptArgs", "Shell", "DockerContainerID", "OSService", "AliasNode", "AliasService"],
-  ...["UDP", "H2PING", "H2PingUseTLS", "TCPUseTLS", "Body"],
+  ...["UDP", "H2PING", "H2PingUseTLS", "TCPUseTLS", "Body", "Token"],
 ];
 
 /** Consul also accepts the snake-case names of its configuration files. */

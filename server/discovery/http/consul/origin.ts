@@ -1,0 +1,56 @@
+// Consul has one agent per host, so its clients send IDs that are unique only on their host, omit their address, and
+// check `localhost`. This file decides which host a request comes from.
+import { isIPv6 } from "node:net";
+import type { CheckOptions } from "../../../../recipes/index.ts";
+import { isLoopback, splitAddress } from "../../../../recipes/registry/address.ts";
+import { targetOf } from "../../../../recipes/registry/check-options.ts";
+import type { LocalHost } from "../../local-host.ts";
+import type { HttpRequest } from "../request.ts";
+import { HttpError, unavailable } from "../response.ts";
+
+export type IdScope = "address" | "global";
+
+export interface Origin {
+  /** Where the caller's IDs are unique. */
+  readonly scope: string;
+  /** The scope that release 0.3 gave this caller. Its registrations stay there, because clients do not register again. */
+  readonly formerScope: string;
+  /** The default of `Address`; `undefined` if the caller's address is unknown. */
+  readonly address: string | undefined;
+  /** Sets the host that must run a check. @throws {HttpError} 400 if no host is known to reach its target. */
+  place(check: CheckOptions): CheckOptions;
+}
+
+export async function originOf(request: HttpRequest, localHost: LocalHost, idScope: IdScope): Promise<Origin> {
+  const { remoteAddress: caller } = request;
+  const isGlobal = idScope === "global";
+  const [viaLoopback, viaBridge] = [isLoopback(caller), localHost.isOnBridge(caller)];
+  const isLocal = viaLoopback || caller === splitAddress(request.localAddress).host;
+  const host = viaLoopback || viaBridge ? await localHost.address() : isLocal ? caller : undefined;
+  if (host === undefined && (viaLoopback || viaBridge) && !isGlobal) {
+    throw unavailable(
+      "failed to detect the address of this host; start quorate discovery with --consul-advertise-addr",
+    );
+  }
+  const isSingleHost = host !== undefined && isLoopback(host);
+  const place = (check: CheckOptions): CheckOptions => {
+    if (check.ttl !== undefined) return check;
+    const target = targetOf(check).host;
+    // With global IDs, a caller on this host may be a proxy.
+    const isOwn = isLoopback(target) ? isLocal && (!isGlobal || isSingleHost) : undefined;
+    if (isOwn === false) {
+      const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
+      throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
+    }
+    const isBound = host !== undefined && !isSingleHost && (isOwn ?? localHost.isOnBridge(target));
+    return isBound ? { ...check, runOn: host } : check;
+  };
+  if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place };
+  const plain = { scope: caller, formerScope: caller, address: caller, place };
+  if (host === undefined || isSingleHost) return plain;
+  if (isLocal) return { ...plain, scope: host, address: host };
+  return { ...plain, scope: `${caller}@${host}` };
+}
+
+export const joinAddress = (host: string, port: number | undefined): string =>
+  `${isIPv6(host) ? `[${host}]` : host}${port === undefined ? "" : `:${port}`}`;

@@ -1,0 +1,56 @@
+// How a discovery server finds the address of its host, and the host of a Consul client.
+import assert from "node:assert/strict";
+import type { NetworkInterfaceInfo } from "node:os";
+import { test } from "node:test";
+import { originOf } from "../../../server/discovery/http/consul/origin.ts";
+import type { HttpRequest } from "../../../server/discovery/http/request.ts";
+import { createLocalHost, type LocalHostOptions } from "../../../server/discovery/local-host.ts";
+
+function hostWith(addresses: Readonly<Record<string, string>>, options: Partial<LocalHostOptions> = {}) {
+  const toInfo = (address: string) => [{ address, cidr: `${address}/16`, internal: false } as NetworkInterfaceInfo];
+  return createLocalHost({
+    listenHost: "127.0.0.1",
+    endpoints: ["127.0.0.1:2379"],
+    memberUrls: () => Promise.reject(new Error("unavailable")),
+    interfaces: () => Object.fromEntries(Object.entries(addresses).map(([name, address]) => [name, toInfo(address)])),
+    ...options,
+  });
+}
+
+test("the address of a host is never a guess", async () => {
+  const two = { eth0: "10.0.0.1", eth1: "10.1.0.1" };
+  assert.equal(await hostWith({ docker0: "172.17.0.1", eth0: "10.0.0.1", eth1: "fd00::1" }).address(), "10.0.0.1");
+  assert.equal(await hostWith({ eth0: "fe80::1", eth1: "fd00::1" }).address(), "fd00::1");
+  assert.equal(await hostWith(two, { listenHost: "10.1.0.1" }).address(), "10.1.0.1");
+  assert.equal(await hostWith(two, { address: "203.0.113.1" }).address(), "203.0.113.1");
+  assert.equal(await hostWith(two).address(), undefined);
+  assert.equal(await hostWith({}).address(), "127.0.0.1");
+  assert.equal(await hostWith({}, { endpoints: ["https://10.0.0.9:2379"] }).address(), undefined);
+  // Loopback stands for the interface that leads to the cluster, because every machine has that route.
+  assert.equal(await hostWith({ ...two, eth2: "127.0.0.1" }).address(), "127.0.0.1");
+});
+
+test("a container's IDs and checks belong to its host, and a remote caller cannot check localhost", async () => {
+  const host = hostWith({ docker0: "172.17.0.1", eth0: "10.0.0.1" });
+  const from = (remoteAddress: string) =>
+    originOf({ remoteAddress, localAddress: "10.0.0.1:8500" } as HttpRequest, host, "address");
+  const [local, own, container, remote] = [
+    await from("::1"),
+    await from("10.0.0.1"),
+    await from("172.17.0.2"),
+    await from("10.0.0.2"),
+  ];
+  assert.deepEqual(
+    [local, own, container, remote].map(({ scope }) => scope),
+    ["10.0.0.1", "10.0.0.1", "172.17.0.2@10.0.0.1", "10.0.0.2"],
+  );
+  assert.deepEqual(
+    [local, own, container, remote].map(({ place }) => place({ tcp: "172.17.0.2:80" }).runOn),
+    ["10.0.0.1", "10.0.0.1", "10.0.0.1", undefined],
+  );
+  assert.deepEqual(
+    [own.place({ tcp: "localhost:80" }).runOn, own.place({ tcp: "10.0.0.1:80" }).runOn],
+    ["10.0.0.1", undefined],
+  );
+  for (const { place } of [container, remote]) assert.throws(() => place({ tcp: "localhost:80" }), /not the caller's/);
+});
