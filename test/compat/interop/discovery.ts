@@ -124,16 +124,18 @@ function traefik(isWatching: boolean): Reader {
   };
 }
 
+export function installConsulTemplate(): string {
+  const folder = cacheFolder("discovery");
+  const program = join(folder, "consul-template");
+  if (!existsSync(program)) run("env", [`GOBIN=${folder}`, "go", "install", consulTemplate], folder);
+  return program;
+}
+
 const templates: Reader = {
   name: "consul-template",
   // consul-template does not accept a slash in a service name.
   service: "billing",
-  prepare() {
-    const folder = cacheFolder("discovery");
-    const program = join(folder, "consul-template");
-    if (!existsSync(program)) run("env", [`GOBIN=${folder}`, "go", "install", consulTemplate], folder);
-    return program;
-  },
+  prepare: installConsulTemplate,
   async start(path, catalogue, folder) {
     const [template, output] = [join(folder, "template"), join(folder, "output")];
     writeFileSync(template, '{{ range service "billing" }}{{ .Address }}:{{ .Port }}\n{{ end }}');

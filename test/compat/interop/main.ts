@@ -4,6 +4,7 @@ import { http1 } from "../../server/transport/support/clients.ts";
 import { startCluster, type TestOwner } from "../../server/transport/support/member.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
+import { consulHosts } from "./consul-hosts.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { type Language, languages } from "./languages.ts";
 import { type Launch, type Outcome, outcomeOf, type Run, runCases, tableOf } from "./outcomes.ts";
@@ -20,6 +21,7 @@ interface Subject {
 const subjects: readonly Subject[] = [
   ...languages.map((language) => ({ ...language, run: () => runLanguage(language) })),
   ...users.map((user) => ({ ...user, run: () => runUser(user) })),
+  consulHosts,
   kubernetes,
 ];
 

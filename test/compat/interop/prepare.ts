@@ -19,6 +19,7 @@ const versionArguments: { readonly [program: string]: string } = {
   dig: "-v",
   go: "version",
   haproxy: "-v",
+  ip: "-V",
   unbound: "-V",
 };
 
