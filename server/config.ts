@@ -94,7 +94,7 @@ export interface MemberConfig {
   readonly enableGrpcGateway: boolean;
   /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
   readonly enableV2: boolean;
-  /** Allowed CORS origins and host names of HTTP requests. `--cors` and `--host-whitelist`, default `*`. */
+  /** Allowed CORS origins and host names of HTTP requests. `--cors` and `--host-whitelist`, default empty. */
   readonly httpAccess: HttpAccess;
   /** Intervals of the corruption checks and of scrubbing. */
   readonly maintenanceIntervals: MaintenanceIntervals;

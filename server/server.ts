@@ -28,7 +28,7 @@ import { prepareForTransfers } from "./lib/system-thread.ts";
 import { openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
-import { createClientHttpHandler } from "./member/client-http-handler.ts";
+import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
 import { connectionLimits } from "./member/connection-limits.ts";
 import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
@@ -400,7 +400,7 @@ async function buildMember(
   });
   const metricsDoor = new ConnectionMux({
     grpc: createGrpc(connections.metrics),
-    http: createHttpRoutes({ ...pageOptions, apiVersion: undefined }),
+    http: guardMemberHttp(config, createHttpRoutes({ ...pageOptions, apiVersion: undefined })),
     logger,
     clock: callClock,
     reusePort,

@@ -2,6 +2,7 @@
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
+import type { AllowedSites } from "../lib/foreign-requests.ts";
 import type { Logger } from "../lib/logger.ts";
 import { CheckerRunner, type CheckerSettings } from "./checker-runner.ts";
 import { DnsServer } from "./dns/dns-server.ts";
@@ -60,6 +61,8 @@ export interface HttpOptions {
   readonly address: Address;
   /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
+  /** Web origins and host names that are accepted besides the listener's own. Default: none. */
+  readonly allowedSites?: AllowedSites;
   /** Default: only the catalog and health endpoints. */
   readonly consul?: ConsulFeatures | undefined;
   /** Default: all callers and instances are on this host. */

@@ -1,5 +1,6 @@
 // Assembles the HTTP handler of the client URLs: health and metrics endpoints, the JSON gateway, the v2 API and access
 // control.
+import { hostname } from "node:os";
 import type { MemberConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
@@ -11,7 +12,7 @@ import { errorJson } from "../services/gateway/gateway-status.ts";
 import { createKeyEvents } from "../services/gateway/key-events.ts";
 import type { BoundService } from "../services/grpc/bound-service.ts";
 import { grpcOverheadBytes } from "../services/grpc/register.ts";
-import { guardHttp } from "../services/http/http-access.ts";
+import { guardHttp, requireListedHost } from "../services/http/http-access.ts";
 import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
@@ -20,6 +21,7 @@ import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import { statusCode } from "../transport/grpc/grpc-status.ts";
 import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
 import { completeLimits } from "../transport/limits.ts";
+import { parseListenUrl } from "../transport/listen-url.ts";
 import type { MemberMemory } from "./memory.ts";
 
 export interface ClientHttpHandlerOptions {
@@ -77,5 +79,16 @@ export function createClientHttpHandler({
   for (const [name, handler] of Object.entries(mounts)) {
     mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
-  return guardHttp(config.httpAccess, createRouter({ ...others, ...mounts }, pages));
+  const router = createRouter({ ...others, ...mounts }, pages);
+  return requireListedHost(config.httpAccess.hostWhitelist, guardMemberHttp(config, router));
+}
+
+/** Keeps foreign web pages away from a listener of the member. The hosts of the member's own URLs are not foreign. */
+export function guardMemberHttp(config: MemberConfig, handler: HttpHandler): HttpHandler {
+  const { httpAccess, advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
+  const ownHosts = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls]
+    .map((url) => parseListenUrl(url).target)
+    .flatMap((target) => (target.kind === "tcp" ? [target.host] : []));
+  const hosts = [...httpAccess.hostWhitelist, ...ownHosts, hostname()];
+  return guardHttp({ origins: httpAccess.corsOrigins, hosts }, handler, "--host-whitelist");
 }

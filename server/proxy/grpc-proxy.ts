@@ -4,8 +4,10 @@ import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../sdk/index.ts";
 import { ClientError } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
+import { type AllowedSites, noOtherSites } from "../lib/foreign-requests.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type HttpTlsOptions, httpGetText } from "../lib/system-http-get.ts";
+import { guardHttp } from "../services/http/http-access.ts";
 import { proxyDescriptions } from "../services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
 import { ConnectionMux } from "../transport/connection-mux.ts";
@@ -34,6 +36,8 @@ export interface GrpcProxyOptions {
   readonly tls: TlsContext | undefined;
   /** An additional listen URL for the health and metrics endpoints. */
   readonly metricsUrl: string | undefined;
+  /** Web origins and host names that the HTTP endpoints accept besides their own. Default: none. */
+  readonly allowedSites?: AllowedSites;
   /** The address returned by MemberList. If empty, the cluster's member list is returned. */
   readonly advertiseAddress: string;
   readonly resolver: { readonly prefix: string; readonly ttlSeconds: number } | undefined;
@@ -91,7 +95,8 @@ export class GrpcProxy implements AsyncDisposable {
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
-    const pages = createPages({ client, metrics, endpoints, tls: options.memberTls });
+    const routes = createPages({ client, metrics, endpoints, tls: options.memberTls });
+    const pages = guardHttp(options.allowedSites ?? noOtherSites, routes);
     const grpc = new GrpcServer({
       limits: options.limits,
       keepalive: options.keepalive,

@@ -15,6 +15,7 @@ import { defaultLimits } from "../transport/limits.ts";
  * - `quotaBytes`: the storage quota, above which the NOSPACE alarm is raised; 0 for none. Default: 2 GiB.
  * - `maxRequestBytes`: the maximum size of a request. Default: 1.5 MiB.
  * - `maxTxnOps`: the maximum number of comparisons, or of operations in one branch, of a txn. Default: 128.
+ * - `httpAccess`: the origins of web pages that may use the HTTP APIs, and further host names. Default: none.
  * - `watchProgressIntervalMs`: the interval of watch progress notifications. Default: 600,000 (10 minutes).
  */
 export type TestSettings = Partial<
@@ -23,6 +24,7 @@ export type TestSettings = Partial<
     | "apiVersion"
     | "authTokenTtlMs"
     | "autoCompaction"
+    | "httpAccess"
     | "quotaBytes"
     | "maxRequestBytes"
     | "maxTxnOps"
@@ -75,7 +77,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     autoDisarm: true,
     enableGrpcGateway: true,
     enableV2: true,
-    httpAccess: { corsOrigins: ["*"], hostWhitelist: ["*"] },
+    httpAccess: { corsOrigins: [], hostWhitelist: [] },
     maintenanceIntervals,
     initialCorruptCheck: false,
     authToken: { kind: "simple" },

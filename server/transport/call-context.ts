@@ -13,6 +13,8 @@ export interface ClientCertificate {
 export interface ConnectionInfo {
   /** The remote `address:port`, or `unknown` on a Unix socket. */
   readonly peer: string;
+  /** The address at which the connection arrived, without the port. Undefined on a Unix socket. */
+  readonly localAddress?: string | undefined;
   readonly isTls: boolean;
   readonly clientCertificate: ClientCertificate | undefined;
 }

@@ -350,5 +350,5 @@ function isListening(path: string): Promise<boolean> {
 }
 
 function infoOf(socket: Socket, isTls: boolean, clientCertificate: ClientCertificate | undefined): ConnectionInfo {
-  return { peer: peerOf(socket), isTls, clientCertificate };
+  return { peer: peerOf(socket), localAddress: socket.localAddress, isTls, clientCertificate };
 }

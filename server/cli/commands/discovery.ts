@@ -8,6 +8,7 @@ import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
 import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
+import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -34,6 +35,8 @@ export const commands: readonly Command[] = [
         "Address to serve the Consul and Prometheus APIs on; empty to disable",
         "127.0.0.1:8500",
       ),
+      allowedHostsFlag,
+      corsFlag,
       flag.string("cert-file", "Server certificate file for --http-addr; enables HTTPS"),
       flag.string("key-file", "Private key file for --cert-file"),
       flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
@@ -202,7 +205,11 @@ function readCount(flags: FlagValues, name: string): number {
 
 function readHttp(flags: FlagValues): HttpOptions | undefined {
   if (flags.string("http-addr") === "") return undefined;
-  return { address: parseHostPort(flags.string("http-addr"), "--http-addr"), tls: readListenerTls(flags) };
+  return {
+    address: parseHostPort(flags.string("http-addr"), "--http-addr"),
+    tls: readListenerTls(flags),
+    allowedSites: readAllowedSites(flags),
+  };
 }
 
 function readDns(flags: FlagValues): DnsOptions | undefined {

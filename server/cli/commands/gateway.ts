@@ -6,6 +6,7 @@ import { systemClock } from "../../lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "../../lib/system-descriptors.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
+import { allowedHostsFlag } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -36,6 +37,7 @@ export const commands: readonly Command[] = [
     isStandalone: true,
     flags: [
       ...proxyFlags,
+      allowedHostsFlag,
       flag.string("trusted-ca-file", "CA bundle for verifying the endpoints found by --discovery-srv"),
       flag.duration("retry-delay", "Delay before retrying an unreachable endpoint", "1m0s"),
       flag.duration("connect-timeout", "Timeout for connecting to an endpoint before trying the next one", "3s"),
@@ -56,6 +58,7 @@ async function run(context: CommandContext): Promise<void> {
     const gateway = await TcpGateway.start({
       listen,
       endpoints,
+      allowedHosts: flags.list("allowed-hosts"),
       retryDelayMs,
       connectTimeoutMs,
       // Each proxied connection uses two file descriptors.

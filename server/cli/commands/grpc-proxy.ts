@@ -8,6 +8,7 @@ import { systemClock } from "../../lib/system-clock.ts";
 import { certificatesOf } from "../../member/certificates.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { TlsContext } from "../../transport/tls/tls-context.ts";
+import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -36,6 +37,8 @@ const grpcProxyFlags = [
   flag.string("resolver-prefix", "Key prefix under which proxies register themselves"),
   flag.integer("resolver-ttl", "TTL in seconds of the proxy's registration"),
   flag.string("metrics-addr", "Additional URL that serves /metrics and the health endpoints"),
+  allowedHostsFlag,
+  corsFlag,
   flag.string("cacert", "CA bundle for verifying the members' certificates"),
   flag.string("cert", "Client certificate file for connecting to members; must not have a Common Name"),
   flag.string("key", "Private key file for --cert"),
@@ -117,6 +120,7 @@ async function run(context: CommandContext): Promise<void> {
         listenUrl: `${tls === undefined ? "http" : "https"}://${flags.string("listen-addr")}`,
         tls,
         metricsUrl: metricsUrl === "" ? undefined : metricsUrl,
+        allowedSites: readAllowedSites(flags),
         advertiseAddress: flags.string("advertise-client-url"),
         resolver: prefix === "" ? undefined : { prefix, ttlSeconds },
         namespace: toBytes(flags.string("namespace")),

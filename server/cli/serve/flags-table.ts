@@ -131,8 +131,13 @@ export const flagGroups: readonly FlagGroup[] = [
       noEffect("raft-write-timeout", "duration", "5s", "Write timeout of peer connections.", ownTiming),
       used("enable-grpc-gateway", "boolean", "true", "Serve the v3 API as JSON over HTTP."),
       used("enable-v2", "boolean", "true", "Serve the v2 keys API at /v2/keys."),
-      used("cors", "list", "*", "Comma-separated origins allowed by CORS."),
-      used("host-whitelist", "list", "*", "Host header values accepted in plaintext HTTP requests."),
+      used("cors", "list", "", "Comma-separated origins whose web pages may send HTTP requests, or * for any."),
+      used(
+        "host-whitelist",
+        "list",
+        "",
+        "The only Host header values accepted in plaintext HTTP requests, or * for any. By default, unknown public names are rejected on loopback and from browsers.",
+      ),
     ],
   },
   {

@@ -96,6 +96,12 @@ export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
     const setting = table.setting(`registry-${name}`);
     return setting === undefined ? [] : [`--${name}=${setting.text}`];
   });
+  for (const [own, theirs] of [
+    ["cors", "cors"],
+    ["host-whitelist", "allowed-hosts"],
+  ] as const) {
+    if (table.list(own).length > 0) forwarded.push(`--${theirs}=${table.list(own).join()}`);
+  }
   const mayWrite = table.boolean("console-write");
   const console: Sidecar = {
     name: "console",

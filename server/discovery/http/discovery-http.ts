@@ -5,6 +5,13 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, isIPv6, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
+import {
+  type AllowedSites,
+  checkedRequestOf,
+  checkRequest,
+  corsHeaders,
+  noOtherSites,
+} from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
@@ -26,6 +33,8 @@ export interface DiscoveryHttpOptions {
   readonly datacenter: string;
   /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
+  /** Web origins and host names that are accepted besides the listener's own. Default: none. */
+  readonly allowedSites?: AllowedSites;
   /** Default: only the catalog and health endpoints. */
   readonly consul?: ConsulFeatures | undefined;
   /** Default: all callers and instances are on this host. */
@@ -56,6 +65,7 @@ export class DiscoveryHttp {
   readonly #metrics: MetricsPage;
   readonly #clock: Clock;
   readonly #logger: Logger;
+  readonly #allowedSites: AllowedSites;
   #isClosing = false;
   /** One abort signal per connection, shared by its pipelined requests. It aborts when the connection closes. */
   readonly #connections = new WeakMap<Socket, AbortSignal>();
@@ -65,6 +75,7 @@ export class DiscoveryHttp {
     this.#logger = logger.child("discovery/http");
     this.#metrics = metrics;
     this.#clock = clock;
+    this.#allowedSites = options.allowedSites ?? noOtherSites;
     this.#recent = new ResponseCache(view);
     this.#consul = new ConsulApi({
       view,
@@ -141,6 +152,7 @@ export class DiscoveryHttp {
     let endpoint = "unknown";
     let result: HttpResponse | undefined;
     try {
+      this.#admit(request, response);
       const { path, query } = parseTarget(request.url ?? "");
       const { route, name } = findRoute(this.#routes, request.method ?? "", path);
       endpoint = route.path;
@@ -157,6 +169,15 @@ export class DiscoveryHttp {
     const ending = this.#isClosing ? { Connection: "close" } : {};
     const common = { "Content-Length": Buffer.byteLength(body), "X-Content-Type-Options": "nosniff" };
     response.writeHead(status, { "Content-Type": type, ...common, ...headers, ...ending }).end(body);
+  }
+
+  /** @throws HttpError to reject a request from a foreign web page, or to answer the preflight of an allowed one. */
+  #admit(request: IncomingMessage, response: ServerResponse): void {
+    const rejection = checkRequest(checkedRequestOf(request), this.#allowedSites);
+    if (rejection !== undefined) throw new HttpError(rejection.status, rejection.message);
+    const { origin } = request.headers;
+    response.setHeaders(new Map(Object.entries(corsHeaders(this.#allowedSites.origins, origin))));
+    if (request.method === "OPTIONS" && origin !== undefined) throw new HttpError(200, "");
   }
 
   #errorResponse(error: unknown, endpoint: string): HttpResponse {

@@ -16,14 +16,29 @@ export interface Link {
   release(): void;
 }
 
-/** Forwards data until both directions have ended. Calls `onClosed` once, when both sockets are closed. */
-export function linkSockets(client: Socket, server: Socket, nowMs: () => number, onClosed: () => void): Link {
+/**
+ * Forwards data until both directions have ended. Calls `onClosed` once, when both sockets are closed.
+ *
+ * @param filter Sees each chunk from the client. If it returns a response, the link ends with that instead.
+ */
+export function linkSockets(
+  client: Socket,
+  server: Socket,
+  nowMs: () => number,
+  onClosed: () => void,
+  filter?: (chunk: Buffer) => string | undefined,
+): Link {
   let passedMs = nowMs();
   let isClosed = false;
   let isHeld = false;
   const pass = (from: Socket, to: Socket): void => {
     from.on("data", (bytes) => {
       passedMs = nowMs();
+      const rejection = from === client ? filter?.(bytes) : undefined;
+      if (rejection !== undefined) {
+        client.end(rejection);
+        server.end();
+      }
       if (!to.writableEnded && !to.write(bytes)) from.pause();
     });
     to.on("drain", () => {

@@ -1,16 +1,19 @@
-// A TCP proxy that gives a cluster one address. It does not inspect the traffic, so TLS is end to end.
+// A TCP proxy that gives a cluster one address. It does not change the traffic, so TLS is end to end.
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { portOf } from "../../transport/listen-url.ts";
+import { createHostFilter } from "./host-filter.ts";
 import { breakOff, type Link, linkSockets } from "./link.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 
 export interface TcpGatewayOptions {
   readonly listen: { readonly host: string; readonly port: number };
   readonly endpoints: readonly Pick<Remote, "host" | "port">[];
+  /** Public host names that plaintext HTTP requests may use. Default: none. */
+  readonly allowedHosts?: readonly string[];
   /** Interval between probes of an unreachable member. */
   readonly retryDelayMs: number;
   /** Connect timeout for one member, after which the next is tried. */
@@ -137,6 +140,7 @@ export class TcpGateway implements AsyncDisposable {
         this.#links.delete(link);
         if (this.#links.size === 0) this.#onEmpty?.();
       },
+      createHostFilter(client.localAddress, this.#options.allowedHosts ?? []),
     );
     this.#links.add(link);
     client.resume();

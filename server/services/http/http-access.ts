@@ -1,24 +1,26 @@
-// Enforces --cors and --host-whitelist for HTTP requests. Status codes and headers match etcd's.
-import {
-  discardBody,
-  type HttpHandler,
-  type HttpRequest,
-  type HttpResponse,
-} from "../../transport/http/http-handler.ts";
+// Applies --cors and --host-whitelist to HTTP requests.
+import { type AllowedSites, checkRequest, corsHeaders } from "../../lib/foreign-requests.ts";
+import { discardBody, type HttpHandler, type HttpResponse, textResponse } from "../../transport/http/http-handler.ts";
 
 export interface HttpAccess {
-  /** Allowed CORS origins, or `*` for any. An empty list allows none. */
+  /** Origins whose web pages may send requests, or `*` for any. An empty list allows none. */
   readonly corsOrigins: readonly string[];
-  /** Allowed Host header values for requests without TLS. `*` or an empty list allows any. */
+  /**
+   * The only Host header values that the client URLs accept without TLS, or `*` for any. With an empty list, requests
+   * to a loopback address and from browsers must name an IP address, a private name or a host of the member's URLs.
+   */
   readonly hostWhitelist: readonly string[];
 }
 
-export function guardHttp({ corsOrigins, hostWhitelist }: HttpAccess, handler: HttpHandler): HttpHandler {
-  const isAnyHost = hostWhitelist.length === 0 || hostWhitelist.includes("*");
+/** Rejects requests from foreign web pages, and answers the CORS preflights of allowed ones. */
+export function guardHttp(allowed: AllowedSites, handler: HttpHandler, hostsFlag?: string): HttpHandler {
   return async (request) => {
-    const host = request.host.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
-    if (!isAnyHost && !request.connection.isTls && !hostWhitelist.includes(host)) return unknownHost(host);
-    const cors = corsHeaders(corsOrigins, request);
+    const { host, headers, connection } = request;
+    const { isTls, localAddress } = connection;
+    const header = (name: string) => headers.get(name);
+    const rejection = checkRequest({ host, header, isTls, localAddress }, allowed, hostsFlag);
+    if (rejection !== undefined) return textResponse(rejection.status, rejection.message);
+    const cors = corsHeaders(allowed.origins, header("origin"));
     if (request.method === "OPTIONS") {
       await discardBody(request);
       return { status: 200, headers: cors };
@@ -28,17 +30,12 @@ export function guardHttp({ corsOrigins, hostWhitelist }: HttpAccess, handler: H
   };
 }
 
-function corsHeaders(allowed: readonly string[], { headers }: HttpRequest): Record<string, string> {
-  const isAnyOrigin = allowed.includes("*");
-  const origin = isAnyOrigin ? "*" : headers.get("origin");
-  // The response depends on the origin, so caches must key on it.
-  const vary: Record<string, string> = isAnyOrigin ? {} : { vary: "Origin" };
-  if (origin === undefined || !allowed.includes(origin)) return vary;
-  return {
-    "access-control-allow-origin": origin,
-    "access-control-allow-methods": "POST, GET, OPTIONS, PUT, DELETE",
-    "access-control-allow-headers": "accept, content-type, authorization",
-    ...vary,
+/** Enforces an explicit --host-whitelist as etcd does: on every address, and without exceptions. */
+export function requireListedHost(hostWhitelist: readonly string[], handler: HttpHandler): HttpHandler {
+  if (hostWhitelist.length === 0 || hostWhitelist.includes("*")) return handler;
+  return (request) => {
+    const host = request.host.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
+    return request.connection.isTls || hostWhitelist.includes(host) ? handler(request) : unknownHost(host);
   };
 }
 

@@ -100,7 +100,7 @@ test("defaults match etcd's, except for the data directory", async () => {
     snapshotCatchUpEntries: 5000,
     enableGrpcGateway: true,
     enableV2: true,
-    httpAccess: { corsOrigins: ["*"], hostWhitelist: ["*"] },
+    httpAccess: { corsOrigins: [], hostWhitelist: [] },
     clientTls: undefined,
     peerTls: undefined,
     verifyPeerAddresses: true,

@@ -13,11 +13,10 @@ test("the gateway and /v2 can be disabled, and only configured origins are allow
     const answer = await ask(path, "http://a.example");
     assert.deepEqual([answer.status, await answer.text()], [404, "404 page not found\n"], path);
   }
-  const allowed = async (origin: string): Promise<string | null> => {
+  const outcome = async (origin: string) => {
     const answer = await ask("/version", origin);
-    assert.equal(answer.status, 200);
-    return answer.headers.get("access-control-allow-origin");
+    return [answer.status, answer.headers.get("access-control-allow-origin")];
   };
-  assert.equal(await allowed("http://b.example"), "http://b.example");
-  assert.equal(await allowed("http://c.example"), null);
+  assert.deepEqual(await outcome("http://b.example"), [200, "http://b.example"]);
+  assert.deepEqual(await outcome("http://c.example"), [403, null]);
 });

@@ -30,6 +30,8 @@ const pagesOfHealth = [
 
 export const pages: Group = {
   name: "pages",
+  // The default of etcd, which the preflight case needs.
+  quorateFlags: ["--cors=*"],
   flags: [],
   cases: [
     one("H1", "version", "GET /version"),
