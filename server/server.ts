@@ -204,7 +204,8 @@ async function buildMember(
   const identity = await loadIdentity(disk, dir, config, ask, () =>
     joinOverNetwork(context, dir, callTls, listenerTls, pki?.hasNewCas),
   );
-  await pki?.afterJoin(identity);
+  // The certificate with which a member joins is not valid for its listener.
+  if (await pki?.afterJoin(identity)) await listenerTls.tls?.reload();
 
   const store = await env.openStore(dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
@@ -255,7 +256,10 @@ async function buildMember(
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
-        onRemoved: () => peerHandler().onRemoved(),
+        onRemoved: (url) => {
+          pki?.retire(url, core.replica);
+          peerHandler().onRemoved();
+        },
       });
       return transport;
     },
@@ -282,12 +286,17 @@ async function buildMember(
   });
   const fence = await openRestoreFence({ disk, dir, clock, logger: logger.child("bootstrap/restore"), onOpened });
   const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
-  const membership = openMembership(context, core, identity.clusterId);
+  const tokenScope = () => ({
+    nowMs: clock.wallMs(),
+    historyId: replica.machine.historyId,
+    authority: pki?.tokenAuthority(),
+  });
+  const membership = openMembership(context, core, identity.clusterId, tokenScope);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
     onNewMember: (request) => membership.handle(request),
-    protocol: pki?.enrollment(replica),
+    protocol: pki?.enrollment(replica, tokenScope),
     onCaller: (caller) => transport?.meet(caller),
     versions,
     clock,
@@ -321,7 +330,7 @@ async function buildMember(
     hasDivergedPeer: () => core.peerVerifier.meetsOtherHistory,
     snapshots,
     authComponents: accounts,
-    caHash: pki?.caHash,
+    tokenAuthority: pki?.tokenAuthority,
     hub,
     responsePool: memory.transportPools.sendQuota.large,
     serving,

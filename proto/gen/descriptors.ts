@@ -668,18 +668,31 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"created_ms","jsonName":"createdMs","number":2,"type":"uint64"},
     {"name":"expires_ms","jsonName":"expiresMs","number":3,"type":"uint64"},
     {"name":"description","jsonName":"description","number":4,"type":"string"},
+    {"name":"problem","jsonName":"problem","number":5,"type":"string"},
+    {"name":"use_count","jsonName":"useCount","number":6,"type":"uint32"},
+    {"name":"uses","jsonName":"uses","number":7,"type":"quoratepb.TokenUse","isRepeated":true},
+    {"name":"is_use_count_exact","jsonName":"isUseCountExact","number":8,"type":"bool"},
+  ],
+  "quoratepb.TokenUse": [
+    {"name":"time_ms","jsonName":"timeMs","number":1,"type":"uint64"},
+    {"name":"address","jsonName":"address","number":2,"type":"string"},
+    {"name":"member_id","jsonName":"memberId","number":3,"type":"uint64"},
+    {"name":"has_ca_keys","jsonName":"hasCaKeys","number":4,"type":"bool"},
   ],
   "quoratepb.TokenListRequest": [
   ],
   "quoratepb.TokenListResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
     {"name":"tokens","jsonName":"tokens","number":2,"type":"quoratepb.TokenInfo","isRepeated":true},
+    {"name":"has_managed_certificates","jsonName":"hasManagedCertificates","number":3,"type":"bool"},
   ],
   "quoratepb.TokenRevokeRequest": [
     {"name":"id","jsonName":"id","number":1,"type":"string"},
   ],
   "quoratepb.TokenRevokeResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"info","jsonName":"info","number":2,"type":"quoratepb.TokenInfo"},
+    {"name":"has_managed_certificates","jsonName":"hasManagedCertificates","number":3,"type":"bool"},
   ],
   "v3electionpb.CampaignRequest": [
     {"name":"name","jsonName":"name","number":1,"type":"bytes"},

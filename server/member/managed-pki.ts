@@ -1,34 +1,44 @@
-// The certificates of a member that has a PKI directory: obtains them at the first start, renews them, and enrolls other
-// members. See ../pki/DESIGN.md.
+// The certificates of a member that has a PKI directory: obtains them at the first start, renews them, enrolls other
+// members, and deletes them when the member is removed. See ../pki/DESIGN.md.
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import type { MemberConfig } from "../config.ts";
-import { type Identity, type InitialPeer, loadIdentity, StartError } from "../datadir/identity.ts";
+import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
-import { type EnrollmentOptions, enroll, fetchCaKeys } from "../pki/enrollment-client.ts";
+import { type EnrollmentOptions, enroll, fetchCaKeys, isCaHeldElsewhere } from "../pki/enrollment-client.ts";
 import { enrollmentProtocol } from "../pki/enrollment-protocol.ts";
 import { EnrollmentServer } from "../pki/enrollment-server.ts";
 import { findFormerPeers } from "../pki/former-peers.ts";
 import { initializeCluster } from "../pki/initialize-cluster.ts";
-import { type JoinToken, parseJoinToken } from "../pki/join-token.ts";
+import {
+  type JoinToken,
+  parseEnrolledName,
+  parseJoinToken,
+  type TokenAuthority,
+  type TokenScope,
+} from "../pki/join-token.ts";
 import {
   caHashOf,
   expiryMsOf,
   hostsOfUrls,
+  isNotYetValid,
   type MemberHosts,
   PkiDir,
   withLoopbackSources,
   writePrivateFile,
 } from "../pki/pki-dir.ts";
 import { caDirOf, endpointsFileOf } from "../pki/pki-paths.ts";
+import { endRetirement, retireDir, settleRetirement } from "../pki/retire.ts";
+import { unsealedFromMsOf } from "../pki/x509.ts";
 import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
+import { certificateNames } from "../transport/tls/certificate.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
 
@@ -64,6 +74,10 @@ export async function openManagedPki(options: ManagedPkiOptions, memberDir: stri
   if (isUpgrade) options.logger.child("member/managed-pki").log("warn", upgradeWarning);
   return pki;
 }
+
+const retiredText =
+  "this member was permanently removed from its cluster and has deleted the CA keys. " +
+  `To add it again, ${replacementAdvice}`;
 
 const upgradeWarning =
   "securing the existing data with mutual TLS and RBAC; existing clients need an https endpoint and a certificate " +
@@ -121,6 +135,10 @@ export class ManagedPki {
   #replica: Replica | undefined;
   #recordedEndpoints = "";
   #hasNewCas = false;
+  /** The peer CAs that the listeners trusted first. Connections that they verified may still be open. */
+  #trustedAtStart = "";
+  #renewal: Promise<unknown> | undefined;
+  #isRetiring = false;
 
   constructor(options: ManagedPkiOptions, dir: PkiDir) {
     this.#options = options;
@@ -137,8 +155,17 @@ export class ManagedPki {
     return this.#hasNewCas;
   }
 
-  /** The hash of the signing peer CA, for join tokens. */
-  readonly caHash = (): string => caHashOf(this.#dir.authority("peer").certificate);
+  /** Reads the files each time, so that a step of a rotation takes effect at once. */
+  readonly tokenAuthority = (): TokenAuthority => {
+    const { certificate, key } = this.#dir.authority("peer");
+    const hash = caHashOf(certificate);
+    const isRotating = this.#trustedHashes() !== hash || this.#trustedAtStart !== hash;
+    return { hash, key, unsealedFromMs: unsealedFromMsOf(certificate), isRotating };
+  };
+
+  #trustedHashes(): string {
+    return [...new Set(this.#dir.trusted("peer").map(caHashOf))].join();
+  }
 
   /**
    * See {@link openManagedPki}.
@@ -150,6 +177,11 @@ export class ManagedPki {
     const dir = this.#dir;
     const token = parseJoinToken(config.join?.token ?? "");
     return this.#explained(async () => {
+      if (await settleRetirement(dir.path)) {
+        // The token in the flags of a removed member must not fetch the keys again.
+        if (hasData && !dir.canSign) throw new Error(retiredText);
+        await endRetirement(dir.path);
+      }
       if (createsCas) {
         if (!hasData) await this.#checkNoFormerPeers();
         await dir.createAuthorities(env.clock.wallMs());
@@ -170,25 +202,72 @@ export class ManagedPki {
 
   /**
    * Fetches the CA keys if the member lacks them. Call it once the member is in the member list and before it starts
-   * Raft, so that every voter can renew certificates and enroll members by itself.
+   * Raft, so that every voter can renew certificates and enroll members by itself. Returns whether it fetched them.
    *
    * @throws StartError
    */
-  async afterJoin({ memberId, initialPeers }: Identity): Promise<void> {
-    if (this.#dir.canSign) return;
+  async afterJoin({ memberId, initialPeers }: Identity): Promise<boolean> {
+    if (this.#dir.canSign) return false;
     const peerUrls = initialPeers.filter(({ id }) => id !== memberId).flatMap((peer) => peer.peerUrls);
     await this.#explained(async () => {
       await fetchCaKeys(this.#enrollmentOptions(peerUrls));
       await this.#startRenewal();
     });
+    return true;
+  }
+
+  /**
+   * Starts to delete the keys of this removed member. Closing the member waits for that.
+   *
+   * @param witnessUrl The peer URL at which the removal was reported. A report without TLS could be anyone's.
+   */
+  retire(witnessUrl: string, { machine, memberId }: Replica): void {
+    if (this.#isRetiring || !witnessUrl.startsWith("https://")) return;
+    this.#isRetiring = true;
+    this.#closed.abort();
+    const others = machine.members.list().filter(({ id }) => id !== memberId);
+    const urls = [...new Set([witnessUrl, ...others.flatMap(({ peerUrls }) => peerUrls)])];
+    this.#tasks.push(this.#retire(urls));
+  }
+
+  async #retire(urls: readonly string[]): Promise<void> {
+    const dir = this.#dir;
+    const fields = { audit: "pki.delete", dir: dir.path };
+    const keep = (cause: string): void => {
+      const remedy = "make sure that the remaining members have them, then delete the directory";
+      const message = `failed to delete the CA keys of this removed member: ${cause}; ${remedy}`;
+      this.#logger.log("error", message, { ...fields, outcome: "failure" });
+    };
+    // A renewal in flight would write a certificate after the deletion.
+    await this.#renewal;
+    try {
+      const isDeleted = await retireDir(dir.path, () =>
+        isCaHeldElsewhere({ dir, urls, clock: this.#options.env.clock }),
+      );
+      if (isDeleted) this.#logger.log("info", "deleted the CA keys and certificates of this removed member", fields);
+      else keep("no other member has confirmed that it has a copy");
+    } catch (error) {
+      keep((error as Error).message);
+    }
   }
 
   /** Returns the enrollment endpoint of the peer listener. */
-  enrollment(replica: Replica): PeerProtocol {
+  enrollment(replica: Replica, tokenScope: () => TokenScope): PeerProtocol {
     const { config, env } = this.#options;
     const { verifyPeerAddresses: checksAddresses } = config;
-    const server = new EnrollmentServer({ dir: this.#dir, replica, checksAddresses, ...env, logger: this.#logger });
-    return { name: enrollmentProtocol, serve: (socket, verification) => server.serve(socket, verification) };
+    const server = new EnrollmentServer({
+      dir: this.#dir,
+      replica,
+      tokenScope,
+      checksAddresses,
+      ...env,
+      logger: this.#logger,
+    });
+    return {
+      name: enrollmentProtocol,
+      serve: (socket, verification) => server.serve(socket, verification),
+      check: (commonName, isForJoining) => server.check(commonName, isForJoining),
+    };
   }
 
   /** Call it before serving clients. Returns the first join token if this start has initialized the cluster. */
@@ -198,7 +277,9 @@ export class ManagedPki {
     await this.#renew();
     await this.#recordEndpoints();
     this.#repeat(endpointsIntervalMs, () => this.#recordEndpoints());
-    return config.pki?.isInit === true ? initializeCluster(replica, this.caHash(), env.clock.wallMs()) : undefined;
+    return config.pki?.isInit === true
+      ? initializeCluster(replica, this.tokenAuthority(), env.clock.wallMs())
+      : undefined;
   }
 
   /** The result is stored, so that restarts by a service manager keep failing while the former peers are down. */
@@ -241,8 +322,11 @@ export class ManagedPki {
     }
     // An interrupted join continues with its certificate, because the token may have expired since.
     const own = this.#dir.leaf("peer");
-    const isUsable = own !== undefined && expiryMsOf(own) - env.clock.wallMs() > minRemainingMs;
-    if (hasData && isUsable && this.#trusts(token)) return;
+    const nowMs = env.clock.wallMs();
+    const isUsable = own !== undefined && expiryMsOf(own) - nowMs > minRemainingMs && !isNotYetValid(own, nowMs);
+    // A certificate of another token may have been revoked with it.
+    const enrolledWith = parseEnrolledName(own && certificateNames(own).commonName)?.id ?? token.id;
+    if (hasData && isUsable && enrolledWith === token.id && this.#trusts(token)) return;
     await enroll(token, hostsOfUrls(config.initialAdvertisePeerUrls), this.#enrollmentOptions([]));
   }
 
@@ -255,11 +339,13 @@ export class ManagedPki {
   }
 
   async #startRenewal(): Promise<void> {
+    this.#trustedAtStart = this.#trustedHashes();
     const error = await this.#renew();
     // A full disk must not keep a member from starting while its certificates are valid.
     const nowMs = this.#options.env.clock.wallMs();
     const leaves = [this.#dir.leaf("peer"), this.#dir.leaf("server")];
-    if (error !== undefined && leaves.some((leaf) => leaf === undefined || expiryMsOf(leaf) <= nowMs)) throw error;
+    const areValid = leaves.every((leaf) => leaf && expiryMsOf(leaf) > nowMs && !isNotYetValid(leaf, nowMs));
+    if (error !== undefined && !areValid) throw error;
     this.#repeat(renewalCheckIntervalMs, () => this.#renew());
     // Lets the CLI find a member that waits for a long time at its first start, as after a restore.
     if (!existsSync(endpointsFileOf(this.#dir.path))) await this.#recordEndpoints();
@@ -270,11 +356,14 @@ export class ManagedPki {
     const { env, metrics } = this.#options;
     const renewals = metrics.counter("quorate_certificate_renewals_total");
     const failures = metrics.counter("quorate_certificate_renewal_failures_total");
+    if (this.#isRetiring) return undefined;
     try {
-      await this.#dir.renew(this.#hosts(), env.clock.wallMs(), (issued) => {
+      const renewal = this.#dir.renew(this.#hosts(), env.clock.wallMs(), (issued) => {
         renewals.add(1);
         this.#logger.log("info", "issued certificate", { audit: "pki.renew", ...issued });
       });
+      this.#renewal = Promise.allSettled([this.#renewal, renewal]).then(() => undefined);
+      await renewal;
       return undefined;
     } catch (error) {
       failures.add(1);

@@ -15,7 +15,7 @@ import { StateError } from "../state/errors.ts";
 import type { MemberCore } from "./core.ts";
 
 export interface MembershipOptions
-  extends Pick<JoinHandlerOptions, "clusterId" | "hasTls" | "verifyToken" | "checkPeerUrls"> {
+  extends Pick<JoinHandlerOptions, "clusterId" | "hasTls" | "verifyToken" | "onTokenUsed" | "checkPeerUrls"> {
   readonly config: JoinConfig &
     Pick<MemberConfig, "maxLearners" | "heartbeatIntervalMs" | "electionTimeoutMs" | "autoRemoveAfterMs">;
   readonly core: MemberCore;

@@ -19,7 +19,8 @@ import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
-import { verifyJoinToken } from "../pki/join-token.ts";
+import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
+import { recordTokenUse } from "../pki/token-store.ts";
 import type { NewMemberResponse } from "../replica/membership/join-protocol.ts";
 import {
   areLoopback,
@@ -153,7 +154,12 @@ export function peerUrlChecker(
       : undefined;
 }
 
-export function openMembership(context: MembershipContext, core: MemberCore, clusterId: bigint): Membership {
+export function openMembership(
+  context: MembershipContext,
+  core: MemberCore,
+  clusterId: bigint,
+  tokenScope: () => TokenScope,
+): Membership {
   const { env, config, parts, onFailed } = context;
   const { clock } = env;
   const { replica } = core;
@@ -165,8 +171,20 @@ export function openMembership(context: MembershipContext, core: MemberCore, clu
     rejoinFile: rejoinFileOf(env, config),
     hasTls: config.clientTls !== undefined || config.peerTls !== undefined,
     verifyToken: (token) => {
-      const result = verifyJoinToken(replica.machine.settings, token, { nowMs: clock.wallMs() });
+      const result = verifyJoinToken(replica.machine.settings, token, tokenScope());
       return result.ok ? undefined : result.reason;
+    },
+    onTokenUsed: async ({ token = "", commonName, address = "", memberId }) => {
+      const id = parseJoinToken(token)?.id;
+      if (id === undefined) return undefined;
+      const enrolled = parseEnrolledName(commonName);
+      const result = await recordTokenUse(replica, id, {
+        number: enrolled?.id === id ? enrolled.number : undefined,
+        atMs: clock.wallMs(),
+        address: address.replace(/:\d+$/, ""),
+        memberId: memberId.toString(16),
+      });
+      return typeof result === "string" ? `join token ${id} is ${result}` : undefined;
     },
     checkPeerUrls: peerUrlChecker(config, replica),
     randomId,

@@ -32,7 +32,7 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** Called when a peer reports that this member was removed from the cluster. */
-  readonly onRemoved: () => void;
+  readonly onRemoved: (url: string) => void;
 }
 
 export interface PeerLinkOptions extends PeerLinkContext, DialOptions {
@@ -270,7 +270,7 @@ export class PeerLink {
     if (answer.kind !== "welcome") {
       socket.destroy();
       const reason = answer.kind === "refused" ? answer.reason : "unexpected handshake response";
-      if (reason === "removed") this.#options.onRemoved();
+      if (reason === "removed") this.#options.onRemoved(url);
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
         this.#options.peerVerifier.onRejectedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);

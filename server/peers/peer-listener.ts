@@ -38,6 +38,12 @@ export interface PeerProtocol {
   readonly name: string;
   /** Takes over a connection even if the caller's certificate was rejected. It must authenticate the caller itself. */
   serve(socket: TLSSocket, verification: ClientVerification): Promise<void>;
+  /**
+   * Returns the reason why a trusted certificate, which this protocol may have issued, does not permit a handshake.
+   *
+   * @param isForJoining False for a connection that would carry Raft messages or a snapshot.
+   */
+  check(commonName: string, isForJoining: boolean): string | undefined;
 }
 
 export interface PeerListenerOptions {
@@ -116,7 +122,8 @@ export class PeerListener {
         }
         this.#verify(socket, verdict).then(
           (refusal) => {
-            if (refusal === undefined) this.#greet(socket);
+            if (refusal === undefined)
+              this.#greet(socket, verdict.kind === "accepted" ? verdict.certificate?.commonName : undefined);
             else this.#refuse(socket, refusal);
           },
           (error: unknown) => this.#reject(socket, String((error as Error).message)),
@@ -140,27 +147,34 @@ export class PeerListener {
     start(socket);
   }
 
-  #greet(socket: Socket): void {
-    this.#handleHandshake(socket).catch((error: unknown) => this.#reject(socket, String((error as Error).message)));
+  #greet(socket: Socket, commonName = ""): void {
+    this.#handleHandshake(socket, commonName).catch((error: unknown) =>
+      this.#reject(socket, String((error as Error).message)),
+    );
   }
 
-  async #handleHandshake(socket: Socket): Promise<void> {
+  async #handleHandshake(socket: Socket, commonName: string): Promise<void> {
     const options = this.#options;
     const { clock, onNewMember } = options;
     socket.on("error", () => undefined);
     const { text, rest } = await readLine(socket, clock, maxHelloBytes, handshakeTimeoutMs);
     const request = decodeNewMemberRequest(text);
+    const hello = request === undefined || onNewMember === undefined ? decodeHello(text) : undefined;
+    const reason = options.protocol?.check(commonName, hello === undefined || hello.purpose === "members");
+    if (reason !== undefined) {
+      this.#refuse(socket, { reason, error: reason });
+      return;
+    }
     if (request !== undefined && onNewMember !== undefined) {
       endWith(
         socket,
         encodeNewMemberResponse(
-          await onNewMember(request.kind === "join" ? { ...request, address: peerOf(socket) } : request),
+          await onNewMember(request.kind === "join" ? { ...request, address: peerOf(socket), commonName } : request),
         ),
         clock,
       );
       return;
     }
-    const hello = decodeHello(text);
     if (!("handler" in options)) {
       if (hello !== undefined) options.onHello?.(hello);
       socket.destroy();

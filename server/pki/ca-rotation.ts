@@ -1,8 +1,8 @@
 // Replaces the CAs of a PKI directory in three steps. Each step must be complete on all members before the next begins
 // on any, so that every member trusts the certificates of all others at all times.
-import { caHashOf, type PkiDir, writePrivateFile } from "./pki-dir.ts";
-import { caKeyFileOf, caNames } from "./pki-paths.ts";
-import { keyPem } from "./x509.ts";
+import { caHashOf, isNotYetValid, type PkiDir, writePrivateFile } from "./pki-dir.ts";
+import { caKeyFileOf, caNames, leafNames } from "./pki-paths.ts";
+import { extendAuthority, keyPem } from "./x509.ts";
 
 export const rotationSteps = ["trust", "sign", "finish"] as const;
 export type RotationStep = (typeof rotationSteps)[number];
@@ -12,24 +12,35 @@ export type RotationStep = (typeof rotationSteps)[number];
  *
  * @throws Error if the previous step is not complete in this directory.
  */
-export async function rotateAuthorities(dir: PkiDir, next: PkiDir, step: RotationStep): Promise<void> {
-  const states = caNames.map((ca) => {
-    const { certificate, key } = next.authority(ca);
-    const trusted = dir.trusted(ca).find((candidate) => caHashOf(candidate) === caHashOf(certificate));
-    return { ca, certificate, key, trusted, isSigning: dir.authority(ca).key.equals(key) };
-  });
+export async function rotateAuthorities(dir: PkiDir, next: PkiDir, step: RotationStep, nowMs: number): Promise<void> {
+  const states = await Promise.all(
+    caNames.map(async (ca) => {
+      const authority = next.authority(ca);
+      const { key } = authority;
+      // The new CAs may have been created on a machine whose clock was ahead.
+      const certificate = isNotYetValid(authority.certificate, nowMs)
+        ? await extendAuthority(authority, nowMs)
+        : authority.certificate;
+      const trusted = dir.trusted(ca).find((candidate) => caHashOf(candidate) === caHashOf(certificate));
+      return { ca, certificate, key, trusted, isSigning: dir.authority(ca).key.equals(key) };
+    }),
+  );
   if (step === "sign" && states.some(({ trusted }) => trusted === undefined)) {
     throw new Error("the new CAs are not trusted yet; run the step `trust` on every member first");
   }
   if (step === "finish" && states.some(({ isSigning }) => !isSigning)) {
     throw new Error("the old CAs still sign; run the step `sign` on every member first");
   }
-  if (step === "finish" && !(["peer", "server", "root"] as const).every((leaf) => dir.isSignedByCurrentCa(leaf))) {
+  if (step === "finish" && !leafNames.every((leaf) => dir.isSignedByCurrentCa(leaf))) {
     throw new Error("the member has not replaced its certificates yet; if it is running, retry in a minute");
   }
   for (const { ca, certificate, key, trusted } of states) {
-    if (step === "trust" && trusted === undefined) await dir.writeTrusted(ca, [...dir.trusted(ca), certificate]);
+    const isUsable = trusted !== undefined && !isNotYetValid(trusted, nowMs);
+    if (step !== "finish" && !isUsable) {
+      const others = dir.trusted(ca).filter((other) => !other.checkPrivateKey(key));
+      await dir.writeTrusted(ca, [...others, certificate]);
+    }
     if (step === "sign") await writePrivateFile(caKeyFileOf(dir.path, ca), keyPem(key));
-    if (step === "finish") await dir.writeTrusted(ca, [trusted ?? certificate]);
+    if (step === "finish") await dir.writeTrusted(ca, [isUsable ? trusted : certificate]);
   }
 }

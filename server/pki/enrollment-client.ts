@@ -1,5 +1,5 @@
 // The joining member's side of the enrollment protocol.
-import { once } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
@@ -37,6 +37,8 @@ export class EnrollmentError extends Error {
 
 const connectTimeoutMs = 5000;
 const responseTimeoutMs = 25_000;
+/** A removed member waits for this while it stops, which has a time limit too. */
+const confirmTimeoutMs = 4000;
 const backoffMs = { initial: 250, max: 10_000 } as const;
 
 /**
@@ -91,6 +93,27 @@ export function isManagedMember(url: string, options: CallOptions, timeoutMs: nu
     ({ ca }) => ca !== undefined,
     () => false,
   );
+}
+
+/** Resolves to whether a member at one of the URLs, verified with the peer CA, reports that it has the CA keys. */
+export async function isCaHeldElsewhere({
+  dir,
+  urls,
+  clock,
+}: Omit<EnrollmentOptions, "logger" | "signal">): Promise<boolean> {
+  const tls = { ca: readFileSync(caFileOf(dir.path, "peer")) };
+  const done = new AbortController();
+  setMaxListeners(0, done.signal);
+  const confirm = async (url: string): Promise<boolean> => {
+    const response = await call(url, { kind: "ca" }, tls, { clock, signal: done.signal }, confirmTimeoutMs);
+    if (response.ca === undefined || response.lacksCaKeys === true) throw new EnrollmentError("it has no CA keys");
+    return true;
+  };
+  try {
+    return await Promise.any(urls.map(confirm)).catch(() => false);
+  } finally {
+    done.abort();
+  }
 }
 
 /** Tries each URL in turn. Fails once all have rejected the request permanently: one may be stale, and the others right. */

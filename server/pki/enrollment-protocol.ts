@@ -11,7 +11,7 @@ export type EnrollmentRequest =
   | { readonly kind: "ca" }
   /** Requires a token. `publicKey` is a P-256 key as SPKI in base64. */
   | { readonly kind: "certificate"; readonly token: string; readonly publicKey: string; readonly hosts: string[] }
-  /** Requires a peer certificate whose hosts are those of a member. */
+  /** Requires a peer certificate whose hosts are those of a member. If it was enrolled, its token must not be revoked. */
   | { readonly kind: "ca-keys" };
 
 export interface EnrollmentResponse {
@@ -20,6 +20,8 @@ export interface EnrollmentResponse {
   readonly isRetryable?: boolean;
   /** The trusted peer CAs, in PEM. */
   readonly ca?: string;
+  /** In the response to `ca`, if the member cannot read its CA keys. */
+  readonly lacksCaKeys?: boolean;
   /** A peer certificate, in PEM. */
   readonly certificate?: string;
   readonly caFiles?: CaFiles;

@@ -12,13 +12,23 @@ import { systemResolver, verifyAddress } from "../transport/tls/address-verifier
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
 import { type EnrollmentResponse, maxRequestBytes } from "./enrollment-protocol.ts";
-import { verifyJoinToken } from "./join-token.ts";
+import {
+  enrolledName,
+  parseEnrolledName,
+  rotationReason,
+  scopeProblem,
+  storedToken,
+  type TokenScope,
+  verifyJoinToken,
+} from "./join-token.ts";
 import { hostsOfUrls, isLoopback, type PkiDir, withLoopbackSources } from "./pki-dir.ts";
+import { recordTokenUse } from "./token-store.ts";
 import { dayMs, signLeaf } from "./x509.ts";
 
 export interface EnrollmentServerOptions {
   readonly dir: PkiDir;
-  readonly replica: Pick<Replica, "machine" | "readBarrier">;
+  readonly replica: Pick<Replica, "machine" | "readBarrier" | "proposeInternal">;
+  readonly tokenScope: () => TokenScope;
   /** Whether a caller must connect from the hosts that it names. */
   readonly checksAddresses: boolean;
   readonly clock: Clock;
@@ -84,10 +94,32 @@ export class EnrollmentServer {
     }
   }
 
+  /** See `PeerProtocol.check`. A certificate that was obtained with a token is good only for joining. */
+  check(commonName: string, isForJoining: boolean): string | undefined {
+    const enrolled = parseEnrolledName(commonName);
+    if (enrolled === undefined) return undefined;
+    return isForJoining ? this.#tokenProblem(enrolled.id) : "the certificate is valid only for joining the cluster";
+  }
+
+  /** An expired token is no problem here: the certificate was obtained in time, and has its own expiry. */
+  #tokenProblem(id: string): string | undefined {
+    const { replica, tokenScope } = this.#options;
+    const record = storedToken(replica.machine.settings, id)?.record;
+    const problem = record === undefined ? "is unknown or revoked" : scopeProblem(id, record, tokenScope());
+    return problem && `the certificate's join token ${id} ${problem}; restart with one from \`quorate token create\``;
+  }
+
+  async #recordUse(id: string, use: { address: string; number?: number; hasCaKeys?: true }): Promise<number> {
+    const { replica, clock } = this.#options;
+    const result = await recordTokenUse(replica, id, { ...use, atMs: clock.wallMs() });
+    if (typeof result === "string") throw new Rejection(`join token ${id} is ${result}`, result === "busy");
+    return result;
+  }
+
   async #handle(request: Fields, address: string, verification: ClientVerification): Promise<EnrollmentResponse> {
     switch (request["kind"]) {
       case "ca":
-        return { ca: this.#options.dir.trusted("peer").join("") };
+        return { ca: this.#options.dir.trusted("peer").join(""), lacksCaKeys: !this.#options.dir.hasUsableKeys };
       case "certificate":
         return this.#issue(request, address);
       case "ca-keys":
@@ -101,8 +133,10 @@ export class EnrollmentServer {
     const { dir, replica, clock, logger } = this.#options;
     if (typeof token !== "string") throw new Rejection("the request has no token");
     await replica.readBarrier();
-    const verified = verifyJoinToken(replica.machine.settings, token, { nowMs: clock.wallMs() });
+    const verified = verifyJoinToken(replica.machine.settings, token, this.#options.tokenScope());
     if (!verified.ok) throw new Rejection(verified.reason);
+    // Read with the check: a rotation may begin while this request waits.
+    const authority = dir.authority("peer");
     const key = parsePublicKey(publicKey);
     const requested = parseHosts(hosts);
     const matches = await Promise.all(requested.map((host) => this.#isAt(host, address)));
@@ -114,8 +148,16 @@ export class EnrollmentServer {
         requested.some((host) => isIP(host) === 0 && !isLoopback(host)),
       );
     }
-    const profile = { unit: "peer", hosts: withLoopbackSources(own), ttlMs: certificateTtlMs };
-    const certificate = await signLeaf(dir.authority("peer"), key, profile, clock.wallMs());
+    const commonName = enrolledName(verified.id, await this.#recordUse(verified.id, { address }));
+    // A listener with this certificate could pose as a member, so it is valid only for clients.
+    const profile = {
+      unit: "peer",
+      commonName,
+      hosts: withLoopbackSources(own),
+      isClientOnly: true,
+      ttlMs: certificateTtlMs,
+    };
+    const certificate = await signLeaf(authority, key, profile, clock.wallMs());
     const fields = { audit: "member.enroll", address, hosts: own, "token-id": verified.id };
     logger.log("info", "issued a certificate to a joining member", fields);
     return { certificate, ca: dir.trusted("peer").join("") };
@@ -124,17 +166,23 @@ export class EnrollmentServer {
   async #sendKeys(address: string, verification: ClientVerification): Promise<EnrollmentResponse> {
     const { dir, replica, logger } = this.#options;
     if (verification.kind === "rejected") throw new Rejection(verification.rejection.reason);
-    const { dnsNames = [], ipAddresses = [] } = verification.certificate ?? {};
+    const { dnsNames = [], ipAddresses = [], commonName } = verification.certificate ?? {};
     const hosts = [...dnsNames, ...ipAddresses];
     const matches = await Promise.all(hosts.map((host) => this.#isAt(host, address)));
     if (!matches.includes(true)) throw new Rejection(`the certificate is not valid for the address ${address}`, true);
     await replica.readBarrier();
+    // Until a rotation ends, certificates of the old CA are trusted, and whoever stole its key can issue any.
+    if (this.#options.tokenScope().authority?.isRotating !== false) throw new Rejection(rotationReason);
+    const enrolled = parseEnrolledName(commonName);
+    const problem = enrolled && this.#tokenProblem(enrolled.id);
+    if (problem !== undefined) throw new Rejection(problem);
     const member = replica.machine.members.list().find(({ peerUrls }) => {
       const memberHosts = withLoopbackSources(hostsOfUrls(peerUrls.filter((url) => /^https:\/\/[^/]+$/.test(url))));
       return hosts.every((host) => memberHosts.includes(host));
     });
     if (member === undefined) throw new Rejection(`no member has a peer URL at ${hosts.join(", ")}`);
     const caFiles = dir.readCaFiles();
+    if (enrolled) await this.#recordUse(enrolled.id, { address, number: enrolled.number, hasCaKeys: true });
     const fields = { audit: "member.send-ca-keys", address, "member-id": member.id.toString(16) };
     logger.log("info", "sent the CA keys to a member", fields);
     return { caFiles };

@@ -3,7 +3,7 @@ import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
-import { defaultTokenTtlMs, formatJoinToken, generateJoinToken } from "./join-token.ts";
+import { defaultTokenTtlMs, formatJoinToken, generateJoinToken, type TokenAuthority } from "./join-token.ts";
 import { registerJoinToken } from "./token-store.ts";
 
 /** Set last, so that an interrupted initialization is resumed, and a finished one does not undo later changes. */
@@ -14,7 +14,11 @@ const doneSetting = "pki/initialized";
  *
  * @throws ReplicaError, StateError
  */
-export async function initializeCluster(replica: Replica, caHash: string, nowMs: number): Promise<string | undefined> {
+export async function initializeCluster(
+  replica: Replica,
+  authority: TokenAuthority,
+  nowMs: number,
+): Promise<string | undefined> {
   const { auth, settings } = replica.machine;
   if (settings.get(doneSetting) !== undefined) return undefined;
   const propose = async (command: InternalCommand): Promise<void> => {
@@ -29,8 +33,13 @@ export async function initializeCluster(replica: Replica, caHash: string, nowMs:
     await propose({ kind: "auth-enable" });
   }
   if (replica.machine.featureVersion < requiredFeatureVersions.setting) return undefined;
-  const token = generateJoinToken(caHash);
-  await registerJoinToken(replica, token, { nowMs, ttlMs: defaultTokenTtlMs, description: "created by quorate init" });
+  const token = generateJoinToken(authority.hash);
+  await registerJoinToken(replica, token, {
+    nowMs,
+    authority,
+    ttlMs: defaultTokenTtlMs,
+    description: "created by quorate init",
+  });
   await propose({ kind: "setting", name: doneSetting, value: "true" });
   return formatJoinToken(token);
 }

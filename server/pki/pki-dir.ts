@@ -43,6 +43,10 @@ export const parseCertificates = (pem: string | Buffer): X509Certificate[] =>
 
 export const expiryMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
 
+/** True for a certificate that was issued while the clock was ahead, once the clock has been corrected. */
+export const isNotYetValid = (certificate: X509Certificate, nowMs: number): boolean =>
+  Date.parse(certificate.validFrom) > nowMs;
+
 /** Identifies a CA by its public key, so that the hash survives an extension of its certificate. */
 export const caHashOf = (certificate: X509Certificate): string =>
   createHash("sha256").update(spkiOf(certificate.publicKey)).digest("hex");
@@ -96,6 +100,16 @@ export class PkiDir {
   /** False for a member that has not yet received the CA keys. */
   get canSign(): boolean {
     return caNames.every((ca) => existsSync(caKeyFileOf(this.path, ca)));
+  }
+
+  /** Whether both CA keys can be read and match their certificates. */
+  get hasUsableKeys(): boolean {
+    try {
+      for (const ca of caNames) this.authority(ca);
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   /** Returns the trusted certificates of a CA; none if the file does not exist. */
@@ -162,21 +176,29 @@ export class PkiDir {
     return writePrivateFile(caFileOf(this.path, ca), certificates.join(""));
   }
 
+  /** Signs the certificate of each CA again if it expires soon or is not yet valid. Returns the new certificates. */
+  async renewAuthorities(nowMs: number): Promise<Map<CaName, X509Certificate>> {
+    const renewed = new Map<CaName, X509Certificate>();
+    for (const ca of caNames) {
+      const authority = this.authority(ca);
+      const { certificate: current, key } = authority;
+      if (expiryMsOf(current) - nowMs > caRenewalMs && !isNotYetValid(current, nowMs)) continue;
+      const extended = await extendAuthority(authority, nowMs);
+      const others = this.trusted(ca).filter((certificate) => !certificate.checkPrivateKey(key));
+      await this.writeTrusted(ca, [extended, ...others]);
+      renewed.set(ca, extended);
+    }
+    return renewed;
+  }
+
   /**
-   * Extends the CAs if they expire soon. Issues each certificate of the member, with a new key, if it is missing, expires
-   * soon, lacks a host or was signed by another CA.
+   * Renews the CAs. Issues each certificate of the member, with a new key, if it is missing, expires soon, is not yet
+   * valid, lacks a host or was signed by another CA.
    */
   async renew(hosts: MemberHosts, nowMs: number, onIssued: (issued: Issued) => void): Promise<void> {
     const report = (file: string, certificate: X509Certificate): void =>
       onIssued({ file, expires: new Date(expiryMsOf(certificate)).toISOString() });
-    for (const ca of caNames) {
-      const authority = this.authority(ca);
-      if (expiryMsOf(authority.certificate) - nowMs > caRenewalMs) continue;
-      const extended = await extendAuthority(authority, nowMs);
-      const others = this.trusted(ca).filter((certificate) => !certificate.checkPrivateKey(authority.key));
-      await this.writeTrusted(ca, [extended, ...others]);
-      report(caFileOf(this.path, ca), extended);
-    }
+    for (const [ca, certificate] of await this.renewAuthorities(nowMs)) report(caFileOf(this.path, ca), certificate);
     const profiles: readonly [LeafName, LeafProfile][] = [
       ["peer", { unit: "peer", hosts: hosts.peer, ttlMs: leafTtlMs }],
       ["server", { unit: "server", hosts: hosts.server, ttlMs: leafTtlMs }],
@@ -201,6 +223,9 @@ export class PkiDir {
     if (certificate === undefined || !this.isSignedByCurrentCa(name)) return false;
     const { dnsNames, ipAddresses } = certificateNames(certificate);
     const hasHosts = hosts.every((host) => dnsNames.includes(host) || ipAddresses.includes(host));
-    return hasHosts && expiryMsOf(certificate) - nowMs > leafRenewalMs;
+    const remainingMs = expiryMsOf(certificate) - nowMs;
+    // A clock that was ahead also makes a certificate last longer than it should.
+    const isMisdated = isNotYetValid(certificate, nowMs) || remainingMs > leafTtlMs + dayMs;
+    return hasHosts && !isMisdated && remainingMs > leafRenewalMs;
   }
 }

@@ -6,6 +6,7 @@ export const caNames: readonly CaName[] = ["peer", "client"];
 
 /** `peer` and `server` are the certificates of the peer and client ports; `root` is the root user's. */
 export type LeafName = "peer" | "server" | "root";
+export const leafNames: readonly LeafName[] = ["peer", "server", "root"];
 
 /** The only part of the directory that cannot be recreated. */
 export const caDirOf = (dir: string): string => join(dir, "ca");

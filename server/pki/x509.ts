@@ -16,6 +16,8 @@ export interface LeafProfile {
   readonly commonName?: string;
   /** Host names and canonical IP addresses. A certificate without any is valid only for clients. */
   readonly hosts: readonly string[];
+  /** Makes a certificate with hosts valid only for clients, too. */
+  readonly isClientOnly?: boolean;
   readonly ttlMs: number;
 }
 
@@ -47,14 +49,21 @@ const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}
 const startOf = (ca: X509Certificate | undefined, nowMs: number): Date =>
   new Date(Math.min(nowMs - dayMs, ca === undefined ? nowMs : Date.parse(ca.validFrom)));
 
+/** Marks a CA that has never had tokens without a seal. The name is the one part of a CA that every copy keeps. */
+const sealedUnit = "OU=sealed tokens";
+
+/** Returns the time from which release 0.3, which does not seal tokens, may have created some for this CA. */
+export const unsealedFromMsOf = (ca: X509Certificate): number =>
+  ca.subject.split("\n").includes(sealedUnit) ? Number.POSITIVE_INFINITY : Date.parse(ca.validFrom) + dayMs;
+
 /** Creates a CA. Its name ends in a random suffix, so that two CAs in one bundle never share a name. */
 export async function createAuthority(name: string, nowMs: number): Promise<Authority> {
   const { privateKey: key, publicKey } = generateKeys();
-  const subject = `O=Quorate, CN=${name} ${randomBytes(4).toString("hex")}`;
+  const subject = `O=Quorate, ${sealedUnit}, CN=${name} ${randomBytes(4).toString("hex")}`;
   return { key, certificate: await signAuthority(subject, key, publicKey, undefined, nowMs) };
 }
 
-/** Extends a CA. The name and the key stay the same, so the old and the new certificate verify the same leaves. */
+/** Makes a CA valid from now for ten years, at least. The name and the key stay the same, so the old and the new certificate verify the same leaves. */
 export const extendAuthority = ({ certificate, key }: Authority, nowMs: number): Promise<X509Certificate> =>
   signAuthority(certificate, key, certificate.publicKey, certificate, nowMs);
 
@@ -73,7 +82,8 @@ async function signAuthority(
     subject,
     issuer: subject,
     notBefore: startOf(previous, nowMs),
-    notAfter: new Date(nowMs + caTtlMs),
+    // A clock that is behind must not shorten the life of a CA.
+    notAfter: new Date(Math.max(nowMs + caTtlMs, previous === undefined ? 0 : Date.parse(previous.validTo))),
     publicKey: spki,
     signingKey: await signingKeyOf(key),
     signingAlgorithm: algorithm,
@@ -90,7 +100,7 @@ async function signAuthority(
 export async function signLeaf(
   authority: Authority,
   publicKey: KeyObject,
-  { unit, commonName, hosts, ttlMs }: LeafProfile,
+  { unit, commonName, hosts, isClientOnly = hosts.length === 0, ttlMs }: LeafProfile,
   nowMs: number,
 ): Promise<string> {
   const x509 = await library();
@@ -111,7 +121,7 @@ export async function signLeaf(
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension(names.length === 0 ? [clientAuth] : [serverAuth, clientAuth]),
+      new x509.ExtendedKeyUsageExtension(isClientOnly ? [clientAuth] : [serverAuth, clientAuth]),
       await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
       ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ],

@@ -43,6 +43,23 @@ export interface TokenInfo {
   /** Unix time in milliseconds, or 0 for never. */
   expiresMs: bigint;
   description: string;
+  /** Why the token is invalid regardless of its expiry, or empty. */
+  problem: string;
+  useCount: number;
+  /** The most recent uses. */
+  uses: TokenUse[];
+  /** False if the token may have had uses that are not counted, as under release 0.3. */
+  isUseCountExact: boolean;
+}
+
+/** One attempt to join, and how far it got. */
+export interface TokenUse {
+  /** Unix time in milliseconds. */
+  timeMs: bigint;
+  address: string;
+  /** 0 unless the leader has accepted the join request. */
+  memberId: bigint;
+  hasCaKeys: boolean;
 }
 
 export interface TokenListRequest {
@@ -51,6 +68,7 @@ export interface TokenListRequest {
 export interface TokenListResponse {
   header: ResponseHeader | undefined;
   tokens: TokenInfo[];
+  hasManagedCertificates: boolean;
 }
 
 export interface TokenRevokeRequest {
@@ -58,7 +76,12 @@ export interface TokenRevokeRequest {
 }
 
 export interface TokenRevokeResponse {
-  header: ResponseHeader | undefined;
+  header:
+    | ResponseHeader
+    | undefined;
+  /** The token as it was when it was revoked. */
+  info: TokenInfo | undefined;
+  hasManagedCertificates: boolean;
 }
 
 function createBaseTokenCreateRequest(): TokenCreateRequest {
@@ -237,7 +260,16 @@ export const TokenCreateResponse: MessageFns<TokenCreateResponse> = {
 };
 
 function createBaseTokenInfo(): TokenInfo {
-  return { id: "", createdMs: 0n, expiresMs: 0n, description: "" };
+  return {
+    id: "",
+    createdMs: 0n,
+    expiresMs: 0n,
+    description: "",
+    problem: "",
+    useCount: 0,
+    uses: [],
+    isUseCountExact: false,
+  };
 }
 
 export const TokenInfo: MessageFns<TokenInfo> = {
@@ -259,6 +291,18 @@ export const TokenInfo: MessageFns<TokenInfo> = {
     }
     if (message.description !== "") {
       writer.uint32(34).string(message.description);
+    }
+    if (message.problem !== "") {
+      writer.uint32(42).string(message.problem);
+    }
+    if (message.useCount !== 0) {
+      writer.uint32(48).uint32(message.useCount);
+    }
+    for (const v of message.uses) {
+      TokenUse.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.isUseCountExact !== false) {
+      writer.uint32(64).bool(message.isUseCountExact);
     }
     return writer;
   },
@@ -308,6 +352,38 @@ export const TokenInfo: MessageFns<TokenInfo> = {
             message.description = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.useCount = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.uses.push(TokenUse.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isUseCountExact = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -329,6 +405,107 @@ export const TokenInfo: MessageFns<TokenInfo> = {
     message.createdMs = (object.createdMs !== undefined && object.createdMs !== null) ? BigInt(object.createdMs) : 0n;
     message.expiresMs = (object.expiresMs !== undefined && object.expiresMs !== null) ? BigInt(object.expiresMs) : 0n;
     message.description = object.description ?? "";
+    message.problem = object.problem ?? "";
+    message.useCount = object.useCount ?? 0;
+    message.uses = object.uses?.map((e) => TokenUse.fromPartial(e)) || [];
+    message.isUseCountExact = object.isUseCountExact ?? false;
+    return message;
+  },
+};
+
+function createBaseTokenUse(): TokenUse {
+  return { timeMs: 0n, address: "", memberId: 0n, hasCaKeys: false };
+}
+
+export const TokenUse: MessageFns<TokenUse> = {
+  encode(message: TokenUse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.timeMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeMs) !== message.timeMs) {
+        throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.timeMs);
+    }
+    if (message.address !== "") {
+      writer.uint32(18).string(message.address);
+    }
+    if (message.memberId !== 0n) {
+      if (BigInt.asUintN(64, message.memberId) !== message.memberId) {
+        throw new globalThis.Error("value provided for field message.memberId of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.memberId);
+    }
+    if (message.hasCaKeys !== false) {
+      writer.uint32(32).bool(message.hasCaKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TokenUse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTokenUse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.timeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.memberId = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hasCaKeys = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TokenUse>): TokenUse {
+    return TokenUse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TokenUse>): TokenUse {
+    const message = createBaseTokenUse();
+    message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
+    message.address = object.address ?? "";
+    message.memberId = (object.memberId !== undefined && object.memberId !== null) ? BigInt(object.memberId) : 0n;
+    message.hasCaKeys = object.hasCaKeys ?? false;
     return message;
   },
 };
@@ -377,7 +554,7 @@ export const TokenListRequest: MessageFns<TokenListRequest> = {
 };
 
 function createBaseTokenListResponse(): TokenListResponse {
-  return { header: undefined, tokens: [] };
+  return { header: undefined, tokens: [], hasManagedCertificates: false };
 }
 
 export const TokenListResponse: MessageFns<TokenListResponse> = {
@@ -387,6 +564,9 @@ export const TokenListResponse: MessageFns<TokenListResponse> = {
     }
     for (const v of message.tokens) {
       TokenInfo.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.hasManagedCertificates !== false) {
+      writer.uint32(24).bool(message.hasManagedCertificates);
     }
     return writer;
   },
@@ -420,6 +600,14 @@ export const TokenListResponse: MessageFns<TokenListResponse> = {
             message.tokens.push(TokenInfo.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hasManagedCertificates = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -441,6 +629,7 @@ export const TokenListResponse: MessageFns<TokenListResponse> = {
       ? ResponseHeader.fromPartial(object.header)
       : undefined;
     message.tokens = object.tokens?.map((e) => TokenInfo.fromPartial(e)) || [];
+    message.hasManagedCertificates = object.hasManagedCertificates ?? false;
     return message;
   },
 };
@@ -501,13 +690,19 @@ export const TokenRevokeRequest: MessageFns<TokenRevokeRequest> = {
 };
 
 function createBaseTokenRevokeResponse(): TokenRevokeResponse {
-  return { header: undefined };
+  return { header: undefined, info: undefined, hasManagedCertificates: false };
 }
 
 export const TokenRevokeResponse: MessageFns<TokenRevokeResponse> = {
   encode(message: TokenRevokeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.header !== undefined) {
       ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.info !== undefined) {
+      TokenInfo.encode(message.info, writer.uint32(18).fork()).join();
+    }
+    if (message.hasManagedCertificates !== false) {
+      writer.uint32(24).bool(message.hasManagedCertificates);
     }
     return writer;
   },
@@ -533,6 +728,22 @@ export const TokenRevokeResponse: MessageFns<TokenRevokeResponse> = {
             message.header = ResponseHeader.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.info = TokenInfo.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hasManagedCertificates = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -553,6 +764,8 @@ export const TokenRevokeResponse: MessageFns<TokenRevokeResponse> = {
     message.header = (object.header !== undefined && object.header !== null)
       ? ResponseHeader.fromPartial(object.header)
       : undefined;
+    message.info = (object.info !== undefined && object.info !== null) ? TokenInfo.fromPartial(object.info) : undefined;
+    message.hasManagedCertificates = object.hasManagedCertificates ?? false;
     return message;
   },
 };

@@ -1,18 +1,20 @@
-// `cert issue|list|create-ca|rotate-ca`. They work on the PKI directory of a member, without contacting the cluster.
+// `cert issue|list|create-ca|rotate-ca`. They work on the PKI directory of a member, also while the cluster is down.
 
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { ClientError, connect } from "../../../sdk/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
-import { expiryMsOf, PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
-import { caDirOf, caFileOf, caNames, leafFileOf } from "../../pki/pki-paths.ts";
+import { expiryMsOf, isNotYetValid, PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
+import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../pki/pki-paths.ts";
 import { generateKeys, keyPem, signLeaf } from "../../pki/x509.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { describeToken, type TokenDescription, tokenList, tokenRevoke, usesTable } from "../client/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../client/local-credentials.ts";
 import { lines, print, shortTime, table } from "../printers/report.ts";
 
@@ -52,6 +54,8 @@ const issue: Command = {
     // RFC 5280 limits a common name to 64 characters.
     if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
     const dir = ownDir(context);
+    // Otherwise a CA that is not yet valid would be handed to the client, which keeps its copy.
+    if (isNotYetValid(dir.authority("client").certificate, Date.now())) await dir.renewAuthorities(Date.now());
     const authority = dir.authority("client");
     const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];
     if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
@@ -83,7 +87,7 @@ const list: Command = {
     const dir = ownDir(context);
     const found = [
       ...caNames.flatMap((ca) => dir.trusted(ca).map((certificate) => [caFileOf(dir.path, ca), certificate] as const)),
-      ...(["peer", "server", "root"] as const).map((leaf) => [leafFileOf(dir.path, leaf), dir.leaf(leaf)] as const),
+      ...leafNames.map((leaf) => [leafFileOf(dir.path, leaf), dir.leaf(leaf)] as const),
     ];
     const entries = found.flatMap(([file, certificate]) => {
       if (certificate === undefined) return [];
@@ -110,23 +114,54 @@ const createCa: Command = {
 const nextSteps = {
   trust: "When every member has done this, and every client trusts the new ca/client-ca.pem, run the step `sign`.",
   sign: "When every member has done this, issue new certificates to all clients and run the step `finish`.",
-  finish: "When every member has done this, restart them one at a time and replace the backup of the CAs.",
+  finish:
+    "When every member has done this, restart them one at a time and replace the backup of the CAs. Members can join again after the restarts.",
 } as const;
+
+/**
+ * Revokes all tokens of the directory's cluster, whatever the global flags name. A failure is only a warning, because
+ * members reject the tokens during and after the rotation anyway.
+ */
+async function revokeTokens(context: CommandContext, { path }: PkiDir): Promise<TokenDescription[]> {
+  const revoked: TokenDescription[] = [];
+  const root = leafFileOf(path, "root");
+  const tls = { caFile: caFileOf(path, "client"), certFile: root, keyFile: root };
+  try {
+    await using client = await connect({ endpoints: readEndpoints(path), tls, lazy: true });
+    for (const listed of (await client.raw.call(tokenList, {}, context.callOptions)).tokens) {
+      const response = await client.raw.call(tokenRevoke, { id: listed.id }, context.callOptions).catch((error) => {
+        // This step may run on several members at once.
+        if (!(error instanceof ClientError) || error.code !== "NOT_FOUND") throw error;
+      });
+      revoked.push(describeToken(response?.info ?? listed));
+    }
+  } catch (error) {
+    context.warn(
+      `failed to revoke the join tokens: ${(error as Error).message}; each member rejects them once it has done this step`,
+    );
+  }
+  return revoked;
+}
 
 const rotateCa: Command = {
   name: "cert rotate-ca",
   usage: `<${rotationSteps.join("|")}> <dir>`,
   summary: "Replaces this member's CAs with those from create-ca, one step at a time",
   details:
-    "Complete each step on every member before the next. `trust` adds the new CAs, `sign` makes the member use them, " +
-    "and `finish` removes the old ones. Needed only if the CA keys have leaked; the CAs renew themselves.",
+    "Complete each step on every member before the next. `trust` revokes all join tokens and adds the new CAs, " +
+    "`sign` makes the member use them, and `finish` removes the old ones. No member can join from `trust` until the " +
+    "members have restarted after `finish`. Needed only if the CA keys have leaked; the CAs renew themselves.",
   run: explained("rotate the CAs", async (context) => {
     const step = rotationSteps.find((name) => name === context.args[0]);
     if (step === undefined || context.args.length !== 2) {
       throw badArguments(`cert rotate-ca takes a step (${rotationSteps.join(", ")}) and a directory`);
     }
-    await rotateAuthorities(ownDir(context), openDir(context.args[1]), step);
-    await print(context, { step, next: nextSteps[step] }, () => `Done. ${nextSteps[step]}\n`);
+    const [dir, next] = [ownDir(context), openDir(context.args[1])];
+    const isBeginning = step === "trust" && !dir.authority("peer").key.equals(next.authority("peer").key);
+    const revokedTokens = isBeginning ? await revokeTokens(context, dir) : [];
+    await rotateAuthorities(dir, next, step, Date.now());
+    const revoked = lines(revokedTokens.map(({ id }) => `Token ${id} revoked`)) + usesTable(revokedTokens);
+    await print(context, { step, next: nextSteps[step], revokedTokens }, () => `${revoked}Done. ${nextSteps[step]}\n`);
   }),
 };
 

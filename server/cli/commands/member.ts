@@ -9,6 +9,7 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
+import { describeToken, tokenList } from "../client/join-tokens.ts";
 import { print } from "../printers/report.ts";
 
 const onlyId = (context: CommandContext): bigint =>
@@ -52,11 +53,27 @@ const remove: Command = {
   summary: "Removes a member from the cluster",
   async run(context) {
     const ID = onlyId(context);
+    // Sent first, because the endpoint may be the member that is removed. etcd does not have this call.
+    const listing = context.call(tokenList, {}).catch(() => undefined);
     const response = await context.call(methods.cluster.memberRemove, { ID });
     const text = `Member ${idText(ID)} removed from cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
+    const { hasManagedCertificates = false, tokens = [] } = (await listing) ?? {};
+    if (!hasManagedCertificates) return;
+    context.warn(removalAdvice);
+    const valid = tokens.map(describeToken).filter(({ isExpired, problem }) => !isExpired && problem === null);
+    if (valid.length === 0) return;
+    const ids = valid.map(({ id }) => id).join(", ");
+    context.warn(
+      `A valid join token on its machine can fetch the keys again. Revoke it with \`quorate token revoke\`: ${ids}`,
+    );
   },
 };
+
+const removalAdvice =
+  "The member holds the CA keys. It deletes them when it learns of its removal, now or at its next start, and logs " +
+  '"deleted the CA keys". If it does not, delete its PKI directory. Rotate the CAs (`quorate cert rotate-ca --help`) if ' +
+  "you cannot, or if its machine, its disk or a copy of the disk may be in other hands.";
 
 const update: Command = {
   name: "member update",

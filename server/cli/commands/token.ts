@@ -1,29 +1,14 @@
 // `token create|list|revoke|generate`.
-import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
-import { method } from "../../../sdk/call/methods.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../pki/join-token.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { lines, print, shortTime, table } from "../printers/report.ts";
+import { describeToken, tokenCreate, tokenList, tokenRevoke, usesTable } from "../client/join-tokens.ts";
+import { lines, print, table } from "../printers/report.ts";
 import { withNpxPrefix } from "../program-name.ts";
 
-const { methods } = JoinTokensDefinition;
-const tokenCreate = method(JoinTokensDefinition, methods.tokenCreate, "write");
-const tokenList = method(JoinTokensDefinition, methods.tokenList, "read");
-const tokenRevoke = method(JoinTokensDefinition, methods.tokenRevoke, "write");
 const feature = "join tokens";
-
-const timeOf = (unixMs: bigint): string => shortTime(new Date(Number(unixMs)).toISOString());
-
-const describe = ({ id, createdMs, expiresMs, description }: TokenInfo) => ({
-  id,
-  created: timeOf(createdMs),
-  expires: expiresMs === 0n ? null : timeOf(expiresMs),
-  isExpired: expiresMs !== 0n && expiresMs <= Date.now(),
-  description,
-});
 
 const create: Command = {
   name: "token create",
@@ -43,7 +28,7 @@ const create: Command = {
     const request = { ttlMs, description: flags.string("description"), token: flags.string("token") };
     const { token, info, joinUrls } = await callExtension(context, feature, tokenCreate, request);
     const command = withNpxPrefix(`quorate --join ${joinUrls.join()} --token ${token}`, io.environment);
-    await print(context, { ...(info === undefined ? {} : describe(info)), token, joinUrls, command }, () =>
+    await print(context, { ...(info === undefined ? {} : describeToken(info)), token, joinUrls, command }, () =>
       lines([command]),
     );
   },
@@ -51,17 +36,19 @@ const create: Command = {
 
 const list: Command = {
   name: "token list",
-  summary: "Lists the join tokens, without their secrets",
+  summary: "Lists the join tokens and their uses, without their secrets",
   async run(context) {
     context.expectAtMost(0, "token list takes no arguments");
-    const tokens = (await callExtension(context, feature, tokenList, {})).tokens.map(describe);
-    const rows = tokens.map(({ id, created, expires, isExpired, description }) => [
+    const tokens = (await callExtension(context, feature, tokenList, {})).tokens.map(describeToken);
+    const rows = tokens.map(({ id, created, expires, isExpired, problem, useCount, isUseCountExact, description }) => [
       id,
       created,
-      isExpired ? "expired" : (expires ?? "never"),
+      problem === null ? (isExpired ? "expired" : (expires ?? "never")) : `invalid: it ${problem}`,
+      `${useCount}${isUseCountExact ? "" : " or more"}`,
       description,
     ]);
-    await print(context, tokens, () => table(["ID", "Created", "Expires", "Description"], rows));
+    const columns = ["ID", "Created", "Expires", "Uses", "Description"];
+    await print(context, tokens, () => table(columns, rows) + usesTable(tokens));
   },
 };
 
@@ -69,13 +56,29 @@ const revoke: Command = {
   name: "token revoke",
   usage: "<id|token>",
   summary: "Revokes a join token",
-  details: "Members that have joined with the token remain in the cluster.",
+  details:
+    "Also revokes the certificates that were obtained with it, and prints its uses. Members that have joined with the " +
+    "token remain in the cluster.",
   async run(context) {
     const text = context.onlyArgument("token revoke takes one token ID");
     const id = parseJoinToken(text)?.id ?? text;
     if (!/^[0-9a-f]{12}$/.test(id)) throw badArguments("invalid token ID: expected 12 hexadecimal digits or a token");
-    await callExtension(context, feature, tokenRevoke, { id });
-    await print(context, { id, isRevoked: true }, () => `Token ${id} revoked\n`);
+    const { info, hasManagedCertificates } = await callExtension(context, feature, tokenRevoke, { id });
+    const token = info && describeToken(info);
+    await print(
+      context,
+      { ...token, id, isRevoked: true },
+      () => `Token ${id} revoked\n${usesTable(token ? [token] : [])}`,
+    );
+    if (token?.useCount === 0 && token.isUseCountExact) return;
+    const isListed = token?.isUseCountExact === true && token.uses.length === token.useCount;
+    context.warn(
+      `${isListed ? "The token was used." : "The token may have had uses that are not listed."} If it was stolen, remove ` +
+        "the members that you do not recognize" +
+        (hasManagedCertificates
+          ? ", and replace the CAs (`quorate cert rotate-ca --help`) if anyone else may have received their keys."
+          : "."),
+    );
   },
 };
 

@@ -29,6 +29,8 @@ export interface JoinHandlerOptions {
   readonly hasTls: boolean;
   /** Returns the reason why a join token is invalid, or undefined if it is valid. */
   readonly verifyToken: (token: string) => string | undefined;
+  /** Records that a request is about to succeed with its token. Returns the reason why it must not, if any. */
+  readonly onTokenUsed?: (request: JoinRequest) => Promise<string | undefined>;
   /** Returns the reason why a member at these URLs could not exchange messages with the others, if any. */
   readonly checkPeerUrls: (peerUrls: readonly string[]) => Promise<string | undefined>;
   /** Called before a member is added. Returns the reason why the cluster must not grow yet, if any. */
@@ -160,6 +162,8 @@ export class JoinHandler {
     }
     const obstacle = (await this.#freeLearnerSlot(previous)) ?? (await beforeAdd(peerUrls));
     if (obstacle !== undefined) return wait(obstacle);
+    const denial = this.#validDigest(request) === undefined ? await this.#options.onTokenUsed?.(request) : undefined;
+    if (denial !== undefined) return wait(denial);
 
     // The records come first: after the removal, only they entitle a wiped member to continue.
     if (configuredSize(settings) === undefined)

@@ -5,6 +5,8 @@ import type { Member } from "../../state/cluster/member-codec.ts";
 export interface JoinRequest {
   /** The `host:port` that the request came from, for the audit log. Set by the receiver. */
   readonly address?: string;
+  /** The common name of the sender's certificate. Set by the receiver. */
+  readonly commonName?: string;
   readonly kind: "join";
   /** Chosen at random by the sender, which stores it before its first request. */
   readonly memberId: bigint;

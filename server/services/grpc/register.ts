@@ -13,6 +13,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
+import type { TokenAuthority } from "../../pki/join-token.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
 import { WaitQueues } from "../concurrency/wait-queues.ts";
@@ -56,7 +57,7 @@ export interface ServicesOptions
   readonly hub: WatchHub;
   readonly quotaMonitor: QuotaMonitor;
   /** Returns the hash of the peer CA, for join tokens. Absent unless the member manages its certificates. */
-  readonly caHash?: (() => string) | undefined;
+  readonly tokenAuthority?: (() => TokenAuthority) | undefined;
   /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
   readonly serving: ServingState;

@@ -3,7 +3,17 @@ import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { formatJoinToken, generateJoinToken, listTokens, parseJoinToken } from "../../pki/join-token.ts";
+import {
+  formatJoinToken,
+  generateJoinToken,
+  listTokens,
+  parseJoinToken,
+  rotationReason,
+  scopeProblem,
+  storedToken,
+  type TokenAuthority,
+  type TokenRecord,
+} from "../../pki/join-token.ts";
 import { registerJoinToken, revokeJoinToken } from "../../pki/token-store.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Header } from "./header.ts";
@@ -14,7 +24,8 @@ export interface TokenServiceOptions {
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly clock: Clock;
-  readonly caHash?: (() => string) | undefined;
+  /** Undefined without managed certificates. */
+  readonly tokenAuthority?: (() => TokenAuthority) | undefined;
 }
 
 const path = (method: string): string => `/${JoinTokensDefinition.fullName}/${method}`;
@@ -23,15 +34,40 @@ const maxDescriptionLength = 256;
 /** Leaves room for other cluster settings. */
 const maxTokens = 1000;
 
+function describe(id: string, record: TokenRecord): TokenInfo {
+  const { createdMs, expiresMs = 0, description, useCount = 0, uses = [], historyId } = record;
+  return {
+    id,
+    createdMs: BigInt(Math.floor(createdMs)),
+    expiresMs: BigInt(Math.floor(expiresMs)),
+    description,
+    problem: "",
+    useCount,
+    uses: uses.map(({ atMs, address, memberId = "0", hasCaKeys = false }) => ({
+      timeMs: BigInt(Math.floor(atMs)),
+      address,
+      memberId: BigInt(`0x${memberId}`),
+      hasCaKeys,
+    })),
+    isUseCountExact: historyId !== undefined,
+  };
+}
+
 export function createTokenService(options: TokenServiceOptions): ServiceImplementation<typeof JoinTokensDefinition> {
   const { replica, header, interceptor, clock } = options;
-  const tokens = (): TokenInfo[] =>
-    listTokens(replica.machine.settings).map(({ id, createdMs, expiresMs = 0, description }) => ({
-      id,
-      createdMs: BigInt(Math.floor(createdMs)),
-      expiresMs: BigInt(Math.floor(expiresMs)),
-      description,
+  const hasManagedCertificates = options.tokenAuthority !== undefined;
+  const scope = () => ({
+    nowMs: clock.wallMs(),
+    historyId: replica.machine.historyId,
+    authority: options.tokenAuthority?.(),
+  });
+  const tokens = (): TokenInfo[] => {
+    const current = scope();
+    return listTokens(replica.machine.settings).map(({ id, ...record }) => ({
+      ...describe(id, record),
+      problem: scopeProblem(id, record, current) ?? "",
     }));
+  };
   const failure = (status: Status, cause: string) => new ServerError(status, `failed to create the token: ${cause}`);
 
   return {
@@ -42,12 +78,18 @@ export function createTokenService(options: TokenServiceOptions): ServiceImpleme
       if (description.length > maxDescriptionLength) {
         throw failure(Status.INVALID_ARGUMENT, `its description exceeds ${maxDescriptionLength} characters`);
       }
-      const nowMs = clock.wallMs();
+      const { nowMs, authority } = scope();
+      // Whoever stole the old CA keys can act as root until then.
+      if (authority?.isRotating === true) throw failure(Status.FAILED_PRECONDITION, rotationReason);
       if (tokens().filter(({ expiresMs }) => expiresMs === 0n || expiresMs > nowMs).length >= maxTokens) {
         throw failure(Status.RESOURCE_EXHAUSTED, `${maxTokens} tokens are valid; revoke some`);
       }
-      const token = { ...given, caHash: options.caHash?.() };
-      if (!(await registerJoinToken(replica, token, { nowMs, ttlMs: Number(ttlMs), description, caller }))) {
+      const token = { ...given, caHash: authority?.hash };
+      // A token that a rotation or --force-new-cluster has invalidated can be registered again.
+      if (tokens().some(({ id, problem }) => id === token.id && problem !== "")) {
+        await revokeJoinToken(replica, token.id, caller.principal);
+      }
+      if (!(await registerJoinToken(replica, token, { nowMs, authority, ttlMs: Number(ttlMs), description, caller }))) {
         throw failure(Status.ALREADY_EXISTS, `token ${token.id} exists`);
       }
       const voters = replica.machine.members.list().filter(({ isLearner }) => !isLearner);
@@ -61,16 +103,18 @@ export function createTokenService(options: TokenServiceOptions): ServiceImpleme
     tokenList: interceptor.unary(path("TokenList"), async (_request, _context, caller) => {
       await replica.readBarrier();
       caller.check("root");
-      return { header: header.fields(0), tokens: tokens() };
+      return { header: header.fields(0), tokens: tokens(), hasManagedCertificates };
     }),
     tokenRevoke: interceptor.unary(path("TokenRevoke"), async ({ id }, _context, caller) => {
       await replica.readBarrier();
       caller.check("root");
-      if (!tokens().some((token) => token.id === id)) {
+      const before = storedToken(replica.machine.settings, id)?.record;
+      if (before === undefined) {
         throw new ServerError(Status.NOT_FOUND, "failed to revoke the token: unknown ID; see `quorate token list`");
       }
-      await revokeJoinToken(replica, id, caller.principal);
-      return { header: header.fields(0) };
+      const last = await revokeJoinToken(replica, id, caller.principal);
+      const info = last === undefined ? { ...describe(id, before), isUseCountExact: false } : describe(id, last);
+      return { header: header.fields(0), info, hasManagedCertificates };
     }),
   };
 }

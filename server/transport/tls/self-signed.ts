@@ -1,9 +1,17 @@
 // Self-signed certificates for --auto-tls. They provide encryption without a CA, and are stored so that they survive restarts.
-import { KeyObject, webcrypto, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  createPrivateKey,
+  createPublicKey,
+  generateKeyPairSync,
+  type KeyObject,
+  webcrypto,
+  X509Certificate,
+} from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { normalizeAddress } from "./certificate.ts";
+import { certificateNames, normalizeAddress } from "./certificate.ts";
 
 export interface SelfSignedOptions {
   /** The host names and IP addresses to include as SANs. */
@@ -21,12 +29,22 @@ export interface KeyAndCertificate {
 const dayMs = 24 * 3600_000;
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 
-/** Generates a P-256 key and a self-signed certificate for server and client authentication. */
-export async function createSelfSigned({ hosts, validYears, nowMs }: SelfSignedOptions): Promise<KeyAndCertificate> {
+/** Generates a self-signed certificate for server and client authentication, by default with a new P-256 key. */
+export async function createSelfSigned(
+  { hosts, validYears, nowMs }: SelfSignedOptions,
+  key: KeyObject = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
+): Promise<KeyAndCertificate> {
   // Loaded lazily, because importing the library takes several hundred milliseconds. It requires the polyfill.
   await import("reflect-metadata");
   const x509 = await import("@peculiar/x509");
-  const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+  const [pkcs8, spki] = [
+    key.export({ format: "der", type: "pkcs8" }),
+    createPublicKey(key).export({ format: "der", type: "spki" }),
+  ];
+  const keys = {
+    privateKey: await webcrypto.subtle.importKey("pkcs8", pkcs8, algorithm, false, ["sign"]),
+    publicKey: await webcrypto.subtle.importKey("spki", spki, algorithm, true, ["verify"]),
+  };
   // The library misreads IPv4-mapped addresses, so normalize them first.
   const names = hosts.map((host) =>
     isIP(host) === 0
@@ -48,7 +66,7 @@ export async function createSelfSigned({ hosts, validYears, nowMs }: SelfSignedO
     ],
   });
   return {
-    keyPem: KeyObject.from(keys.privateKey).export({ format: "pem", type: "pkcs8" }) as string,
+    keyPem: key.export({ format: "pem", type: "pkcs8" }) as string,
     certificatePem: `${certificate.toString("pem")}\n`,
   };
 }
@@ -72,5 +90,25 @@ export async function loadOrCreateSelfSigned(
   } else if (Date.parse(new X509Certificate(readFileSync(certFile)).validTo) <= options.nowMs) {
     throw new Error(`self-signed certificate ${certFile} has expired; delete it and ${keyFile} to generate new ones`);
   }
+  await reissueIfNotYetValid({ keyFile, certFile }, options.nowMs);
   return { keyFile, certFile };
+}
+
+/**
+ * Replaces a self-signed certificate that was generated while the clock was ahead. The key, the hosts and the lifetime
+ * stay the same, so one rename replaces it.
+ */
+export async function reissueIfNotYetValid(
+  { keyFile, certFile }: { readonly keyFile: string; readonly certFile: string },
+  nowMs: number,
+): Promise<void> {
+  const current = new X509Certificate(await readFile(certFile));
+  const fromMs = Date.parse(current.validFrom);
+  if (fromMs <= nowMs) return;
+  const { dnsNames, ipAddresses } = certificateNames(current);
+  const validYears = (Date.parse(current.validTo) - fromMs - dayMs) / (365 * dayMs);
+  const options = { hosts: [...dnsNames, ...ipAddresses], validYears, nowMs };
+  const { certificatePem } = await createSelfSigned(options, createPrivateKey(await readFile(keyFile)));
+  await writeFile(`${certFile}.tmp`, certificatePem, { mode: 0o600, flush: true });
+  renameSync(`${certFile}.tmp`, certFile);
 }

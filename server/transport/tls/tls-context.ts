@@ -10,6 +10,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { ClientRules } from "./client-verifier.ts";
 import { Revocations } from "./revocations.ts";
+import { reissueIfNotYetValid } from "./self-signed.ts";
 
 /** TLS settings of a listener. The names follow etcd's flags. */
 export interface TlsRules {
@@ -33,6 +34,8 @@ export interface TlsRules {
 export interface TlsOptions extends TlsRules {
   readonly certFile: string;
   readonly keyFile: string;
+  /** Whether the certificate was generated for --auto-tls. It is then reissued if the clock goes back past its start. */
+  readonly isSelfSigned?: boolean;
 }
 
 /** Interval for polling the files. */
@@ -92,7 +95,7 @@ export class TlsContext {
 
   #watch(): void {
     this.#timer = this.#clock.setTimer(reloadIntervalMs, () => {
-      void this.#reload()
+      void this.reload()
         .catch((error: unknown) =>
           this.#logger.log("warn", "failed to reload TLS certificates; keeping the previous ones", { error }),
         )
@@ -102,7 +105,9 @@ export class TlsContext {
     });
   }
 
-  async #reload(): Promise<void> {
+  /** Loads the files if they have changed, without waiting for the next poll. */
+  async reload(): Promise<void> {
+    if (this.#options.isSelfSigned === true) await reissueIfNotYetValid(this.#options, this.#clock.wallMs());
     const { certFile, keyFile, trustedCaFile, crlFile } = this.#options;
     const stamps = [certFile, keyFile, trustedCaFile, crlFile].map(async (file) => {
       if (file === undefined) return "";

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { type ConnectionOptions, connect, createServer } from "node:tls";
+import { createServer } from "node:tls";
 import { linkPkiDir } from "../../../server/cli/client/local-credentials.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
@@ -21,38 +21,15 @@ import {
   issueFlags,
   ManagedCluster,
   mustRunCli,
-  type Node,
   untilCertificateError,
   untilVoter,
 } from "./managed-cluster.ts";
+import { dial, request } from "./outsider.ts";
 
 const filesIn = (dir: string): string[] =>
   (readdirSync(dir, { recursive: true }) as string[])
     .map((name) => join(dir, name))
     .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile());
-
-function dial({ peerUrl }: Node, options: ConnectionOptions & { localAddress?: string } = {}) {
-  const port = Number(new URL(peerUrl).port);
-  const ALPNProtocols = [enrollmentProtocol];
-  return connect({ host: "127.0.0.1", port, ALPNProtocols, rejectUnauthorized: false, ...options });
-}
-
-/** Sends an enrollment request, and again while the member is busy with the penalties of earlier rejections. */
-async function request(node: Node, message: object | string, options: ConnectionOptions = {}) {
-  let response: { error?: string; certificate?: string; caFiles?: object } = {};
-  await waitFor(
-    "the member has a free slot",
-    async () => {
-      const socket = dial(node, options);
-      socket.write(typeof message === "string" ? message : `${JSON.stringify(message)}\n`);
-      response = JSON.parse(await text(socket));
-      return response.error !== "too many enrollment requests";
-    },
-    60_000,
-    250,
-  );
-  return response;
-}
 
 test("a cluster created with init", async (t) => {
   await using cluster = new ManagedCluster();
@@ -154,7 +131,7 @@ test("a cluster created with init", async (t) => {
     assert.match((await request(second, { ...base, publicKey: "AAAA" })).error!, /not a P-256 key/);
     const { certificate = "" } = await request(founder, { ...base, hosts: ["127.0.0.9", "10.1.2.3"] });
     const issued = new X509Certificate(certificate);
-    assert.equal(issued.subject, "O=Quorate\nOU=peer");
+    assert.equal(issued.subject, `O=Quorate\nOU=peer\nCN=join-token:${parsed.id}:3`);
     assert(!issued.ca && issued.checkIP("127.0.0.9") !== undefined && issued.checkIP("10.1.2.3") === undefined);
     const root = readFileSync(leafFileOf(founder.pki.path, "root"));
     for (const [tls, reason] of [

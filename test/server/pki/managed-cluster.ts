@@ -146,7 +146,7 @@ export async function mustRunCli(...args: string[]): Promise<string> {
 }
 
 /** Runs a client command with the credentials of a member. */
-export const asRoot = (node: Node, ...args: string[]): Promise<string> =>
+export const asRoot = (node: Pick<Node, "pki">, ...args: string[]): Promise<string> =>
   mustRunCli(`--pki-dir=${node.pki.path}`, ...args);
 
 /** Issues a client certificate and returns the flags that use it. */
