@@ -6,7 +6,7 @@ import { bytes, type Client, CompactedError, compare, type KeyInfo, op } from ".
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
-import { checkedName, describeHolder, isSessionKey, uniquePart } from "../internal/ownership/contenders.ts";
+import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../internal/ownership/contenders.ts";
 import { Ownership } from "../internal/ownership/ownership.ts";
 import type { QueueEntry } from "../internal/ownership/queue-entry.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
@@ -162,7 +162,7 @@ export class DoubleBarrier {
     return {
       revision,
       own: waiters.find(({ key }) => key === entry.key),
-      others: waiters.filter(isSessionKey),
+      others: waiters.filter((info) => isSessionKey(info) && isChildKey(waitersPrefix(this.name), info.key)),
       readyRevision: responses[1]?.[0]?.modRevision ?? 0n,
     };
   }
@@ -249,7 +249,7 @@ export class BarrierHandle extends Ownership {
     const look = client.txn().then(op.keys(range, { createRevision: { max: this.#readyRevision } }));
     for (;;) {
       const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
-      const inside: readonly KeyInfo[] = responses[0] ?? [];
+      const inside = (responses[0] ?? []).filter(({ key }) => isChildKey(range.prefix, key));
       if (inside.length === 0) break;
       const ahead = new Set(inside.map(({ key }) => key));
       const others = { range, ahead, count: ahead.size };

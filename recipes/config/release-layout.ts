@@ -182,3 +182,6 @@ export function infoOf(release: StoredRelease, state: ReleaseInfo["state"], reas
     ...(restores !== undefined && { restores }),
   };
 }
+
+/** The range of the version keys under a prefix. It excludes the keys of a nested configuration, such as `NAME/history`. */
+export const versionRange = (prefix: string) => ({ from: `${prefix}0`, to: `${prefix}:` });

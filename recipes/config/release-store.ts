@@ -16,6 +16,7 @@ import {
   type Requirements,
   type StoredRelease,
   versionKey,
+  versionRange,
 } from "./release-layout.ts";
 import type { ReleaseInfo } from "./release-types.ts";
 
@@ -67,7 +68,7 @@ export class ReleaseStore {
     const keys = this.#keys;
     const [stored, [last], instances, verdicts, schemas] = await this.#read(
       op.get(keys.current, { codec: codecs.current }),
-      op.keys({ prefix: keys.history }, { sort: { by: "key", order: "descending" }, limit: 1 }),
+      op.keys(versionRange(keys.history), { sort: { by: "key", order: "descending" }, limit: 1 }),
       op.list({ prefix: keys.instances }, { codec: codecs.report, limit: mayOmitReports ? sampledReports : 0 }),
       op.list({ prefix: keys.verdicts }, { codec: lenientText }),
       op.list(withSchemas ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
@@ -118,7 +119,7 @@ export class ReleaseStore {
 
   async history(limit: number): Promise<readonly ReleaseInfo[]> {
     const options = { codec: codecs.info, sort: { by: "key", order: "descending" }, limit } as const;
-    const [{ items }] = await this.#read(op.list({ prefix: this.#keys.history }, options));
+    const [{ items }] = await this.#read(op.list(versionRange(this.#keys.history), options));
     return items.flatMap(({ value }) => value ?? []);
   }
 

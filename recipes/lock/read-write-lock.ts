@@ -115,9 +115,10 @@ class LockSide extends Lockable {
 }
 
 /**
- * Matches our keys, Go's, and the flat keys of other libraries. Excludes `writers/...` and a nested lock named `write`.
+ * Matches our keys, Go's, and the flat keys of other libraries. Excludes the keys of nested names, such as
+ * `writers`, `write` and `write-cache`.
  */
-const contenderForm = /^(read|write)(?:-|\/\1-|\/\d+$)/;
+const contenderForm = /^(read|write)(?:-[^/]*|\/\1-[^/]*|\/\d+)$/;
 
 /** Returns whether a key is a reader or a writer, or `undefined` if it does not belong to this lock. */
 function sideOf(name: string, info: KeyWithLease): Side | undefined {

@@ -8,6 +8,7 @@ import { RecipeError } from "../errors.ts";
 import type { Claim } from "../internal/ownership/acquire.ts";
 import {
   describeHolder,
+  isChildKey,
   isSessionKey,
   type LockContender,
   listKeys,
@@ -15,6 +16,7 @@ import {
 } from "../internal/ownership/contenders.ts";
 import { agreedIn, type LocalLock } from "../internal/ownership/local-queue.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
+import type { KeyWithLease } from "../internal/ownership/waiter-spec.ts";
 import type { WaitDeadline, WaitOptions } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
@@ -110,9 +112,13 @@ export class Semaphore extends Lockable {
   /** Returns the holders and the waiters without joining the queue. */
   async inspect(options: WaitOptions = {}): Promise<SemaphoreInspection> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
-    const contenders = keys.filter(({ info }) => isSessionKey(info)).map(({ contender }) => contender);
+    const contenders = keys.filter(({ info }) => this.#isContender(info)).map(({ contender }) => contender);
     const { permits } = this;
     return { revision, permits, holders: contenders.slice(0, permits), waiters: contenders.slice(permits) };
+  }
+
+  #isContender(info: KeyWithLease): boolean {
+    return isSessionKey(info) && isChildKey(holdersPrefix(this.name), info.key);
   }
 
   protected claim(): Claim {
@@ -125,7 +131,7 @@ export class Semaphore extends Lockable {
         name,
         key: holdersPrefix(name) + uniquePart(leaseId),
         waiters: { prefix: holdersPrefix(name) },
-        isWaiter: isSessionKey,
+        isWaiter: (info) => this.#isContender(info),
         capacity: permits,
       }),
       seats: { name: `${name}/holders`, count: permits },

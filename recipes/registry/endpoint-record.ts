@@ -7,8 +7,8 @@
 //
 // The only metadata fields that are interpreted are `zone` and `ports`, regardless of which client wrote them.
 //
-// Service names can nest: the instances of `user/admin` are also under `user/`. In our records, `place` is the part of
-// the key after the service name. In records without it, that part may contain a slash only if it equals the address.
+// Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
+// alone decides the service; see `serviceOf`.
 import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema, validate } from "../../sdk/index.ts";
 
 /** Identifies the process that wrote a record. Absent from records of other client libraries. */
@@ -60,6 +60,9 @@ export const servicePrefix = (service: string): string => `${service}/`;
 /** The path segment below a service that holds its health and its persistent instances; see `state-record.ts`. */
 export const stateSegment = ".registry";
 
+/** The start of an address that may contain slashes: a Unix socket, or a URL registered by a Go client. */
+const addressStart = /\/(?:unix(?:-abstract)?:|[a-z][a-z0-9+.-]*:\/\/)/i;
+
 /** Validates a service name. */
 export function checkedService(service: string): string {
   const found = JSON.stringify(service);
@@ -70,6 +73,8 @@ export function checkedService(service: string): string {
     throw new InvalidArgumentError(`invalid service: expected no trailing slash, got ${found}`);
   if (service.split("/").includes(stateSegment))
     throw new InvalidArgumentError(`invalid service: the path segment ${stateSegment} is reserved, got ${found}`);
+  if (addressStart.test(`/${service}//`))
+    throw new InvalidArgumentError(`invalid service: a path segment starts like a URL or a Unix socket, got ${found}`);
   return service;
 }
 
@@ -113,11 +118,22 @@ export function placeKeyOf(key: string, { instance }: EndpointRecord): string {
 }
 
 /**
- * Returns whether a record belongs to the service itself and not to a nested one. `rest` is its key without the prefix.
+ * Returns the service that an endpoint key belongs to, or `undefined` if the key has no valid service name. The name
+ * ends at the last slash, or where an address with slashes starts. The value must have no influence: otherwise a role on
+ * `user/admin/` could write an instance of `user`.
  */
-export function isInstanceOf(rest: string, record: EndpointRecord): boolean {
+export function serviceOf(key: string): string | undefined {
+  const service = key.slice(0, Math.max(0, addressStart.exec(key)?.index ?? key.lastIndexOf("/")));
+  const isValid = service !== "" && !service.endsWith("/") && !addressStart.test(`/${service}//`);
+  return isValid && !service.split("/").includes(stateSegment) ? service : undefined;
+}
+
+/** Returns whether a record is an instance of `service`. One of ours that was copied to another key is not. */
+export function isInstanceOf(service: string, key: string, record: EndpointRecord): boolean {
   const place = record.instance?.place;
-  return place === undefined ? !rest.includes("/") || rest === record.address : placeKeyOf(rest, record) === place;
+  return (
+    serviceOf(key) === service && (place === undefined || placeKeyOf(key, record) === servicePrefix(service) + place)
+  );
 }
 
 /** Returns `metadata` with `zone` added, if one is given. */
@@ -146,19 +162,6 @@ function portsOf(metadata: unknown): ReadonlyMap<string, number> {
 function zoneOf(metadata: unknown): string | undefined {
   const zone = typeof metadata === "object" && metadata !== null && "zone" in metadata ? metadata.zone : undefined;
   return typeof zone === "string" && zone !== "" ? zone : undefined;
-}
-
-/**
- * Returns the service of a stored instance (see {@link isInstanceOf}), or `undefined` if its key has no service name.
- */
-export function serviceOf(key: string, record: EndpointRecord): string | undefined {
-  const placeKey = placeKeyOf(key, record);
-  const ownPlace = record.instance?.place ?? record.address;
-  const place = placeKey.endsWith(`/${ownPlace}`) ? ownPlace : placeKey.slice(placeKey.lastIndexOf("/") + 1);
-  const service = placeKey.slice(0, -place.length - 1);
-  return service === "" || service.endsWith("/") || !isInstanceOf(key.slice(service.length + 1), record)
-    ? undefined
-    : service;
 }
 
 export function encodeEndpoint(address: string, metadata: unknown, instance: Instance): string {

@@ -7,6 +7,7 @@ import {
   isInstanceOf,
   placeKeyOf,
   readEndpoint,
+  serviceOf,
   servicePrefix,
   stateSegment,
 } from "./endpoint-record.ts";
@@ -54,7 +55,6 @@ export interface InstanceListOptions<M> {
 
 export class InstanceList<M> {
   readonly #options: InstanceListOptions<M>;
-  readonly #prefix: string;
   readonly #instances = new Map<string, StoredInstance<M>>();
   #hasAnswer = false;
   readonly range: ListWatch<EndpointRecord<M>>;
@@ -62,9 +62,8 @@ export class InstanceList<M> {
   constructor(client: Client, options: InstanceListOptions<M>) {
     const { codec, onError, onEnd } = options;
     this.#options = options;
-    this.#prefix = servicePrefix(options.service);
     this.range = new ListWatch(client, {
-      range: { prefix: this.#prefix },
+      range: { prefix: servicePrefix(options.service) },
       codec,
       onBatch: (batch) =>
         batch.events.some(({ type }) => type === "invalid") ? this.#applyMixed(batch) : this.#apply(batch),
@@ -140,7 +139,7 @@ export class InstanceList<M> {
   }
 
   #isOurs(key: string, record: EndpointRecord): boolean {
-    return this.#options.nested || isInstanceOf(key.slice(this.#prefix.length), record);
+    return this.#options.nested || isInstanceOf(this.#options.service, key, record);
   }
 
   /** Returns whether an invalid record belongs to this service. */
@@ -150,7 +149,7 @@ export class InstanceList<M> {
     if (key.includes(`/${stateSegment}/`)) return false;
     const record = readEndpoint(kv.value);
     return record === undefined
-      ? this.#options.nested || !key.slice(this.#prefix.length).includes("/")
+      ? this.#options.nested || serviceOf(key) === this.#options.service
       : this.#isOurs(key, record);
   }
 }

@@ -1,7 +1,7 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
 import type { WatchBatch } from "../../sdk/index.ts";
 import { placeKeyOf } from "./endpoint-record.ts";
-import { type EndpointEntry, type RegistryEntry, toEntry } from "./registry-entry.ts";
+import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "./registry-entry.ts";
 
 /** How a change affected one service. */
 export interface ServiceDelta {
@@ -85,7 +85,7 @@ export class InstancesByService {
       const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
       const entry = event.type === "put" ? toEntry(event.kv) : undefined;
       const isLeaving = entry?.type === "endpoint" && entry.value.instance?.state === "leaving";
-      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service)) {
+      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service) || !isRegistration(entry)) {
         remove(key, modRevision, event.type === "put");
         continue;
       }

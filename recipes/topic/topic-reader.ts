@@ -15,7 +15,7 @@ import {
 } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
-import { lenientText } from "../internal/ownership/contenders.ts";
+import { isChildKey, lenientText } from "../internal/ownership/contenders.ts";
 import {
   connectionError,
   isRetryable,
@@ -264,7 +264,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   #take(kv: KeyValue<Uint8Array>): void {
     if (kv.createRevision <= this.#received) return;
     this.#received = kv.createRevision;
-    this.#waiting.push(kv);
+    if (isChildKey(messagesPrefix(this.#name), kv.key)) this.#waiting.push(kv);
   }
 
   /** Lists a page of the keys after the last message received. After the last page, starts watching. */

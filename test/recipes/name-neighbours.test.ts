@@ -1,7 +1,17 @@
 // Keys of nested names must be neither consumed nor waited for.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Counter, Group, Mutex, Queue, ReadWriteLock } from "../../recipes/index.ts";
+import {
+  ConfigReleases,
+  Counter,
+  DoubleBarrier,
+  Group,
+  Mutex,
+  Queue,
+  ReadWriteLock,
+  Semaphore,
+  Topic,
+} from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
 import { connectThroughProxy, countCalls, eachTarget, lenientLiveness } from "./support.ts";
 
@@ -63,6 +73,7 @@ eachTarget((world) => {
       await new Mutex(client, `${name}/writer`).acquire(),
       await new Mutex(client, `${name}/write`).acquire(),
       await new Mutex(client, `${name}/read`).acquire(),
+      await new Mutex(client, `${name}/write-cache`).acquire(),
     ];
     await new Counter(client, `${name}/writes`).add();
     await using member = await new Group(client, `${name}/readers`).join({ id: "1" });
@@ -70,5 +81,41 @@ eachTarget((world) => {
     for (const side of [lock.read, lock.write]) await (await side.acquire({ timeout: "30s" })).release();
     assert.equal(member.state, "joined");
     for (const other of locks) await other.release();
+  });
+
+  test("a semaphore does not count the holders of a nested name", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}cards`;
+    await using _nested = await new Mutex(client, `${name}/holders/42`).acquire();
+    const semaphore = new Semaphore(client, name, { permits: 1 });
+    assert.deepEqual((await semaphore.inspect()).holders, []);
+    await (await semaphore.acquire({ timeout: "30s" })).release();
+  });
+
+  test("a double barrier does not count the participants of a nested name", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}table`;
+    await using _nested = await new Mutex(client, `${name}/waiters/42`).acquire();
+    await assert.rejects(new DoubleBarrier(client, name, { count: 2 }).enter({ timeout: 500 }), /after 500 ms/);
+    await (await new DoubleBarrier(client, name, { count: 1 }).enter()).leave({ timeout: "30s" });
+  });
+
+  test("a configuration has its own history beside one named after it", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}shop`;
+    await client.kv.put(`${name}/history/current`, "{}");
+    assert.equal((await new ConfigReleases(client, name).status()).stable, undefined);
+  });
+
+  test("a topic does not deliver the messages of a nested name", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}chat`;
+    const [topic, nested] = [new Topic(client, name), new Topic(client, `${name}/messages/private`)];
+    await using reader = topic.read({ from: "oldest" });
+    for (const value of ["first", "second"]) {
+      await nested.publish("theirs");
+      await topic.publish(value);
+      assert.equal((await reader.next()).value?.value, value);
+    }
   });
 });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import {
+  checkedService,
   encodeEndpoint,
   isInstanceOf,
   parseEndpoint,
@@ -36,9 +37,8 @@ test("what we register belongs to the service it was registered for, and to no o
         since: undefined,
       } as const;
       const record = parseEndpoint(encodeEndpoint(at, undefined, instance));
-      assert.equal(serviceOf(key, record), service);
-      const isShown = key.startsWith(`${other}/`) && isInstanceOf(key.slice(other.length + 1), record);
-      assert.equal(isShown, other === service);
+      assert.equal(serviceOf(key), service);
+      assert.equal(isInstanceOf(other, key, record), other === service);
     },
   );
   fc.assert(property, { seed, numRuns: 2000 });
@@ -48,10 +48,26 @@ test("what others have registered is counted for a service that shows it", () =>
   const property = fc.property(path, address, fc.option(word), (target, at, id) => {
     const key = `${target}/${id ?? at}`;
     const record = parseEndpoint(JSON.stringify({ Op: 0, Addr: at, Metadata: null }));
-    const service = serviceOf(key, record);
+    const service = serviceOf(key);
     assert(service !== undefined && key.startsWith(`${service}/`), `${service}`);
-    assert(isInstanceOf(key.slice(service.length + 1), record), service);
+    assert(isInstanceOf(service, key, record), service);
     if (id === null) assert.equal(service, target);
   });
   fc.assert(property, { seed, numRuns: 2000 });
+});
+
+test("no key under the prefix of a service belongs to its parent", () => {
+  const segment = fc.oneof(word, fc.constantFrom("", "unix:", "unix:a", "http:", "a:b", ".registry"));
+  const segments = fc.array(segment, { minLength: 1, maxLength: 4 }).map((all) => all.join("/"));
+  const property = fc.property(segments, segments, (name, rest) => {
+    try {
+      checkedService(name);
+    } catch {
+      return;
+    }
+    const service = serviceOf(`${name}/${rest}`);
+    assert(service === undefined || `${service}/`.startsWith(`${name}/`), service);
+    assert.equal(serviceOf(`${name}/10.0.0.1:80`), name);
+  });
+  fc.assert(property, { seed, numRuns: 5000 });
 });

@@ -33,6 +33,9 @@ const uniqueSuffix = /[/-][0-9a-f]{1,16}-[0-9a-f]{16}$/;
 export const isSessionKey = ({ key, leaseId, version }: KeyWithLease): boolean =>
   leaseId !== 0n || (version > 1n && uniqueSuffix.test(key));
 
+/** Returns whether a key under `prefix` is directly under it. A deeper key belongs to a nested name. */
+export const isChildKey = (prefix: string, key: string): boolean => !key.includes("/", prefix.length);
+
 /** Returns the waiter spec of a mutex or election. */
 export const waiterSpecOf = (name: string, leaseId: bigint): WaiterSpec => ({
   name,

@@ -1,5 +1,6 @@
 // Infers the purpose of a leased key from the key layouts of the recipes and of etcd's clients. This is a heuristic for
 // display only: any application can use the same layouts.
+import { serviceOf } from "../../../recipes/registry/endpoint-record.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";
@@ -65,12 +66,9 @@ function holderOf({ host, pid, label }: Fields): string | undefined {
   return typeof label === "string" ? `${label} (${host}, ${pid})` : `${host}, ${pid}`;
 }
 
-function instanceOf(key: string, { Addr: address, Instance: instance }: Fields): Guess | undefined {
-  if (typeof address !== "string") return undefined;
-  const { place } = fieldsOf(instance);
-  const own = [place, address].find((part) => typeof part === "string" && key.includes(`/${part}`));
-  const name = key.slice(0, own === undefined ? key.lastIndexOf("/") : key.lastIndexOf(`/${own}`));
-  return name === "" ? undefined : { use: "instance", name, owner: address };
+function instanceOf(key: string, { Addr: address }: Fields): Guess | undefined {
+  const name = serviceOf(key);
+  return typeof address !== "string" || name === undefined ? undefined : { use: "instance", name, owner: address };
 }
 
 function memberOf(key: string, { member }: Fields): Guess | undefined {

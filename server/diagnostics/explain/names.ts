@@ -2,7 +2,7 @@
 
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
-import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
+import { isRegistration, toEntry } from "../../../recipes/registry/registry-entry.ts";
 import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { editDistance } from "../../lib/edit-distance.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
@@ -46,9 +46,9 @@ async function know(client: Client, { name, kind, info }: Guess, signal: AbortSi
     const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
     return { kind: isLock ? "lock" : "election", name };
   }
-  const record = readEndpoint(value);
-  const service = record === undefined ? undefined : serviceOf(info.key, record);
-  return service === undefined ? { kind: "key", name: info.key } : { kind: "service", name: service };
+  const entry = toEntry({ ...info, value });
+  const isService = entry?.type === "endpoint" && isRegistration(entry);
+  return isService ? { kind: "service", name: entry.service } : { kind: "key", name: info.key };
 }
 
 /** Returns the kind and name of the object that a key belongs to. */

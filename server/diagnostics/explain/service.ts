@@ -24,7 +24,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
   const { departures, remarks } = await readPast(context, prefix);
   const gone = departures.flatMap(({ key, revision, last }) => {
     const record = last === undefined ? undefined : readEndpoint(last.value);
-    if (last === undefined || record === undefined || !isInstanceOf(key.slice(prefix.length), record)) return [];
+    if (last === undefined || record === undefined || !isInstanceOf(name, key, record)) return [];
     const { address, instance } = record;
     const since = instance?.since?.toISOString();
     const participant: Participant = {
