@@ -26,6 +26,9 @@ export interface ListWatchOptions<T> {
   readonly onEnd: () => void;
 }
 
+/** A new leader restarts all TTLs, so a lease that an outage cost expires up to one TTL later. Twice the default TTL. */
+export const outageAftermathMs = 30_000;
+
 export class ListWatch<T> {
   /** Resolves once the loop has stopped. */
   readonly done: Promise<void>;
@@ -59,6 +62,11 @@ export class ListWatch<T> {
   staleForMs(): number {
     const brokenMs = this.#brokenSinceMs === undefined ? 0 : monotonicMs() - this.#brokenSinceMs;
     return Math.max(brokenMs, this.#watch?.staleForMs() ?? 0);
+  }
+
+  /** Whether this client saw an outage of the cluster so recently that it can explain an expired lease. */
+  get isAfterOutage(): boolean {
+    return this.#watch !== undefined && this.#watch.sinceOutageMs() < outageAftermathMs;
   }
 
   /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */

@@ -122,6 +122,11 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     return this.#range.staleForMs();
   }
 
+  /** @internal Whether a recent outage of the cluster can explain expired instances. */
+  get isAfterOutage(): boolean {
+    return this.#range.isAfterOutage;
+  }
+
   /** Stops watching. The catalog keeps its last state. Idempotent. */
   async close(): Promise<void> {
     const isFirst = !this.#isClosed;

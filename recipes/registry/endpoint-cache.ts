@@ -5,13 +5,15 @@
 // The file's mtime is the time at which the list was last known to be up to date.
 
 import { createHash } from "node:crypto";
-import { stat, utimes } from "node:fs/promises";
-import { join } from "node:path";
+import { readdir, stat, utimes } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import type { Codec } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf } from "../errors.ts";
 import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
-import type { EndpointRecord } from "./endpoint-record.ts";
+import { splitAddress } from "./address.ts";
+import { addressesOf } from "./endpoint.ts";
+import { type EndpointRecord, parseEndpoint } from "./endpoint-record.ts";
 import type { SavedList, StoredInstance } from "./instance-list.ts";
 
 const formatVersion = 1;
@@ -71,7 +73,10 @@ export class EndpointCache<M> {
     this.#writing ??= this.#write();
   }
 
-  /** Reads the file. Returns `undefined` if it does not exist and throws if it is malformed. */
+  /**
+   * Reads the file, without the addresses that another cached service has taken since. Returns `undefined` if it does
+   * not exist and throws if it is malformed.
+   */
   async load(): Promise<SavedList<M> | undefined> {
     const text = await readFileIfExists(this.path);
     if (text === undefined) return undefined;
@@ -80,8 +85,11 @@ export class EndpointCache<M> {
     if (version !== formatVersion || service !== this.#service || !Array.isArray(instances)) {
       throw new TypeError(`expected the endpoints of ${this.#service} in format version ${formatVersion}`);
     }
+    const decoded = (await Promise.all((instances as StoredText[]).map((stored) => this.#read(stored)))).flat();
+    // The list may have been up to date for one interval longer than its mtime shows.
+    const taken = await addressesTakenAfter(dirname(this.path), mtime.getTime() + touchEveryMs);
     return {
-      instances: (await Promise.all((instances as StoredText[]).map((stored) => this.#read(stored)))).flat(),
+      instances: decoded.filter(({ value }) => !addressesOfRecord(value).some((address) => taken.has(address))),
       revision: BigInt(String(revision)),
       savedAt: mtime,
     };
@@ -138,6 +146,28 @@ export class EndpointCache<M> {
       "QuorateEndpointCacheWarning",
     );
   }
+}
+
+const addressesOfRecord = ({ address, ports }: EndpointRecord) => addressesOf({ ...splitAddress(address), ports });
+
+/** Returns the addresses of the cached instances, of any service, that registered after a Unix time. */
+async function addressesTakenAfter(directory: string, afterMs: number): Promise<ReadonlySet<string>> {
+  const taken = new Set<string>();
+  for (const name of (await readdir(directory)).filter((each) => each.endsWith(".json"))) {
+    try {
+      const path = join(directory, name);
+      if ((await stat(path)).mtimeMs <= afterMs) continue;
+      const { instances } = JSON.parse((await readFileIfExists(path)) ?? "") as { readonly instances: StoredText[] };
+      for (const record of instances.map(({ value }) => parseEndpoint(value))) {
+        // Records of other client libraries have no registration time, and count because their file is newer.
+        if ((record.instance?.since?.getTime() ?? Number.POSITIVE_INFINITY) <= afterMs) continue;
+        for (const address of addressesOfRecord(record)) taken.add(address);
+      }
+    } catch {
+      // A malformed file is reported by the resolver of its own service.
+    }
+  }
+  return taken;
 }
 
 interface StoredText {

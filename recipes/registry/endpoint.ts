@@ -31,6 +31,10 @@ export interface Endpoint<M = unknown> {
   readonly revision: bigint;
 }
 
+/** Returns an opaque string for each port of an endpoint. Two endpoints that share one reach the same listener. */
+export const addressesOf = ({ host, port, ports }: Pick<Endpoint, "host" | "port" | "ports">): readonly string[] =>
+  [port, ...ports.values()].map((each) => `${host.toLowerCase()} ${each}`);
+
 /** Groups instances into endpoints, sorted by key. */
 export function toEndpoints<M>(service: string, instances: readonly StoredInstance<M>[]): readonly Endpoint<M>[] {
   const places = new Map<string, StoredInstance<M>[]>();

@@ -14,7 +14,6 @@ import {
 } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { maxTimerMs } from "../../sdk/internal/sleep.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LiveValue } from "../internal/live-value.ts";
@@ -25,15 +24,19 @@ import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { EndpointCache } from "./endpoint-cache.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "./endpoint-record.ts";
 import { InstanceList, type InstanceState } from "./instance-list.ts";
+import { KeptEndpoints } from "./kept-endpoints.ts";
 import type { Locality } from "./locality.ts";
 import { errorVerdict, type FailureBackoff, type Verdict } from "./outlier-detection.ts";
 import type { PickStrategy } from "./pick.ts";
 
 /**
- * What a resolver does when the last instances disappear without deregistering. They may have crashed, or a cluster
- * outage may have expired all leases. Drained or closed instances are always removed immediately, and a lost connection
- * never changes the list.
- * - `{ keepLast }` (default, 60 s): keep those instances for this long; {@link Resolver.staleForMs} reports the age.
+ * What a resolver does when its last instances expire within 30 s after its client could not reach the cluster for at
+ * least a second. The outage may have cost live instances their leases. Instances that expire on a healthy cluster, and
+ * drained or closed ones, are always removed immediately. A lost connection never changes the list.
+ * - `{ keepLast }` (default, 60 s): keep those instances for at most this long; {@link Resolver.staleForMs} reports the
+ *   age. All are dropped when an instance registers, and each one when it is unreachable or any service registers its
+ *   address. Detecting that needs read permission on the client's whole namespace, with at most 10,000 keys in it.
+ *   Otherwise the instances are kept for at most 5 s.
  * - `empty`: empty the list immediately.
  * - `error`: empty the list immediately, and throw `NO_ENDPOINTS` when `endpoints` is read.
  */
@@ -45,7 +48,7 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
    * Standard Schema that validates instance metadata. If an update fails it, the instance's last valid version is kept.
    */
   readonly metadata?: S;
-  /** What to do when all instances disappear without deregistering. Default: `{ keepLast: "60s" }`. */
+  /** What to do when all instances expire after an outage of the cluster. Default: `{ keepLast: "60s" }`. */
   readonly whenEmpty?: WhenEmpty;
   /**
    * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
@@ -166,13 +169,11 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   /** Number of endpoints excluded by `filter`. */
   #excluded = 0;
   readonly #file: EndpointCache<M> | undefined;
-  /** The last state received from the cluster. */
-  #stored: InstanceState<M> | undefined;
+  #hasAnswer = false;
   /** Set while the list comes from the endpoint cache. */
   #saved: { readonly at: Date; readonly sinceMs: number } | undefined;
-  /** When the store's list became empty, while `keepLast` retains the previous endpoints. */
-  #keptSinceMs: number | undefined;
-  #keepTimer: NodeJS.Timeout | undefined;
+  /** Set while `keepLast` retains expired endpoints. */
+  #kept: KeptEndpoints<M> | undefined;
 
   /** @internal Use {@link Registry.resolve}. */
   constructor(client: Client, service: string, options: ResolveOptions = {}, cacheDir?: string) {
@@ -193,7 +194,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     >;
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
-      const isFresh = (): boolean => this.#stored !== undefined && this.staleForMs() === 0;
+      const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
       this.#file = new EndpointCache(cacheDir, service, nested, codec, isFresh);
     }
     this.#instances = new InstanceList(client, {
@@ -283,7 +284,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    */
   staleForMs(): number {
     if (this.#saved !== undefined) return monotonicMs() - this.#saved.sinceMs;
-    const keptMs = this.#keptSinceMs === undefined ? 0 : monotonicMs() - this.#keptSinceMs;
+    const keptMs = this.#kept === undefined ? 0 : monotonicMs() - this.#kept.sinceMs;
     return Math.max(keptMs, this.#instances.range.staleForMs());
   }
 
@@ -314,7 +315,14 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     }
     const pick = this.#balancer.pick(affinity, tried);
     if (pick === undefined) throw this.#noEndpointsError();
-    return pick;
+    const kept = this.#kept;
+    if (kept === undefined) return pick;
+    const end = (verdict?: Verdict): void => {
+      pick.end(verdict);
+      // The instance has expired and does not listen, so whatever listens there later is another process.
+      if (verdict === "unreachable") kept.drop(({ key }) => key === pick.endpoint.key);
+    };
+    return { ...pick, end };
   }
 
   /**
@@ -378,7 +386,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
 
   /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
-    clearTimeout(this.#keepTimer);
+    this.#kept?.close();
     this.#list.end("resolver");
     await this.#file?.close();
     await this.#instances.range.close();
@@ -398,8 +406,10 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
 
   #onList(state: InstanceState<M>): void {
     const { instances, revision, vanished, savedAt } = state;
+    const keepMs = this.#keepMs();
     if (savedAt === undefined) {
-      this.#stored = state;
+      this.#hasAnswer = true;
+      this.#file?.save(instances, revision);
       this.#saved = undefined;
     } else this.#saved = { at: savedAt, sinceMs: monotonicMs() - Math.max(0, Date.now() - savedAt.getTime()) };
     const all = toEndpoints(this.service, instances);
@@ -407,24 +417,32 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#excluded = all.length - endpoints.length;
     this.#revision = revision;
     if (endpoints.length === 0) {
-      if (this.#keptSinceMs !== undefined) return;
-      // Graceful deregistrations take effect immediately. Only expired leases can indicate an outage.
-      const missed = this.list.filter(({ key }) => vanished.has(key));
-      if (missed.length > 0 && this.#keepLastMs > 0) {
-        this.#keepLast();
-        this.#show(missed);
+      if (this.#kept !== undefined) return;
+      // Graceful deregistrations take effect immediately.
+      const expired = this.list.filter(({ key }) => vanished.has(key));
+      if (expired.length > 0 && keepMs > 0) {
+        this.#keep(expired, keepMs);
         return;
       }
     }
-    clearTimeout(this.#keepTimer);
-    this.#keptSinceMs = undefined;
-    this.#save();
+    this.#kept?.close();
+    this.#kept = undefined;
     this.#show(endpoints);
   }
 
-  /** Updates the endpoint cache. Not called while `keepLast` is active, so an outage does not empty the cache. */
-  #save(): void {
-    if (this.#stored !== undefined) this.#file?.save(this.#stored.instances, this.#stored.revision);
+  /** Returns how long to keep instances that expire now. Without evidence of an outage, they have crashed. */
+  #keepMs(): number {
+    // Instances may have left in any way since a cached list was saved, so its age counts.
+    if (this.#saved !== undefined) return this.#keepLastMs - this.staleForMs();
+    return this.#instances.range.isAfterOutage ? this.#keepLastMs : 0;
+  }
+
+  #keep(expired: readonly Endpoint<M>[], keepMs: number): void {
+    this.#kept = new KeptEndpoints(this.#client, expired, keepMs, (remaining) => {
+      if (remaining.length === 0) this.#kept = undefined;
+      this.#show(remaining);
+    });
+    this.#show(expired);
   }
 
   #passesFilter(endpoint: Endpoint<M>): boolean {
@@ -433,20 +451,6 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       passes = this.#filter!(endpoint);
     });
     return passes;
-  }
-
-  /** Starts the `keepLast` period, after which the list is emptied. */
-  #keepLast(): void {
-    this.#keptSinceMs = monotonicMs();
-    this.#keepTimer = setTimeout(
-      () => {
-        this.#keptSinceMs = undefined;
-        this.#save();
-        this.#show([]);
-      },
-      Math.min(this.#keepLastMs, maxTimerMs),
-    );
-    this.#keepTimer.unref();
   }
 
   #show(endpoints: readonly Endpoint<M>[]): void {

@@ -1,12 +1,12 @@
 // The operator's view of a service: every instance with its health, including those that resolvers do not see.
 
 import { type CheckStatus, describeTarget, ttlOf, typeOfCheck } from "./check-options.ts";
-import { type Endpoint, toEndpoints } from "./endpoint.ts";
+import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
 import { encodeEndpoint, type Instance, parseEndpoint, placeKeyOf, servicePrefix } from "./endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 import { toInstance } from "./persistent-store.ts";
 import type { EndpointEntry, PersistentEntry, RegistryEntry } from "./registry-entry.ts";
-import { type CheckResult, heartbeatPrefix, resultsOf, type StatusRecord } from "./state-record.ts";
+import { type CheckResult, heartbeatPrefix, isExpiredResult, resultsOf, type StatusRecord } from "./state-record.ts";
 
 /** The current result of a health check. */
 export interface CheckState {
@@ -105,6 +105,20 @@ export function toServiceInstances(service: string, members: readonly Member[]):
     return { ...toEndpoints(service, stored)[0]!, ...shown[0]!.health };
   });
   return instances.sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+/** Whether an instance is unhealthy only because heartbeats are missing, which an outage of the registry explains. */
+export const isOnlyExpired = ({ state, checks }: InstanceHealth): boolean =>
+  state === "unhealthy" && checks.every((check) => check.status !== "critical" || isExpiredResult(check));
+
+const addressSets = new WeakMap<readonly ServiceInstance[], ReadonlySet<string>>();
+
+/** Returns the {@link addressesOf} the instances that have not expired, healthy or not. Cached per array. */
+export function registeredAddresses(instances: readonly ServiceInstance[]): ReadonlySet<string> {
+  const addresses =
+    addressSets.get(instances) ?? new Set(instances.filter((each) => !isOnlyExpired(each)).flatMap(addressesOf));
+  addressSets.set(instances, addresses);
+  return addresses;
 }
 
 function endpointMember(entry: EndpointEntry): Member {

@@ -213,3 +213,7 @@ function missingOutput({ ttl, runOn }: Check): string {
   if (runOn !== undefined) return `no result from a health checker on ${runOn}`;
   return ttl === undefined ? "not probed yet" : `no heartbeat within ${ttl / 1000} s`;
 }
+
+/** Whether a result stands for a heartbeat key that has expired; see {@link missingOutput}. */
+export const isExpiredResult = ({ output }: CheckResult): boolean =>
+  /^no (?:heartbeat within|result from a health checker on) /.test(output);

@@ -30,6 +30,8 @@ const ended = new Error("the watch has ended");
 const closed = closedError("the watch");
 
 const listBackoff = { initialMs: 50, maxMs: 1000 };
+/** A shorter interruption is a reconnect or a leader change, which no lease notices. */
+const minOutageMs = 1000;
 
 /**
  * A watch, read with `for await`. It starts when it is created, and ends on `close()`, on leaving the loop, on
@@ -68,6 +70,9 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #isPaused = false;
   /** When the watch was disconnected; undefined while it is connected. */
   #staleSinceMs: number | undefined = monotonicMs();
+  /** When the stream failed; undefined once it is restored. Unlike `#staleSinceMs`, it ignores pauses and listings. */
+  #interruptedSinceMs: number | undefined;
+  #outageEndMs = Number.NEGATIVE_INFINITY;
   #isRef: boolean;
   #failure: ClientError | undefined;
   #isEnded = false;
@@ -93,7 +98,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#watcher = {
       createRequest: () => this.#createRequest(),
       onCreated: (revision) => this.#onCreated(revision),
-      onInterrupted: () => this.#setLive(false),
+      onInterrupted: () => {
+        this.#interruptedSinceMs ??= monotonicMs();
+        this.#setLive(false);
+      },
       onEvents: (events, header) => this.#onEvents(events, header),
       onProgress: (header) => this.#onProgress(header),
       onCompacted: (compactRevision) => this.#onCompacted(compactRevision),
@@ -130,6 +138,15 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
    */
   staleForMs(): number {
     return this.#staleSinceMs === undefined ? 0 : monotonicMs() - this.#staleSinceMs;
+  }
+
+  /**
+   * @internal Milliseconds since the cluster was last unavailable for long enough to lose leases, or was replaced;
+   * `Infinity` if it never was.
+   */
+  sinceOutageMs(): number {
+    const nowMs = monotonicMs();
+    return nowMs - (this.#interruptedSinceMs ?? nowMs) >= minOutageMs ? 0 : nowMs - this.#outageEndMs;
   }
 
   /** True once the watch has ended. After a failure, buffered batches can still be read. */
@@ -268,6 +285,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   #onCreated(revision: bigint): void {
+    if (this.sinceOutageMs() === 0) this.#outageEndMs = monotonicMs();
+    this.#interruptedSinceMs = undefined;
     this.#setLive(true);
     if (this.#next === 0n) this.#next = revision + 1n;
     this.#ready.resolve();
@@ -358,6 +377,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#end(reason);
       return;
     }
+    this.#outageEndMs = monotonicMs();
     const hasBegun = !snapshot || this.#next > 0n;
     this.#setLive(false);
     this.#host.mux.detach(this.#watcher);

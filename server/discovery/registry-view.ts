@@ -1,6 +1,8 @@
 // An in-memory view of all services, shared by the DNS and HTTP servers. It keeps serving during an outage and reports
 // its staleness.
 import { type Catalog, type CatalogChange, Registry, type ServiceInstance } from "../../recipes/index.ts";
+import { addressesOf } from "../../recipes/registry/endpoint.ts";
+import { isOnlyExpired, registeredAddresses } from "../../recipes/registry/service-instance.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -194,7 +196,8 @@ export class RegistryView {
     catalog.on("change", (change) => this.#onChange(catalog, change));
     if (this.#lastIndex === 0) this.#firstIndex = Number(catalog.revision) * stepsPerRevision;
     const names = new Set([...catalog.services, ...this.#all.keys(), ...this.#guard.services]);
-    for (const name of names) this.#endPreservation(catalog, name);
+    // Changes were missed while access was denied, so nothing shows that the preserved instances are still there.
+    this.#guard.forget(() => true);
     this.#show(catalog, names);
   }
 
@@ -238,21 +241,42 @@ export class RegistryView {
 
   #onChange(catalog: Catalog, { services }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
-    for (const [name, { vanished, removed }] of services) {
-      const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
-      const gone = vanished.size === 0 ? [] : this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
-      this.#guard.onVanished(name, gone, nowMs);
-      this.#endPreservation(catalog, name);
+    const { isAfterOutage } = catalog;
+    if (!isAfterOutage && !this.#guard.hasLosses) {
+      this.#show(catalog, services.keys());
+      return;
     }
-    this.#show(catalog, services.keys());
+    const expired = new Set<Instance>();
+    for (const [name, { vanished, removed }] of services) {
+      this.#guard.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
+      if (!isAfterOutage || vanished.size === 0) continue;
+      const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
+      const gone = this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
+      this.#guard.onVanished(name, gone, nowMs);
+      for (const instance of gone) expired.add(instance);
+    }
+    const forgotten = this.#endPreservation(catalog, [...services.keys()], expired);
+    this.#show(catalog, [...services.keys(), ...forgotten]);
   }
 
-  /** Stops preserving the instances that are back, and the persistent ones that were removed or drained since. */
-  #endPreservation(catalog: Catalog, name: string): void {
-    const current = instancesOf(catalog, name);
-    this.#guard.onListed(name, current.filter(isListed));
-    const unhealthy = new Set(current.filter(({ state }) => state === "unhealthy").map(({ id }) => id));
-    this.#guard.forget(name, ({ id, isPersistent }) => isPersistent && !unhealthy.has(id));
+  /**
+   * Stops preserving the instances that the registry knows better: they are back, have failed a check, were drained or
+   * removed, or their address is registered again by any service. Returns the affected services.
+   */
+  #endPreservation(catalog: Catalog, changed: readonly string[], expired: ReadonlySet<Instance>): ReadonlySet<string> {
+    const addressesIn = (names: readonly string[]) => names.map((name) => registeredAddresses(catalog.instances(name)));
+    // An instance that has just expired is compared with all services, and an earlier one with those that changed.
+    const [inChanged, inAll] = [addressesIn(changed), addressesIn(expired.size === 0 ? [] : catalog.services)];
+    const current = new Map(
+      changed.map((name) => [name, new Map(catalog.instances(name).map((one) => [one.id, one]))]),
+    );
+    return this.#guard.forget((instance) => {
+      const used = expired.has(instance) ? inAll : inChanged;
+      if (addressesOf(instance).some((address) => used.some((set) => set.has(address)))) return true;
+      const byId = current.get(instance.service);
+      const now = byId?.get(instance.id);
+      return byId !== undefined && (now === undefined ? instance.isPersistent : !isOnlyExpired(now));
+    });
   }
 
   /** Publishes the current instances of the given services, and of those that entered or left self-preservation. */
@@ -266,7 +290,10 @@ export class RegistryView {
     for (const name of judged) {
       const kept = this.#guard.keptOf(name).length;
       if (kept > 0)
-        this.#logger.log("warn", "many instances expired at once; entering self-preservation", { name, kept });
+        this.#logger.log("warn", "instances expired after an outage of the cluster; entering self-preservation", {
+          name,
+          kept,
+        });
       else this.#logger.log("info", "leaving self-preservation", { name });
     }
     this.#setTimer(catalog, nowMs);

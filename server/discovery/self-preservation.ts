@@ -1,12 +1,14 @@
-// Self-preservation, as in Eureka. When many leases expire at once, an outage of the cluster or the network is more
-// likely than mass crashes. A stale list then does less harm than an empty one, so expired instances stay listed for a
-// while. Instances that deregister gracefully are always removed.
+// Self-preservation. An outage of the cluster costs live instances their leases, and they need a moment to register
+// again. A stale list then does less harm than an empty one, so expired instances stay listed for a while. The view
+// reports only expiries that follow an outage which it saw: however many expire on a healthy cluster, they are gone.
+import { outageAftermathMs } from "../../recipes/internal/list-watch.ts";
+import { addressesOf } from "../../recipes/registry/endpoint.ts";
 import type { Instance } from "./instance.ts";
 
 export interface SelfPreservationOptions {
   /**
-   * Self-preservation starts when more than this fraction (0 to 1) of a service's instances, or of all instances, has
-   * expired.
+   * After an outage, self-preservation starts when more than this fraction (0 to 1) of a service's instances, or of all
+   * instances, has expired.
    */
   readonly share: number;
   /** How long expired instances stay listed. 0 disables self-preservation. */
@@ -15,8 +17,6 @@ export interface SelfPreservationOptions {
 
 /** Expiries within this window count as simultaneous, because leases are renewed at different times. */
 const windowMs = 15_000;
-/** A single expiry is never treated as an outage, even for a service with one instance. */
-const lossMin = 2;
 
 interface Loss {
   readonly instance: Instance;
@@ -45,32 +45,58 @@ class Losses {
 export class SelfPreservation {
   readonly #rules: SelfPreservationOptions;
   readonly #services = new Map<string, Losses>();
+  /** When a service last got a new instance, oldest first. */
+  readonly #replacedAtMs = new Map<string, number>();
 
   constructor(rules: SelfPreservationOptions) {
     this.#rules = rules;
   }
 
-  /** Records instances that expired without deregistering. */
+  /** Records instances that expired after an outage. */
   onVanished(service: string, instances: readonly Instance[], nowMs: number): void {
     if (this.#rules.keepMs === 0 || instances.length === 0) return;
+    if (nowMs - (this.#replacedAtMs.get(service) ?? Number.NEGATIVE_INFINITY) < outageAftermathMs) return;
     const losses = this.#services.get(service) ?? new Losses();
     for (const instance of instances) losses.missing.set(instance.id, { instance, atMs: nowMs });
     this.#services.set(service, losses);
   }
 
-  /** Forgets the expired instances whose ID or address is registered again. */
-  onListed(service: string, listed: readonly Instance[]): void {
+  /**
+   * Compares the instances of a service before and after a change that follows an outage. One with an unknown ID and
+   * address is a replacement. The others are then not preserved, even if their leases expire only later.
+   */
+  onListed(service: string, before: readonly Instance[], listed: readonly Instance[], nowMs: number): void {
     const missing = this.#services.get(service)?.missing;
-    if (missing === undefined) return;
-    const ids = new Set(listed.map(({ id }) => id));
-    const addresses = new Set(listed.map(addressOf));
-    for (const [id, { instance }] of missing) if (ids.has(id) || addresses.has(addressOf(instance))) missing.delete(id);
+    const known = [...before, ...[...(missing?.values() ?? [])].map(({ instance }) => instance)];
+    const ids = new Set(known.map(({ id }) => id));
+    const added = listed.filter(({ id }) => !ids.has(id));
+    const addresses = new Set(added.length === 0 ? [] : known.flatMap(addressesOf));
+    if (known.length === 0 || added.every((each) => addressesOf(each).some((one) => addresses.has(one)))) return;
+    missing?.clear();
+    this.#replacedAtMs.delete(service);
+    this.#replacedAtMs.set(service, nowMs);
+    for (const [name, atMs] of this.#replacedAtMs) {
+      if (nowMs - atMs < outageAftermathMs) break;
+      this.#replacedAtMs.delete(name);
+    }
   }
 
-  /** Forgets the expired instances for which `isRemoved` is true. */
-  forget(service: string, isRemoved: (instance: Instance) => boolean): void {
-    const missing = this.#services.get(service)?.missing;
-    for (const [id, { instance }] of missing ?? []) if (isRemoved(instance)) missing!.delete(id);
+  /** Forgets the expired instances for which `isGone` is true, and returns the services that lost a preserved one. */
+  forget(isGone: (instance: Instance) => boolean): ReadonlySet<string> {
+    const changed = new Set<string>();
+    for (const [service, { missing }] of this.#services) {
+      for (const [id, { instance, untilMs }] of missing) {
+        if (!isGone(instance)) continue;
+        missing.delete(id);
+        if (untilMs !== undefined) changed.add(service);
+      }
+    }
+    return changed;
+  }
+
+  /** Whether any expired instance is remembered, preserved or not. */
+  get hasLosses(): boolean {
+    return this.#services.size > 0;
   }
 
   /**
@@ -133,11 +159,9 @@ export class SelfPreservation {
   }
 
   #isMuch(missing: number, countListed: () => number): boolean {
-    return missing >= lossMin && missing > this.#rules.share * (missing + countListed());
+    return missing > this.#rules.share * (missing + countListed());
   }
 }
-
-const addressOf = ({ host, port }: Instance): string => `${host} ${port}`;
 
 const earliest = (times: readonly number[]): number | undefined =>
   times.reduce<number | undefined>((first, time) => (first === undefined || time < first ? time : first), undefined);

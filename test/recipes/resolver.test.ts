@@ -14,6 +14,7 @@ import {
 } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { outage } from "../support/outage.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
@@ -165,7 +166,8 @@ eachTarget((world) => {
     await one!.close();
   });
 
-  test("instances that all expired are kept for keepLast", async () => {
+  test("instances that all expired after an outage are kept for keepLast", async () => {
+    await using cut = await connectThroughProxy(world);
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const silently = async (): Promise<Registration> => {
@@ -173,10 +175,11 @@ eachTarget((world) => {
       return new Registry(client, { session }).register({ service, address: "a:1" });
     };
     const one = await silently();
-    await using keeping = await new Registry(client).resolve(service, { whenEmpty: { keepLast: "4s" } });
-    await using trusting = await new Registry(client).resolve(service, { whenEmpty: "empty" });
-    await using strict = await new Registry(client).resolve(service, { whenEmpty: "error" });
-    // Simulate the lease expiry after a crash.
+    await using keeping = await new Registry(cut.client).resolve(service, { whenEmpty: { keepLast: "4s" } });
+    await using trusting = await new Registry(cut.client).resolve(service, { whenEmpty: "empty" });
+    await using strict = await new Registry(cut.client).resolve(service, { whenEmpty: "error" });
+    await outage(cut.proxy, keeping);
+    await waitFor("it is connected", () => keeping.staleForMs() === 0);
     await client.lease.revoke(one.session!.id);
     await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && keeping.staleForMs() > 0);
     assert.equal(addresses(keeping.endpoints), "a:1");
@@ -211,13 +214,12 @@ eachTarget((world) => {
     await using resolver = await new Registry(client).resolve(service);
     await using late = await new Registry(cut.client).resolve(service);
     await cut.proxy.refuse();
-    await waitFor("it is cut off", () => late.staleForMs() > 0);
+    await waitFor("it is cut off", () => late.staleForMs() > 1100);
     await drained!.drain();
     await closed!.close();
     await waitFor("two are gone", () => addresses(resolver.endpoints) === "dying:1");
     await client.lease.revoke(session.id);
-    await waitFor("it is missed", () => resolver.staleForMs() > 0);
-    assert.equal(addresses(resolver.endpoints), "dying:1");
+    await waitFor("it has expired on a healthy cluster", () => resolver.endpoints.length === 0);
     await cut.proxy.accept();
     await waitFor("the late one knows as much", () => addresses(late.endpoints) === "dying:1");
     await dying.close();
@@ -352,12 +354,12 @@ eachTarget(
       const service = `${world.prefix()}s`;
       const registration = await new Registry(direct).register({ service, address: "a:1" });
       await using resolver = await new Registry(cut.client).resolve(service);
-      await cut.proxy.refuse();
-      await registration.close();
-      const { revision } = await direct.kv.put("other", "");
-      await direct.kv.compact(revision);
-      await cut.proxy.accept();
-      await waitFor("it is missed", () => resolver.revision >= revision);
+      const { revision } = resolver;
+      await outage(cut.proxy, resolver, async () => {
+        await registration.close();
+        await direct.kv.compact((await direct.kv.put("other", "")).revision);
+      });
+      await waitFor("it is missed", () => resolver.revision > revision);
       assert.equal(addresses(resolver.endpoints), "a:1");
       assert(resolver.staleForMs() > 0);
     });

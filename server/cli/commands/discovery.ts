@@ -53,12 +53,12 @@ export const commands: readonly Command[] = [
       flag.string("datacenter", "Datacenter name reported to Consul clients", "dc1"),
       flag.duration(
         "self-preservation-period",
-        "How long to keep serving instances after many expire at once; 0s to disable",
+        "How long to keep serving instances that expire after an outage of the cluster; 0s to disable",
         "1m",
       ),
       flag.string(
         "self-preservation-threshold",
-        "Fraction of lost instances, per service or overall, that triggers self-preservation",
+        "Fraction of lost instances, per service or overall, that triggers self-preservation after an outage",
         "0.5",
       ),
       flag.list(

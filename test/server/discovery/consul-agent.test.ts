@@ -116,18 +116,6 @@ testEachStore("registering an ID again keeps its checks and their status, and ca
   assert.deepEqual((await world.health("api"))[0]!.Service["Weights"], { Passing: 3, Warning: 1 });
 });
 
-testEachStore("self-preservation covers expired TTLs, but not a deregistration", async (store) => {
-  await using world = await startConsul(store, {}, { losses: { share: 0.5, keepMs: 600_000 } });
-  for (const Port of [1, 2]) {
-    await world.put(register, { ID: `${Port}`, Name: "web", Port, Check: { TTL: "1m", Status: "passing" } });
-  }
-  await expireLeases(world);
-  await waitFor("both are preserved", () => world.discovery.view.service("web").kept.size === 2);
-  await world.waitForChecks("web", "passing passing");
-  await world.put("/v1/agent/service/deregister/1");
-  await world.waitForChecks("web", "passing");
-});
-
 testEachStore(
   "a process that fails its check is critical with the reason, and a draining one is omitted",
   async (store) => {

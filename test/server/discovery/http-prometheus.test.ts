@@ -5,11 +5,12 @@ import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
+import { outage } from "../../support/outage.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { http1 } from "../transport/support/clients.ts";
-import { goValue, type Reply, startDiscovery } from "./http-support.ts";
+import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-support.ts";
 
 /** Checks the format that Prometheus requires. */
 function assertTaken({ status, headers, json }: Reply): void {
@@ -145,16 +146,17 @@ testEachStore("the index page's examples work, and requests are counted", async 
   assert.doesNotMatch(text, /etcd_/);
 });
 
-testEachStore("preserves instances that expire together, and notes it in their checks", async (server) => {
+testEachStore("preserves instances that expire during an outage, and notes it in their checks", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
     await client.kv.put(`web/${host}`, goValue(`${host}:80`), { leaseId });
   }
-  await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
+  await using cut = await connectWithProxy(server.endpoint);
+  await using discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;
   const before = await get("/v1/health/service/web");
-  await client.lease.revoke(leaseId);
+  await outage(cut.proxy, discovery.view, () => client.lease.revoke(leaseId));
   const after = await get(`/v1/health/service/web?index=${before.index}`);
   assert.equal(after.json.length, 3);
   for (const { Checks } of after.json) {
@@ -168,10 +170,11 @@ testEachStore("preserves instances that expire together, and notes it in their c
 testEachStore("never preserves deleted instances without a lease", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...lenientLiveness });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`web/${host}`, goValue(`${host}:80`));
-  await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
+  await using cut = await connectWithProxy(server.endpoint);
+  await using discovery = await startDiscovery(cut.client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;
   const before = await get("/v1/health/service/web");
-  await client.kv.delete({ prefix: "web/" });
+  await outage(cut.proxy, discovery.view, () => client.kv.delete({ prefix: "web/" }));
   assert.deepEqual((await get(`/v1/health/service/web?index=${before.index}`)).json, []);
 });
 

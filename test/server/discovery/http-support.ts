@@ -1,11 +1,13 @@
 // An in-process discovery server, and helpers that write registrations.
-import type { Client } from "../../../sdk/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
 import { DiscoveryHttp, type DiscoveryHttpOptions } from "../../../server/discovery/http/discovery-http.ts";
 import { RegistryView, type RegistryViewOptions } from "../../../server/discovery/registry-view.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { discoveryDescriptions } from "../../../server/services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
 
 export interface Reply {
   readonly status: number;
@@ -25,6 +27,13 @@ export interface Discovery extends AsyncDisposable {
 }
 
 export type DiscoverySettings = Partial<DiscoveryHttpOptions & RegistryViewOptions>;
+
+/** Connects through a proxy, so that a test can cause an `outage`. */
+export async function connectWithProxy(endpoint: string) {
+  const proxy = await TcpProxy.start(endpoint);
+  const client = await connect({ endpoints: proxy.endpoint, ...lenientLiveness });
+  return { client, proxy, [Symbol.asyncDispose]: () => client.close().then(() => proxy.close()) };
+}
 
 /** Resolves after the initial list is loaded, unless `isWaitedFor` is false. */
 export async function startDiscovery(

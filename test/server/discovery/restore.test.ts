@@ -1,14 +1,14 @@
 // Discovery across a snapshot restore, which rolls values back and raises the revision to trillions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../../sdk/index.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import type { Store } from "../../support/each-store.ts";
+import { outage } from "../../support/outage.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startConsul } from "./consul-support.ts";
-import { goValue, type Reply, startDiscovery } from "./http-support.ts";
+import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-support.ts";
 
 const path = "/v1/kv/config/color";
 const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-index")!);
@@ -51,12 +51,13 @@ test("Consul indexes across a restore", async (t) => {
 
   await t.test("the end of self-preservation raises the index of a service", async () => {
     const clock = new VirtualClock();
-    await using own = await connect(site.endpoint);
+    await using cut = await connectWithProxy(site.endpoint);
+    const own = cut.client;
     const { id: leaseId } = await own.lease.grant({ ttl: "1h" });
     for (const host of [1, 2, 3, 4]) await own.kv.put(`web/${host}`, goValue(`10.0.0.${host}:80`), { leaseId });
     await using preserving = await startDiscovery(own, { clock, losses: { share: 0.5, keepMs: 60_000 } });
     const { view } = preserving;
-    await own.lease.revoke(leaseId);
+    await outage(cut.proxy, view, () => client.lease.revoke(leaseId));
     await waitFor("the instances are preserved", () => view.service("web").kept.size === 4);
     const before = view.indexOf("web");
     await clock.advance(61_000);

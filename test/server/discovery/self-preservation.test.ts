@@ -43,11 +43,14 @@ class World {
   }
 
   list(service: string, numbers: readonly number[], atMs: number): string[] {
+    const before = this.listed.get(service)!;
     this.listed.set(
       service,
       numbers.map((number) => instance(service, number)),
     );
-    this.guard.onListed(service, this.listed.get(service)!);
+    const listed = this.listed.get(service)!;
+    this.guard.onListed(service, before, listed, atMs);
+    this.guard.forget((lost) => listed.some(({ id }) => id === lost.id));
     return this.evaluate(atMs);
   }
 
@@ -64,11 +67,11 @@ class World {
   }
 }
 
-test("a single expired instance is removed immediately", () => {
+test("an expiry below the threshold is not preserved, but that of an only instance is", () => {
   const world = new World({ web: 3, solo: 1, other: 4 });
   assert.deepEqual(world.lose("web", 1, 0), []);
-  assert.deepEqual(world.lose("solo", 1, 20_000), []);
-  assert.deepEqual([world.kept("web"), world.kept("solo")], [[], []]);
+  assert.deepEqual(world.lose("solo", 1, 20_000), ["solo"]);
+  assert.deepEqual([world.kept("web"), world.kept("solo")], [[], ["solo-1"]]);
 });
 
 test("instances above the threshold are preserved until the period ends", () => {
@@ -86,26 +89,34 @@ test("instances above the threshold are preserved until the period ends", () => 
 
 test("gradual expiries are not preserved", () => {
   const world = new World({ web: 4, other: 20 });
-  for (const atMs of [0, 15_000, 30_000, 45_000]) assert.deepEqual(world.lose("web", 1, atMs), []);
+  for (const atMs of [0, 15_000, 30_000]) assert.deepEqual(world.lose("web", 1, atMs), []);
   assert.deepEqual(world.kept("web"), []);
 });
 
-test("single-instance services are preserved when most instances expire", () => {
-  const world = new World({ a: 1, b: 1, c: 1, d: 1 });
+test("a service below the threshold is preserved when most of all instances expire", () => {
+  const world = new World({ a: 2, b: 2, c: 4 });
   assert.deepEqual([world.lose("a", 1, 0), world.lose("b", 1, 0)], [[], []]);
-  assert.deepEqual(world.lose("c", 1, 10), ["a", "b", "c"]);
+  assert.deepEqual(world.lose("c", 3, 10), ["a", "b", "c"]);
   assert.deepEqual(world.kept("b"), ["b-1"]);
 });
 
-test("an instance is no longer preserved when its ID or address registers again", () => {
+test("an instance is no longer preserved when it registers again", () => {
   const world = new World({ web: 3, other: 20 });
   world.lose("web", 3, 0);
   assert.deepEqual(world.list("web", [1], 1_000), []);
   assert.deepEqual(world.kept("web"), ["web-2", "web-3"]);
-  world.guard.onListed("web", [{ ...instance("web", 2), id: "another" }]);
-  assert.deepEqual(world.kept("web"), ["web-3"]);
+  world.guard.onListed("web", [], [{ ...instance("web", 2), id: "another" }], 1_000);
+  assert.deepEqual(world.kept("web"), ["web-2", "web-3"], "a known address is no replacement");
   assert.deepEqual(world.list("web", [1, 2, 3], 2_000), ["web"]);
   assert.equal(world.guard.keptSinceMs("web"), undefined);
+});
+
+test("a replacement ends self-preservation, and prevents it until the next outage", () => {
+  const world = new World({ web: 5 });
+  world.lose("web", 3, 0);
+  assert.deepEqual([world.list("web", [4, 5, 9], 1_000), world.kept("web")], [["web"], []]);
+  assert.deepEqual(world.lose("web", 2, 2_000), []);
+  assert.deepEqual(world.lose("web", 1, 31_000), ["web"]);
 });
 
 test("overlapping outages each get the full period", () => {

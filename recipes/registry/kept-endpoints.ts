@@ -1,0 +1,106 @@
+// Endpoints that expired during an outage of the registry and stay in use, because their processes are probably alive
+// and about to register again. If a process has died instead, another service can take its address, so the other
+// services are watched meanwhile.
+import type { Client } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
+import { Catalog, type CatalogChange } from "./catalog.ts";
+import { addressesOf, type Endpoint } from "./endpoint.ts";
+import { registeredAddresses } from "./service-instance.ts";
+
+/** A live process usually registers again within milliseconds, which does not justify reading the other services. */
+const watchAfterMs = 200;
+/** Every client would read the store at the same time after an outage, so a larger one is not read. */
+const maxWatchedKeys = 10_000;
+/** The limit if reuse cannot be detected. A live process reconnects within about a second. */
+const unwatchedKeepMs = 5000;
+
+export class KeptEndpoints<M> {
+  readonly sinceMs = monotonicMs();
+  #endpoints: readonly Endpoint<M>[];
+  readonly #onChange: (endpoints: readonly Endpoint<M>[]) => void;
+  readonly #ending = new AbortController();
+
+  /** `onChange` receives the remaining endpoints. Its last call has none, unless `close` is called first. */
+  constructor(
+    client: Client,
+    endpoints: readonly Endpoint<M>[],
+    keepMs: number,
+    onChange: (endpoints: readonly Endpoint<M>[]) => void,
+  ) {
+    this.#endpoints = endpoints;
+    this.#onChange = onChange;
+    void this.#sleep(keepMs).then(() => this.drop(() => true));
+    void this.#watchAddresses(client);
+  }
+
+  drop(isGone: (endpoint: Endpoint<M>) => boolean): void {
+    const remaining = this.#endpoints.filter((endpoint) => !isGone(endpoint));
+    if (this.#ending.signal.aborted || remaining.length === this.#endpoints.length) return;
+    this.#endpoints = remaining;
+    if (remaining.length === 0) this.close();
+    this.#onChange(remaining);
+  }
+
+  close(): void {
+    this.#ending.abort();
+  }
+
+  #sleep(ms: number): Promise<unknown> {
+    return sleep(ms, this.#ending.signal, { ref: false });
+  }
+
+  async #watchAddresses(client: Client): Promise<void> {
+    const { signal } = this.#ending;
+    await this.#sleep(watchAfterMs);
+    if (signal.aborted) return;
+    let catalog: Catalog | undefined;
+    void this.#sleep(unwatchedKeepMs).then(() => this.drop(() => catalog === undefined));
+    catalog = await acquireCatalog(client, signal);
+    if (catalog === undefined || signal.aborted) return;
+    const check = (services: Iterable<string>): void => {
+      const used = [...services].map((service) => registeredAddresses(catalog.instances(service)));
+      this.drop((endpoint) => addressesOf(endpoint).some((address) => used.some((set) => set.has(address))));
+    };
+    const onChange = ({ services }: CatalogChange): void => check(services.keys());
+    catalog.on("change", onChange);
+    signal.addEventListener("abort", () => catalog.off("change", onChange));
+    check(catalog.services);
+  }
+}
+
+interface SharedCatalog {
+  users: number;
+  readonly ending: AbortController;
+  readonly loading: Promise<Catalog | undefined>;
+}
+
+const catalogs = new WeakMap<Client, SharedCatalog>();
+
+/** Returns the catalog that the resolvers of a client share. It is closed once the signals of all users have aborted. */
+function acquireCatalog(client: Client, signal: AbortSignal): Promise<Catalog | undefined> {
+  const ending = new AbortController();
+  const shared = catalogs.get(client) ?? { users: 0, ending, loading: loadCatalog(client, ending.signal) };
+  catalogs.set(client, shared);
+  shared.users += 1;
+  signal.addEventListener("abort", () => {
+    shared.users -= 1;
+    if (shared.users > 0) return;
+    catalogs.delete(client);
+    shared.ending.abort();
+  });
+  return shared.loading;
+}
+
+/** Returns `undefined` if the store is too large or cannot be read, usually because the role covers only some services. */
+async function loadCatalog(client: Client, signal: AbortSignal): Promise<Catalog | undefined> {
+  try {
+    if ((await client.kv.count({ prefix: "" }, { signal })) > maxWatchedKeys || signal.aborted) return undefined;
+    const catalog = new Catalog(client).setMaxListeners(0);
+    signal.addEventListener("abort", () => void catalog.close());
+    await catalog.start({ signal });
+    return catalog;
+  } catch {
+    return undefined;
+  }
+}

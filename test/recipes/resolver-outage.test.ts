@@ -1,0 +1,98 @@
+// A resolver keeps expired instances only with evidence of an outage, and never once their address may be another's.
+import assert from "node:assert/strict";
+import { readFileSync, utimesSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Registry, type Resolver } from "../../recipes/index.ts";
+import type { Client } from "../../sdk/index.ts";
+import { rejection } from "../sdk/harness.ts";
+import { outage } from "../support/outage.ts";
+import { tempDir } from "../support/temp-dir.ts";
+import { waitFor } from "../support/wait.ts";
+import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+
+const whenEmpty = { keepLast: "1h" } as const;
+const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address }) => address).join(" ");
+
+/** Registers instances of `billing`, and returns a function that expires them. */
+async function registerMortals(client: Client, ...all: readonly string[]): Promise<() => Promise<unknown>> {
+  const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+  for (const Addr of all) await client.kv.put(`billing/${Addr}`, JSON.stringify({ Op: 0, Addr }), { leaseId });
+  return () => client.lease.revoke(leaseId);
+}
+
+eachTarget((world) => {
+  async function setUp(...all: readonly string[]) {
+    const namespace = world.prefix();
+    const client = await world.connect({ namespace });
+    const cut = await connectThroughProxy(world, { namespace, ...lenientLiveness });
+    return { ...cut, direct: new Registry(client), expire: await registerMortals(client, ...all) };
+  }
+
+  test("instances that expire on a healthy cluster are removed from the list and the cache", async (t) => {
+    const cacheDir = tempDir(t);
+    await using context = await setUp("a:1", "b:1");
+    await using resolver = await new Registry(context.client, { cacheDir }).resolve("billing", { whenEmpty });
+    const { revision } = resolver;
+    await context.expire();
+    await waitFor("the expiry is known", () => resolver.revision > revision);
+    assert.equal(addresses(resolver), "");
+    await resolver.close();
+    assert.deepEqual(JSON.parse(readFileSync(join(cacheDir, "billing.json"), "utf8")).instances, []);
+  });
+
+  test("a kept instance is dropped when another service registers its address, or it is unreachable", async () => {
+    await using context = await setUp("a:1", "b:1", "c:1", "d:1");
+    const { direct, proxy, expire } = context;
+    await using resolver = await new Registry(context.client).resolve("billing", { whenEmpty });
+    await outage(proxy, resolver, () => expire().then(() => direct.register({ service: "mailer", address: "a:1" })));
+    await waitFor("an earlier reuse is seen", () => addresses(resolver) === "b:1 c:1 d:1");
+    await direct.register({ service: "mailer", address: "b:2", metadata: { ports: { admin: 1 } } });
+    await waitFor("a later reuse is seen", () => addresses(resolver) === "c:1 d:1");
+    await rejection(resolver.run(() => Promise.reject(Object.assign(new Error("refused"), { code: "ECONNREFUSED" }))));
+    assert.equal(resolver.endpoints.length, 1);
+    await direct.register({ service: "billing", address: "e:1" });
+    await waitFor("the replacement is the only one", () => addresses(resolver) === "e:1");
+  });
+
+  test("an old cache omits addresses that another cached service took, and is not kept after the outage", async (t) => {
+    const cacheDir = tempDir(t);
+    await using context = await setUp("a:1", "b:1");
+    const registry = new Registry(context.client, { cacheDir });
+    await (await registry.resolve("billing")).close();
+    const savedAt = new Date(Date.now() - 7_200_000);
+    utimesSync(join(cacheDir, "billing.json"), savedAt, savedAt);
+    await context.expire();
+    await context.direct.register({ service: "mailer", address: "a:1" });
+    await (await registry.resolve("mailer")).close();
+    await context.proxy.refuse();
+    await using resolver = await registry.resolve("billing", { timeout: 100, whenEmpty });
+    assert.equal(addresses(resolver), "b:1");
+    await context.proxy.accept();
+    await waitFor("the cluster responds", () => resolver.savedAt === undefined);
+    assert.equal(addresses(resolver), "");
+  });
+});
+
+// Uses a dedicated server, because auth affects all clients.
+eachTarget((world) => {
+  test("a resolver that may not read the other services keeps expired instances only briefly", async () => {
+    const setUp = await world.connect();
+    await setUp.auth.roles.add("caller");
+    await setUp.auth.roles.grantPermission("caller", "read", { prefix: "billing/" });
+    for (const user of ["root", "caller"]) {
+      await setUp.auth.users.add(user, "secret");
+      await setUp.auth.users.grantRole(user, user);
+    }
+    await setUp.auth.enable();
+    const login = (username: string) => ({ credentials: { username, password: "secret" }, ...lenientLiveness });
+    const expire = await registerMortals(await world.connect(login("root")), "a:1");
+    await using cut = await connectThroughProxy(world, login("caller"));
+    await using resolver = await new Registry(cut.client).resolve("billing", { whenEmpty });
+    const { revision } = resolver;
+    await outage(cut.proxy, resolver, expire);
+    await waitFor("the expiry is known", () => resolver.revision > revision);
+    assert.equal(addresses(resolver), "a:1");
+    await waitFor("it is dropped", () => addresses(resolver) === "");
+  });
+});

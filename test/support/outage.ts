@@ -1,0 +1,15 @@
+import type { TcpProxy } from "./tcp-proxy.ts";
+import { waitFor } from "./wait.ts";
+
+/** Cuts a reader of the registry off for long enough that it assumes an outage, runs `meanwhile`, and reconnects it. */
+export async function outage(
+  proxy: TcpProxy,
+  reader: { staleForMs(): number },
+  meanwhile: () => Promise<unknown> = async () => undefined,
+): Promise<void> {
+  await waitFor("the reader is connected", () => reader.staleForMs() === 0);
+  await proxy.refuse();
+  await waitFor("the reader notices the outage", () => reader.staleForMs() > 1100);
+  await meanwhile();
+  await proxy.accept();
+}
