@@ -27,7 +27,7 @@ export interface ListWatchOptions<T> {
 }
 
 /** A new leader restarts all TTLs, so a lease that an outage cost expires up to one TTL later. Twice the default TTL. */
-export const outageAftermathMs = 30_000;
+const outageAftermathMs = 30_000;
 
 export class ListWatch<T> {
   /** Resolves once the loop has stopped. */

@@ -4,10 +4,16 @@ import { bytes, type Client, type ClientError, type WatchBatch } from "../../sdk
 import { ListWatch } from "../internal/list-watch.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { type Endpoint, toEndpoints } from "./endpoint.ts";
+import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 import { mayBeEntry, type PersistentEntry } from "./registry-entry.ts";
-import { membersOf, type ServiceInstance, toServiceInstances } from "./service-instance.ts";
+import {
+  isOnlyExpired,
+  membersOf,
+  registeredAddresses,
+  type ServiceInstance,
+  toServiceInstances,
+} from "./service-instance.ts";
 
 /** Options of {@link Registry.services}. */
 export interface ServicesOptions {
@@ -125,6 +131,20 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   /** @internal Whether a recent outage of the cluster can explain expired instances. */
   get isAfterOutage(): boolean {
     return this.#range.isAfterOutage;
+  }
+
+  /** @internal Returns whether one of `services` has an instance that has not expired on a port of `endpoint`. */
+  isAddressUsed(endpoint: Pick<Endpoint, "host" | "port" | "ports">, services: readonly string[]): boolean {
+    const addresses = addressesOf(endpoint);
+    return services.some((service) => {
+      const used = registeredAddresses(this.instances(service));
+      return addresses.some((address) => used.has(address));
+    });
+  }
+
+  /** @internal Returns the IDs of the instances of a service, and for each whether it only misses heartbeats. */
+  expiryById(service: string): ReadonlyMap<string, boolean> {
+    return new Map(this.instances(service).map((instance) => [instance.id, isOnlyExpired(instance)]));
   }
 
   /** Stops watching. The catalog keeps its last state. Idempotent. */

@@ -5,8 +5,7 @@ import type { Client } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { Catalog, type CatalogChange } from "./catalog.ts";
-import { addressesOf, type Endpoint } from "./endpoint.ts";
-import { registeredAddresses } from "./service-instance.ts";
+import type { Endpoint } from "./endpoint.ts";
 
 /** A live process usually registers again within milliseconds, which does not justify reading the other services. */
 const watchAfterMs = 200;
@@ -58,11 +57,9 @@ export class KeptEndpoints<M> {
     void this.#sleep(unwatchedKeepMs).then(() => this.drop(() => catalog === undefined));
     catalog = await acquireCatalog(client, signal);
     if (catalog === undefined || signal.aborted) return;
-    const check = (services: Iterable<string>): void => {
-      const used = [...services].map((service) => registeredAddresses(catalog.instances(service)));
-      this.drop((endpoint) => addressesOf(endpoint).some((address) => used.some((set) => set.has(address))));
-    };
-    const onChange = ({ services }: CatalogChange): void => check(services.keys());
+    const check = (services: readonly string[]): void =>
+      this.drop((endpoint) => catalog.isAddressUsed(endpoint, services));
+    const onChange = ({ services }: CatalogChange): void => check([...services.keys()]);
     catalog.on("change", onChange);
     signal.addEventListener("abort", () => catalog.off("change", onChange));
     check(catalog.services);

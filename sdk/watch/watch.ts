@@ -10,7 +10,7 @@ import { abortError, closedError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { watchChannel } from "../diagnostics.ts";
 import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
-import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
+import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/sleep.ts";
 import { type Codec, string } from "../keys/codec.ts";
@@ -19,6 +19,7 @@ import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../k
 import type { OpContext } from "../keys/op.ts";
 import { type Page, pagesOf } from "../keys/scan.ts";
 import type { Logger } from "../logger.ts";
+import { Staleness } from "./staleness.ts";
 import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
 import type { MuxWatcher, WatchMux } from "./watch-mux.ts";
@@ -30,8 +31,6 @@ const ended = new Error("the watch has ended");
 const closed = closedError("the watch");
 
 const listBackoff = { initialMs: 50, maxMs: 1000 };
-/** A shorter interruption is a reconnect or a leader change, which no lease notices. */
-const minOutageMs = 1000;
 
 /**
  * A watch, read with `for await`. It starts when it is created, and ends on `close()`, on leaving the loop, on
@@ -68,11 +67,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   /** The range is being listed. The watch is detached meanwhile. */
   #isListing = false;
   #isPaused = false;
-  /** When the watch was disconnected; undefined while it is connected. */
-  #staleSinceMs: number | undefined = monotonicMs();
-  /** When the stream failed; undefined once it is restored. Unlike `#staleSinceMs`, it ignores pauses and listings. */
-  #interruptedSinceMs: number | undefined;
-  #outageEndMs = Number.NEGATIVE_INFINITY;
+  readonly #staleness = new Staleness();
   #isRef: boolean;
   #failure: ClientError | undefined;
   #isEnded = false;
@@ -98,10 +93,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#watcher = {
       createRequest: () => this.#createRequest(),
       onCreated: (revision) => this.#onCreated(revision),
-      onInterrupted: () => {
-        this.#interruptedSinceMs ??= monotonicMs();
-        this.#setLive(false);
-      },
+      onInterrupted: () => this.#staleness.onInterrupted(),
       onEvents: (events, header) => this.#onEvents(events, header),
       onProgress: (header) => this.#onProgress(header),
       onCompacted: (compactRevision) => this.#onCompacted(compactRevision),
@@ -137,16 +129,12 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
    * detected within `liveness.deadAfter`.
    */
   staleForMs(): number {
-    return this.#staleSinceMs === undefined ? 0 : monotonicMs() - this.#staleSinceMs;
+    return this.#staleness.staleForMs;
   }
 
-  /**
-   * @internal Milliseconds since the cluster was last unavailable for long enough to lose leases, or was replaced;
-   * `Infinity` if it never was.
-   */
+  /** @internal Milliseconds since the cluster was last unavailable for long enough to lose leases, or was replaced. */
   sinceOutageMs(): number {
-    const nowMs = monotonicMs();
-    return nowMs - (this.#interruptedSinceMs ?? nowMs) >= minOutageMs ? 0 : nowMs - this.#outageEndMs;
+    return this.#staleness.sinceOutageMs;
   }
 
   /** True once the watch has ended. After a failure, buffered batches can still be read. */
@@ -285,16 +273,9 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   #onCreated(revision: bigint): void {
-    if (this.sinceOutageMs() === 0) this.#outageEndMs = monotonicMs();
-    this.#interruptedSinceMs = undefined;
-    this.#setLive(true);
+    this.#staleness.onLive();
     if (this.#next === 0n) this.#next = revision + 1n;
     this.#ready.resolve();
-  }
-
-  #setLive(isLive: boolean): void {
-    if (isLive) this.#staleSinceMs = undefined;
-    else this.#staleSinceMs ??= monotonicMs();
   }
 
   // --- stream callbacks ---
@@ -339,7 +320,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   #onCompacted(compactRevision: bigint): void {
-    this.#setLive(false);
+    this.#staleness.onDetached();
     if (this.#options.resync === "error") {
       const text = `failed to watch from revision ${this.#next}: the history has been compacted up to revision ${compactRevision}`;
       this.#end(new CompactedError(text, compactRevision));
@@ -377,9 +358,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#end(reason);
       return;
     }
-    this.#outageEndMs = monotonicMs();
     const hasBegun = !snapshot || this.#next > 0n;
-    this.#setLive(false);
+    this.#staleness.onStoreReplaced();
     this.#host.mux.detach(this.#watcher);
     this.#next = 0n;
     this.#deliverFrom = 0n;
@@ -442,7 +422,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     }
     // The server keeps the history, so the watch can resume later instead of buffering without bound.
     this.#isPaused = true;
-    this.#setLive(false);
+    this.#staleness.onDetached();
     this.#host.mux.detach(this.#watcher);
     this.#publish("pause");
   }
@@ -479,7 +459,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     if (this.#isEnded) return;
     this.#isEnded = true;
     this.#failure = failure;
-    this.#setLive(false);
+    this.#staleness.onDetached();
     this.#ending.abort(ended);
     this.#stopListening?.();
     this.#host.mux.detach(this.#watcher);

@@ -1,8 +1,6 @@
 // An in-memory view of all services, shared by the DNS and HTTP servers. It keeps serving during an outage and reports
 // its staleness.
 import { type Catalog, type CatalogChange, Registry, type ServiceInstance } from "../../recipes/index.ts";
-import { addressesOf } from "../../recipes/registry/endpoint.ts";
-import { isOnlyExpired, registeredAddresses } from "../../recipes/registry/service-instance.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -264,18 +262,15 @@ export class RegistryView {
    * removed, or their address is registered again by any service. Returns the affected services.
    */
   #endPreservation(catalog: Catalog, changed: readonly string[], expired: ReadonlySet<Instance>): ReadonlySet<string> {
-    const addressesIn = (names: readonly string[]) => names.map((name) => registeredAddresses(catalog.instances(name)));
-    // An instance that has just expired is compared with all services, and an earlier one with those that changed.
-    const [inChanged, inAll] = [addressesIn(changed), addressesIn(expired.size === 0 ? [] : catalog.services)];
-    const current = new Map(
-      changed.map((name) => [name, new Map(catalog.instances(name).map((one) => [one.id, one]))]),
-    );
+    const all = expired.size === 0 ? [] : catalog.services;
+    const expiries = new Map(changed.map((name) => [name, catalog.expiryById(name)]));
     return this.#guard.forget((instance) => {
-      const used = expired.has(instance) ? inAll : inChanged;
-      if (addressesOf(instance).some((address) => used.some((set) => set.has(address)))) return true;
-      const byId = current.get(instance.service);
-      const now = byId?.get(instance.id);
-      return byId !== undefined && (now === undefined ? instance.isPersistent : !isOnlyExpired(now));
+      // An instance that has just expired is compared with all services, and an earlier one with those that changed.
+      if (catalog.isAddressUsed(instance, expired.has(instance) ? all : changed)) return true;
+      const byId = expiries.get(instance.service);
+      if (byId === undefined) return false;
+      // A process that has expired has no keys, whereas a persistent instance keeps its record.
+      return byId.has(instance.id) ? !byId.get(instance.id) : instance.isPersistent;
     });
   }
 

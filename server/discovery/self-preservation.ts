@@ -1,8 +1,6 @@
 // Self-preservation. An outage of the cluster costs live instances their leases, and they need a moment to register
 // again. A stale list then does less harm than an empty one, so expired instances stay listed for a while. The view
 // reports only expiries that follow an outage which it saw: however many expire on a healthy cluster, they are gone.
-import { outageAftermathMs } from "../../recipes/internal/list-watch.ts";
-import { addressesOf } from "../../recipes/registry/endpoint.ts";
 import type { Instance } from "./instance.ts";
 
 export interface SelfPreservationOptions {
@@ -17,6 +15,8 @@ export interface SelfPreservationOptions {
 
 /** Expiries within this window count as simultaneous, because leases are renewed at different times. */
 const windowMs = 15_000;
+/** How long after its replacement an instance may expire: twice the default TTL. */
+const replacedForMs = 30_000;
 
 interface Loss {
   readonly instance: Instance;
@@ -55,7 +55,7 @@ export class SelfPreservation {
   /** Records instances that expired after an outage. */
   onVanished(service: string, instances: readonly Instance[], nowMs: number): void {
     if (this.#rules.keepMs === 0 || instances.length === 0) return;
-    if (nowMs - (this.#replacedAtMs.get(service) ?? Number.NEGATIVE_INFINITY) < outageAftermathMs) return;
+    if (nowMs - (this.#replacedAtMs.get(service) ?? Number.NEGATIVE_INFINITY) < replacedForMs) return;
     const losses = this.#services.get(service) ?? new Losses();
     for (const instance of instances) losses.missing.set(instance.id, { instance, atMs: nowMs });
     this.#services.set(service, losses);
@@ -70,13 +70,13 @@ export class SelfPreservation {
     const known = [...before, ...[...(missing?.values() ?? [])].map(({ instance }) => instance)];
     const ids = new Set(known.map(({ id }) => id));
     const added = listed.filter(({ id }) => !ids.has(id));
-    const addresses = new Set(added.length === 0 ? [] : known.flatMap(addressesOf));
-    if (known.length === 0 || added.every((each) => addressesOf(each).some((one) => addresses.has(one)))) return;
+    const addresses = new Set(added.length === 0 ? [] : known.map(addressOf));
+    if (known.length === 0 || added.every((each) => addresses.has(addressOf(each)))) return;
     missing?.clear();
     this.#replacedAtMs.delete(service);
     this.#replacedAtMs.set(service, nowMs);
     for (const [name, atMs] of this.#replacedAtMs) {
-      if (nowMs - atMs < outageAftermathMs) break;
+      if (nowMs - atMs < replacedForMs) break;
       this.#replacedAtMs.delete(name);
     }
   }
@@ -162,6 +162,8 @@ export class SelfPreservation {
     return missing > this.#rules.share * (missing + countListed());
   }
 }
+
+const addressOf = ({ host, port }: Instance): string => `${host} ${port}`;
 
 const earliest = (times: readonly number[]): number | undefined =>
   times.reduce<number | undefined>((first, time) => (first === undefined || time < first ? time : first), undefined);

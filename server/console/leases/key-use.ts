@@ -1,7 +1,7 @@
 // Infers the purpose of a leased key from the key layouts of the recipes and of etcd's clients. This is a heuristic for
 // display only: any application can use the same layouts.
-import { serviceOf } from "../../../recipes/registry/endpoint-record.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
+import { serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";
 

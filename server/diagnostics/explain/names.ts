@@ -10,6 +10,8 @@ import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
 import { type ExplainContext, isDenied, type Kind, textOf } from "./explanation.ts";
 
+export { serviceOf } from "../../../recipes/registry/endpoint-record.ts";
+
 export interface Known {
   readonly kind: Exclude<Kind, "lease">;
   readonly name: string;
