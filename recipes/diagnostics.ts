@@ -61,7 +61,7 @@ export interface RequestDiagnostics {
   readonly method: string;
   /** The address of the last attempt; `undefined` if there was none. */
   readonly address: string | undefined;
-  /** Number of attempts. */
+  /** Number of attempts, including connections that were started in parallel. */
   readonly attempts: number;
   /** Milliseconds for all attempts. */
   readonly durationMs: number;

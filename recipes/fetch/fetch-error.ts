@@ -4,7 +4,7 @@ import type { Outcome } from "../../sdk/index.ts";
  * Why a request of a {@link ServiceFetch} failed. Unlike messages, codes are stable across releases.
  * - `ATTEMPT_TIMEOUT`: the last attempt got no response within `attemptTimeout`.
  * - `CLOSED`: the function was closed.
- * - `CONNECTION_FAILED`: the last attempt could not connect, or its connection broke.
+ * - `CONNECTION_FAILED`: the last attempt could not connect within `connectTimeout`, or its connection broke.
  * - `HOST_NOT_ALLOWED`: the host is neither a service name nor in `externalHosts`.
  * - `NO_ENDPOINTS`: the service has no instances.
  * - `REDIRECT_FAILED`: a redirect could not be followed.

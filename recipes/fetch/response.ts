@@ -27,7 +27,7 @@ export function toResponse(message: IncomingMessage, request: OutgoingRequest, i
   try {
     const hasBody = request.method !== "HEAD" && !nullBodyStatuses.includes(status);
     if (!hasBody) message.resume();
-    const response = new Response(hasBody ? toWebStream(decoded(message), request) : null, { status, statusText });
+    const response = new Response(hasBody ? toWebStream(message, request) : null, { status, statusText });
     const { headers } = response;
     for (let index = 0; index < rawHeaders.length; index += 2)
       headers.append(rawHeaders[index]!, rawHeaders[index + 1]!);
@@ -69,7 +69,8 @@ function decoded(message: IncomingMessage): Readable {
   return steps.reduce<Readable>((source, create) => pipeline(source, create!(), () => undefined), message);
 }
 
-function toWebStream(source: Readable, { url, signal }: OutgoingRequest): ReadableStream<Uint8Array> {
+function toWebStream(message: IncomingMessage, { url, signal }: OutgoingRequest): ReadableStream<Uint8Array> {
+  const source = decoded(message);
   let isCanceled = false;
   return new ReadableStream(
     {
@@ -98,6 +99,8 @@ function toWebStream(source: Readable, { url, signal }: OutgoingRequest): Readab
       pull: () => void source.resume(),
       cancel() {
         isCanceled = true;
+        // Otherwise a decoder's pipeline aborts the request, which looks like a reset by the instance.
+        message.destroy();
         source.destroy();
       },
     },

@@ -35,7 +35,22 @@ export interface FailedExchange {
   readonly isSent: boolean;
 }
 
-export type Exchange = { readonly failure?: undefined; readonly message: IncomingMessage } | FailedExchange;
+export interface AnsweredExchange {
+  readonly failure?: undefined;
+  readonly message: IncomingMessage;
+  /** Resolves when the body has ended: with the failure, unless it is complete or its reader stopped or lagged. */
+  readonly bodyFailure: Promise<FailedExchange | undefined>;
+}
+
+export type Exchange = AnsweredExchange | FailedExchange;
+
+export interface SendOptions {
+  /** Limits the time until the response headers arrive. */
+  readonly timeoutMs: number;
+  readonly connectTimeoutMs: number;
+  /** See `ConnectionGate`. */
+  readonly gate: { connecting(cancel: () => void): void; connected(abandon: () => void): boolean };
+}
 
 /** Connection pools for HTTP and HTTPS. Idle connections do not keep the process alive. */
 export class Transport {
@@ -47,7 +62,8 @@ export class Transport {
   }
 
   /** Resolves when the response headers arrive or the attempt fails. The signal also aborts the response body. */
-  send(outgoing: OutgoingRequest, destination: Destination, timeoutMs: number): Promise<Exchange> {
+  send(outgoing: OutgoingRequest, destination: Destination, options: SendOptions): Promise<Exchange> {
+    const { timeoutMs, connectTimeoutMs, gate } = options;
     const { url, body, signal } = outgoing;
     if (signal?.aborted) return Promise.resolve({ failure: "caller", error: signal.reason, isSent: false });
     return new Promise((resolve) => {
@@ -56,10 +72,15 @@ export class Transport {
       let response: IncomingMessage | undefined;
       // Fails closed: a request counts as sent unless its socket is known to be still connecting.
       let isConnecting = false;
+      let connectTimer: NodeJS.Timeout | undefined;
+      let endBody: ((failed: FailedExchange | undefined) => void) | undefined;
       const fail = (failure: FailedExchange["failure"], error: unknown): void => {
         clearTimeout(timer);
+        clearTimeout(connectTimer);
         const isRefused = failure === "connection" && (error as NodeJS.ErrnoException).syscall === "connect";
         resolve({ failure, error, isSent: !isConnecting && !isRefused });
+        const isStarved = response?.complete === false && !response.isPaused();
+        endBody?.(isStarved ? { failure, error, isSent: true } : undefined);
         // A complete response stays valid if the upload fails afterwards, as it does after an early 413.
         if (failure === "connection" && response?.complete) return;
         (response ?? request).destroy(error instanceof Error ? error : new Error(String(error)));
@@ -72,11 +93,17 @@ export class Transport {
       request.once("response", (message) => {
         response = message;
         clearTimeout(timer);
-        // Until the body is read, its error is kept in `message.errored`.
-        message.on("error", () => undefined);
+        const bodyFailure = new Promise<FailedExchange | undefined>((resolveBody) => {
+          endBody = resolveBody;
+          // Until the body is read, its error is also kept in `message.errored`.
+          message.on("error", (error: NodeJS.ErrnoException) => {
+            if (error.code === "ECONNRESET") resolveBody({ failure: "connection", error, isSent: true });
+          });
+          message.once("close", () => resolveBody(undefined));
+        });
         // The request emits only its first timeout, which the agent's keep-alive timeout may have used up.
         message.setTimeout(bodyTimeoutMs, () => fail("timeout", new Error(`no data for ${bodyTimeoutMs} ms`)));
-        resolve({ message });
+        resolve({ message, bodyFailure });
       });
       const stopListening = onAbort(signal, () => fail("caller", outgoing.signal?.reason));
       request.once("close", () => {
@@ -84,16 +111,28 @@ export class Transport {
         // Node.js closes the request without an error after an unexpected protocol upgrade.
         if (response === undefined) fail("connection", new Error("connection closed without a response"));
       });
+      const cancel = (): void => fail("connection", new Error("another instance connected first"));
+      const abandon = () => response ?? fail("timeout", new Error("no response, and its registration has expired"));
       const onConnected = (): void => {
+        if (!gate.connected(abandon)) {
+          cancel();
+          return;
+        }
+        clearTimeout(connectTimer);
         isConnecting = false;
         // A stream is consumed only now, so that it can still go to another instance if there is no connection.
         if (body instanceof StreamedBody) upload(body, request, timer, (error) => fail("caller", error));
       };
       request.once("socket", (socket) => {
+        if (request.destroyed) return;
         isConnecting = socket.connecting;
         if (!isConnecting) return socket.destroyed ? undefined : onConnected();
         // Runs before the listeners that flush the request.
         socket.prependOnceListener(isSecure ? "secureConnect" : "connect", onConnected);
+        connectTimer = setTimeout(() => {
+          setImmediate(() => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`)));
+        }, connectTimeoutMs);
+        gate.connecting(cancel);
       });
       if (!(body instanceof StreamedBody)) request.end(body);
     });

@@ -10,6 +10,12 @@ export interface ActivePick<M = unknown> {
   readonly endpoint: Endpoint<M>;
   /** Ends the call. Only the first invocation counts. Without a verdict, the failure history is unchanged. */
   end(verdict?: Verdict): void;
+  /** Records a verdict that is known only after the end, because it depends on the response body. */
+  report(verdict: Verdict | undefined): void;
+  /** Ejects the endpoint while the call continues, unless another call has succeeded there since this one began. */
+  suspect(): void;
+  /** Whether the endpoint's registration has expired, so that its process is dead or frozen. */
+  isExpired(): boolean;
 }
 
 interface BalancerOptions {
@@ -25,7 +31,7 @@ class Tracked<M> implements Candidate {
   readonly incarnation: string;
   readonly zone: string | undefined;
   readonly weight: number;
-  readonly calls: { pending: number };
+  readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean };
 
   constructor(endpoint: Endpoint<M>, previous: Tracked<M> | undefined) {
     this.endpoint = endpoint;
@@ -33,7 +39,10 @@ class Tracked<M> implements Candidate {
     this.incarnation = endpoint.incarnation;
     this.zone = endpoint.zone;
     this.weight = endpoint.weight;
-    this.calls = previous?.incarnation === endpoint.incarnation ? previous.calls : { pending: 0 };
+    this.calls =
+      previous?.incarnation === endpoint.incarnation
+        ? previous.calls
+        : { pending: 0, lastSuccessMs: 0, isExpired: false };
   }
 
   get pending(): number {
@@ -64,6 +73,12 @@ export class Balancer<M> {
     this.#outliers.keepOnly(new Set(endpoints.map(({ incarnation }) => incarnation)));
   }
 
+  /** Marks an endpoint as expired for its calls in flight. Must precede the `update` that removes it. */
+  expire(key: string): void {
+    const tracked = this.#tracked.get(key);
+    if (tracked !== undefined) tracked.calls.isExpired = true;
+  }
+
   /** Starts a call. The endpoint keys in `tried` are used only if there is no other. */
   pick(affinity: string | undefined, tried: readonly string[]): ActivePick<M> | undefined {
     if (this.#candidates.length === 0) return undefined;
@@ -71,16 +86,28 @@ export class Balancer<M> {
     const { endpoint, incarnation, calls } = this.#strategy.pick(this.#eligible(tried, startMs), affinity);
     calls.pending += 1;
     this.#outliers.begin(incarnation, startMs);
+    const report = (verdict: Verdict | undefined): void => {
+      const nowMs = monotonicMs();
+      if (verdict === "success") calls.lastSuccessMs = nowMs;
+      const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
+      if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");
+      if (isEjection) this.#onEvent("ejection");
+    };
     let isEnded = false;
     const end = (verdict?: Verdict): void => {
       if (isEnded) return;
       isEnded = true;
       calls.pending -= 1;
-      const isEjection = this.#outliers.end(incarnation, verdict, startMs, monotonicMs());
-      if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");
-      if (isEjection) this.#onEvent("ejection");
+      report(verdict);
     };
-    return { endpoint, end };
+    return {
+      endpoint,
+      end,
+      // A long response can outlive its instance, whose history must not be recreated.
+      report: (verdict) => (this.#tracked.get(endpoint.key)?.incarnation === incarnation ? report(verdict) : undefined),
+      isExpired: () => calls.isExpired,
+      suspect: () => (calls.lastSuccessMs < startMs ? report("failure") : undefined),
+    };
   }
 
   #eligible(tried: readonly string[], nowMs: number): readonly Tracked<M>[] {

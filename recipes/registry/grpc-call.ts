@@ -6,15 +6,16 @@ import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { requestChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
+import { type Attempt, type AttemptEnd, type ConnectionGate, isUnconnected } from "./connection-race.ts";
 import type { Endpoint } from "./endpoint.ts";
 import type { MethodTraits } from "./grpc-methods.ts";
 import type { CallListener, GrpcCall, GrpcMetadata, GrpcStatus, InstanceChannel, WriteContext } from "./grpc-pool.ts";
 import { grpcStatus, grpcVerdict } from "./outlier-detection.ts";
-import type { Attempt, AttemptEnd, ServiceCaller } from "./service-caller.ts";
+import type { CallPolicy, ServiceCaller } from "./service-caller.ts";
 
 export interface CallContext {
   readonly caller: ServiceCaller;
-  readonly attemptTimeoutMs: number;
+  readonly policy: CallPolicy;
   readonly isClosed: () => boolean;
   /** Returns the channel of an instance, which stays open until it is released. */
   readonly acquire: (endpoint: Endpoint) => InstanceChannel;
@@ -101,15 +102,28 @@ export class BalancedCall implements GrpcCall {
     return this.#lastChild?.getAuthContext?.() ?? null;
   }
 
+  get #isUnary(): boolean {
+    return !this.#target.requestStream && !this.#target.responseStream;
+  }
+
+  /** A call ends before the deadline that its caller chose only if `attemptTimeout` is set and allows a retry. */
+  get #hasAttemptTimeout(): boolean {
+    const { deadlineMs, isIdempotent } = this.#target;
+    const isSet = this.#context.policy.options.attemptTimeout !== undefined;
+    return this.#isUnary && (deadlineMs === Number.POSITIVE_INFINITY || (isIdempotent && isSet));
+  }
+
   async #run(metadata: GrpcMetadata): Promise<void> {
     const { signal } = this.#canceled;
     const { isIdempotent, requestStream } = this.#target;
-    const attempt = (endpoint: Endpoint): Promise<GrpcAttempt> => this.#attempt(endpoint, metadata);
+    const attempt = (endpoint: Endpoint, gate: ConnectionGate) => this.#attempt(endpoint, gate, metadata);
+    const suspectAfterMs =
+      this.#isUnary && !this.#hasAttemptTimeout ? this.#context.policy.attemptTimeoutMs : undefined;
     for (let round = 1; ; round++) {
       const last = await this.#context.caller
-        .run({ isRepeatable: isIdempotent && !requestStream, signal, attempt })
+        .run({ isRepeatable: isIdempotent && !requestStream, signal, suspectAfterMs, attempt })
         .catch((error: unknown) => this.#notSent(`failed to call ${this.#context.caller.service}: ${reasonOf(error)}`));
-      if (last.end !== "unreachable" || !metadata.getOptions().waitForReady || this.#context.isClosed()) {
+      if (!isUnconnected(last.end) || !metadata.getOptions().waitForReady || this.#context.isClosed()) {
         // Leave the promise chain, so that an exception in the application's callback is an uncaught exception.
         return process.nextTick(() => this.#deliver(last));
       }
@@ -117,56 +131,85 @@ export class BalancedCall implements GrpcCall {
     }
   }
 
-  async #attempt(endpoint: Endpoint, metadata: GrpcMetadata): Promise<GrpcAttempt> {
+  async #attempt(endpoint: Endpoint, gate: ConnectionGate, metadata: GrpcMetadata): Promise<GrpcAttempt> {
     const { signal } = this.#canceled;
     if (signal.aborted) return { end: "canceled", status: signal.reason };
+    const { attemptTimeoutMs, connectTimeoutMs } = this.#context.policy;
     const instance = this.#context.acquire(endpoint);
-    const timeoutAtMs = Date.now() + this.#context.attemptTimeoutMs;
+    const startMs = Date.now();
     this.#attempts += 1;
     this.#address = instance.address;
-    try {
-      // The call is created only on an established connection, so a failure before that was certainly not sent.
-      if (!instance.isReady) await raceSignal(instance.connect(timeoutAtMs), signal);
-      signal.throwIfAborted();
-    } catch (error) {
+    const fail = (reason: string, end?: AttemptEnd): GrpcAttempt => {
       instance.release();
       return this.#notSent(
-        `failed to connect to ${this.#context.caller.service} at ${instance.address}: ${reasonOf(error)}`,
+        `failed to connect to ${this.#context.caller.service} at ${instance.address}: ${reason}`,
+        end,
       );
+    };
+    // The call is created only on an established connection, so a failure before that was certainly not sent.
+    if (!instance.isReady) {
+      const timeoutMs = Math.min(connectTimeoutMs, attemptTimeoutMs);
+      // A connection that loses the race continues in the background and serves later calls.
+      const lost = new Promise<true>((resolve) => gate.connecting(() => resolve(true)));
+      try {
+        const isInTime = await raceSignal(Promise.race([instance.connect(startMs + timeoutMs), lost]), signal);
+        if (!isInTime) return fail(`no connection within ${timeoutMs} ms`, "connectTimeout");
+      } catch (error) {
+        return fail(reasonOf(error));
+      }
     }
-    return new Promise((resolve) => this.#send(instance, metadata, timeoutAtMs, resolve));
+    let isAbandoned = false;
+    const abandon = (): void => {
+      isAbandoned = true;
+      this.#child?.cancelWithStatus(grpcStatus.unavailable, "no response, and the instance's registration has expired");
+    };
+    if (signal.aborted || !gate.connected(abandon)) return fail("the attempt was canceled");
+    const sent = await new Promise<GrpcAttempt>((end) =>
+      this.#send(instance, metadata, startMs + attemptTimeoutMs, end),
+    );
+    return isAbandoned && sent.end === "reset" ? { ...sent, end: "timeout" } : sent;
   }
 
   #send(instance: InstanceChannel, metadata: GrpcMetadata, timeoutAtMs: number, end: (of: GrpcAttempt) => void): void {
-    const { path, host, deadlineMs, requestStream, responseStream, isIdempotent } = this.#target;
-    const isUnary = !requestStream && !responseStream;
-    // A call that cannot be retried gains nothing from ending before the deadline that its caller chose.
-    const hasTimeout = isUnary && timeoutAtMs < deadlineMs && (isIdempotent || deadlineMs === Number.POSITIVE_INFINITY);
+    const { path, host, deadlineMs, requestStream } = this.#target;
+    const isUnary = this.#isUnary;
+    const hasTimeout = this.#hasAttemptTimeout && timeoutAtMs < deadlineMs;
     const child = instance.createCall(path, hasTimeout ? timeoutAtMs : deadlineMs, host);
     this.#child = child;
     this.#lastChild = child;
+    this.#address = instance.address;
     if (this.#credentials !== undefined) child.setCredentials(this.#credentials);
     // A unary response is held until its status arrives, because an instance can fail after sending the headers.
     let headers: GrpcMetadata | undefined;
     let message: Buffer | undefined;
-    let isCommitted = false;
+    let hasMessage = false;
+    /** Set once a stream is committed to this attempt. */
+    let endStream: ((end: AttemptEnd) => void) | undefined;
     child.start(metadata, {
       onReceiveMetadata: (received) => {
         headers = received;
         if (isUnary) return;
-        isCommitted = true;
-        end({ end: "success" });
+        const bodyEnd = new Promise<AttemptEnd>((resolve) => {
+          endStream = resolve;
+        });
+        end({ end: "success", bodyEnd });
         this.#listener?.onReceiveMetadata(received);
       },
       onReceiveMessage: (received) => {
+        hasMessage = true;
         if (isUnary) message = received;
         else this.#listener?.onReceiveMessage(received);
       },
       onReceiveStatus: (status) => {
         instance.release();
-        if (isCommitted) return this.#finish(status);
+        const last = this.#endOf(status, hasTimeout);
+        if (endStream !== undefined) {
+          endStream(streamEndOf(last, hasMessage));
+          return this.#finish(status);
+        }
         this.#child = undefined;
-        end({ end: this.#endOf(status, hasTimeout), status, headers, message });
+        const isTruncated = isUnary && status.code === grpcStatus.ok && !hasMessage;
+        end({ end: isTruncated ? "error" : last, status, headers, message });
       },
     });
     if (this.#isReading) child.startRead();
@@ -188,9 +231,9 @@ export class BalancedCall implements GrpcCall {
     return isReset ? "reset" : grpcVerdict(code) === "error" ? "error" : "success";
   }
 
-  #notSent(details: string): GrpcAttempt {
+  #notSent(details: string, end: AttemptEnd = "unreachable"): GrpcAttempt {
     const { aborted, reason } = this.#canceled.signal;
-    if (!aborted) return { end: "unreachable", status: this.#status(grpcStatus.unavailable, details) };
+    if (!aborted) return { end, status: this.#status(grpcStatus.unavailable, details) };
     return { end: reason.code === grpcStatus.deadlineExceeded ? "deadline" : "canceled", status: reason };
   }
 
@@ -223,4 +266,10 @@ export class BalancedCall implements GrpcCall {
     );
     this.#listener?.onReceiveStatus(status);
   }
+}
+
+/** Canceling and a deadline are normal ways to end a stream. Only a run of streams that time out silently counts. */
+function streamEndOf(end: AttemptEnd, hasMessage: boolean): AttemptEnd {
+  if (end === "deadline") return hasMessage ? "success" : "error";
+  return end === "canceled" ? "success" : end;
 }

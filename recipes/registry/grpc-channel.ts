@@ -143,7 +143,7 @@ class BalancedChannel implements GrpcChannel {
     });
     this.#context = {
       caller,
-      attemptTimeoutMs: policy.attemptTimeoutMs,
+      policy,
       isClosed: () => this.#state === connectivityState.shutdown,
       acquire: (endpoint) => this.#acquire(endpoint),
       createMetadata: grpc.createMetadata,

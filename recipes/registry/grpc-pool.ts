@@ -70,14 +70,16 @@ export class InstanceChannel {
     return this.#channel.getConnectivityState(false) === connectivityState.ready;
   }
 
-  /** Resolves when the connection is established. `deadlineMs` is a Unix time. */
-  async connect(deadlineMs: number): Promise<void> {
+  /**
+   * Returns `true` once the connection is established, and `false` at `deadlineMs`, a Unix time. Throws if it fails.
+   */
+  async connect(deadlineMs: number): Promise<boolean> {
     for (;;) {
       const state = this.#channel.getConnectivityState(true);
-      if (state === connectivityState.ready) return;
+      if (state === connectivityState.ready) return true;
       if (state === connectivityState.transientFailure) throw new Error(await this.#lastError(deadlineMs));
       const error = await new Promise((resolve) => this.#channel.watchConnectivityState(state, deadlineMs, resolve));
-      if (error !== undefined) throw new Error("no connection within `attemptTimeout`");
+      if (error !== undefined) return this.isReady;
     }
   }
 

@@ -134,7 +134,7 @@ export class Registry {
    *
    * A call is retried on another instance if it was not sent, or if its method is idempotent and its attempt timed out
    * or ended with UNAVAILABLE. Streams have no attempt timeout, and are not retried once the response has begun. A
-   * method that is not idempotent is limited by the call's deadline instead of `attemptTimeout`, if it has one. Failing
+   * call's deadline replaces `attemptTimeout`, unless that option is set and the method is idempotent. Failing
    * instances are ejected. Requires read permission on `<service>/`.
    *
    * @param grpc The `@grpc/grpc-js` module.

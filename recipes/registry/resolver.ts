@@ -416,6 +416,10 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
     this.#excluded = all.length - endpoints.length;
     this.#revision = revision;
+    if (vanished.size > 0 && !this.#instances.range.isAfterOutage) {
+      const listed = new Set(all.map(({ key }) => key));
+      for (const key of vanished) if (!listed.has(key)) this.#balancer.expire(key);
+    }
     if (endpoints.length === 0) {
       if (this.#kept !== undefined) return;
       // Graceful deregistrations take effect immediately.

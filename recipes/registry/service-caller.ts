@@ -6,8 +6,8 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
 import type { ActivePick } from "./balancer.ts";
-import type { Endpoint } from "./endpoint.ts";
-import { OutlierDetector, type Verdict } from "./outlier-detection.ts";
+import { type Attempt, type AttemptEnd, type Call, ConnectionRace, isUnconnected } from "./connection-race.ts";
+import { OutlierDetector } from "./outlier-detection.ts";
 import type { PickStrategy } from "./pick.ts";
 import { type ResolveOptions, type Resolver, resolveOptionNames } from "./resolver.ts";
 
@@ -30,9 +30,21 @@ export interface ServiceCallOptions
   readonly filter?: NonNullable<ResolveOptions["filter"]>;
   /**
    * How long one attempt may take until the headers of an HTTP response, or the status of a unary gRPC call, arrive.
-   * Includes connecting. `Infinity` disables it. Default: `"10s"`.
+   * Includes connecting. `Infinity` disables it.
+   *
+   * Default: `"10s"`, unless the caller limits the call itself: with a `signal`, which every `Request` object has, or
+   * with a gRPC deadline. Such a call keeps waiting, a request for at most 5 minutes. Its instance is ejected after 10 s
+   * if no other call succeeds there. An idempotent call is then retried once the instance's registration expires.
    */
   readonly attemptTimeout?: Duration | undefined;
+  /** How long it may take to connect to an instance, including TLS. `Infinity` disables it. Default: `"5s"`. */
+  readonly connectTimeout?: Duration | undefined;
+  /**
+   * How long a connection may be pending before one to another instance is started in parallel, up to 8 per attempt.
+   * The request is sent only on the first that is established. `Infinity` disables it. Default: twice the service's
+   * recent connection time, but at least 250 ms and at most 1 s.
+   */
+  readonly connectionAttemptDelay?: Duration | undefined;
   /** Attempts per call, including the first. Default: 3. */
   readonly maxAttempts?: number | undefined;
   /** Limits retries across calls. */
@@ -53,20 +65,31 @@ export interface ServiceCallOptions
 /** The options that are passed on to the resolver. One metadata schema cannot describe all the services called. */
 const resolverOptionNames = resolveOptionNames.filter((name) => name !== "metadata");
 export const serviceCallOptionNames: readonly string[] = [
-  ...["attemptTimeout", "maxAttempts", "retryBudget", "resolveTimeout", "portName"],
+  ...[
+    "attemptTimeout",
+    "connectTimeout",
+    "connectionAttemptDelay",
+    "maxAttempts",
+    "retryBudget",
+    "resolveTimeout",
+    "portName",
+  ],
   ...resolverOptionNames,
 ];
 
 /** {@link ServiceCallOptions}, validated and with defaults. */
 export interface CallPolicy extends Required<RetryBudget> {
   readonly attemptTimeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly connectionAttemptDelayMs: number | undefined;
   readonly maxAttempts: number;
   readonly options: ServiceCallOptions;
 }
 
 /** Validates the options at once, although resolvers are created on first use. */
 export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
-  const { attemptTimeout = "10s", maxAttempts = 3, retryBudget = {}, strategy } = options;
+  const { attemptTimeout = "10s", connectTimeout = "5s", connectionAttemptDelay: delay } = options;
+  const { maxAttempts = 3, retryBudget = {}, strategy } = options;
   checkOptions(retryBudget, ["maxTokens", "tokenRatio"], "retryBudget");
   const { maxTokens = 20, tokenRatio = 0.1 } = retryBudget;
   if (!(maxTokens >= 0 && tokenRatio >= 0)) {
@@ -80,57 +103,25 @@ export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
   }
   for (const name of ["resolveTimeout", "maxStale"] as const) toMs(options[name] ?? 0, name);
   new OutlierDetector(options.backoff);
-  return { attemptTimeoutMs: toAttemptTimeoutMs(attemptTimeout), maxAttempts, maxTokens, tokenRatio, options };
+  return {
+    attemptTimeoutMs: toTimeoutMs(attemptTimeout, "attemptTimeout"),
+    connectTimeoutMs: toTimeoutMs(connectTimeout, "connectTimeout"),
+    connectionAttemptDelayMs: delay === undefined ? undefined : toTimeoutMs(delay, "connectionAttemptDelay"),
+    maxAttempts,
+    maxTokens,
+    tokenRatio,
+    options,
+  };
 }
 
-export function toAttemptTimeoutMs(timeout: Duration): number {
-  const ms = toMs(timeout, "attemptTimeout");
-  if (ms === 0) throw new InvalidArgumentError("invalid attemptTimeout: expected more than 0; Infinity disables it");
+export function toTimeoutMs(timeout: Duration, name: string): number {
+  const ms = toMs(timeout, name);
+  if (ms === 0) throw new InvalidArgumentError(`invalid ${name}: expected more than 0; Infinity disables it`);
   return Math.min(ms, maxTimerMs);
 }
 
-/**
- * How an attempt ended.
- * - `success`, `error`, `unavailable`: the instance responded normally, with an internal error, or as unavailable.
- * - `unreachable`: there was no connection, so the request was **certainly not sent**.
- * - `reset`, `timeout`: the connection broke or `attemptTimeout` elapsed after the request may have been sent.
- * - `canceled`, `deadline`: the caller gave up, or the caller's own timeout elapsed.
- */
-export type AttemptEnd =
-  | "success"
-  | "error"
-  | "unavailable"
-  | "unreachable"
-  | "reset"
-  | "timeout"
-  | "canceled"
-  | "deadline";
-
-const verdicts: { readonly [End in AttemptEnd]: Verdict | undefined } = {
-  success: "success",
-  error: "error",
-  unavailable: "failure",
-  unreachable: "unreachable",
-  reset: "failure",
-  timeout: "failure",
-  canceled: undefined,
-  // Otherwise a frozen instance would never be ejected by callers whose timeout is shorter than `attemptTimeout`.
-  deadline: "failure",
-};
-
-export interface Attempt {
-  readonly end: AttemptEnd;
-  /** Releases the response of an attempt that is retried. */
-  discard?(): void;
-}
-
-export interface Call<A extends Attempt> {
-  /** Whether the call may be executed twice, and its request can be sent again. */
-  readonly isRepeatable: boolean;
-  readonly affinity?: string | undefined;
-  readonly signal: AbortSignal | undefined;
-  attempt(endpoint: Endpoint): Promise<A>;
-}
+/** The default `connectionAttemptDelay` is twice the recent connection time, within these bounds. */
+const attemptDelayMs = { min: 250, max: 1000 } as const;
 
 export type ResolverFactory = (service: string, options: ResolveOptions) => Resolver;
 
@@ -144,6 +135,8 @@ export class ServiceCaller {
   #isLoaded = false;
   #isClosed = false;
   #tokens: number;
+  /** The slowest recent connection time. */
+  #connectMs = 0;
 
   constructor(service: string, policy: CallPolicy, createResolver: ResolverFactory) {
     this.service = service;
@@ -181,16 +174,23 @@ export class ServiceCaller {
     const resolver = this.resolver ?? (await (signal === undefined ? this.load() : raceSignal(this.load(), signal)));
     const tried: string[] = [];
     let pick = resolver.begin(affinity, tried);
-    for (;;) {
-      let attempt: A | undefined;
-      try {
-        attempt = await call.attempt(pick.endpoint);
-      } finally {
-        pick.end(attempt === undefined ? undefined : verdicts[attempt.end]);
-      }
+    const pickNext = (): ActivePick | undefined => {
+      const next = tryPick(resolver, affinity, tried);
+      if (next === undefined || tried.includes(next.endpoint.key)) return void next?.end();
+      tried.push(next.endpoint.key);
+      return next;
+    };
+    const onConnected = (connectMs: number): void => {
+      this.#connectMs = Math.max(connectMs, this.#connectMs / 2);
+    };
+    for (let attempts = 1; ; attempts++) {
       tried.push(pick.endpoint.key);
-      this.#account(attempt.end, tried.length);
-      const next = this.#mayRetry(call, attempt.end, tried.length) ? tryPick(resolver, affinity, tried) : undefined;
+      const mayRetry = (): boolean =>
+        this.#mayRetry(call, "timeout", attempts) && resolver.list.some(({ key }) => !tried.includes(key));
+      const race = new ConnectionRace(call, pick, { delayMs: this.#attemptDelayMs, pickNext, mayRetry, onConnected });
+      const attempt = await race.result;
+      this.#account(attempt.end, attempts);
+      const next = this.#mayRetry(call, attempt.end, attempts) ? tryPick(resolver, affinity, tried) : undefined;
       if (next === undefined) return attempt;
       if (tried.includes(next.endpoint.key)) {
         // There is no other instance. A new connection may succeed, but a slow or overloaded instance gets no more load.
@@ -198,7 +198,7 @@ export class ServiceCaller {
           next.end();
           return attempt;
         }
-        await sleep(retryDelayMs(tried.length + 1), signal);
+        await sleep(retryDelayMs(attempts + 1), signal);
       }
       attempt.discard?.();
       pick = next;
@@ -209,6 +209,12 @@ export class ServiceCaller {
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#resolver?.close();
+  }
+
+  get #attemptDelayMs(): number {
+    const { min, max } = attemptDelayMs;
+    // On a slow link, a fixed delay would let the first instance with an open connection win every race.
+    return this.#policy.connectionAttemptDelayMs ?? Math.min(max, Math.max(min, 2 * this.#connectMs));
   }
 
   async #load(): Promise<Resolver> {
@@ -236,12 +242,12 @@ export class ServiceCaller {
   #account(end: AttemptEnd, attempts: number): void {
     const { maxTokens, tokenRatio } = this.#policy;
     if (end === "success") this.#tokens = Math.min(maxTokens, this.#tokens + tokenRatio);
-    else if (attempts > 1 && end !== "unreachable" && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
+    else if (attempts > 1 && !isUnconnected(end) && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
   }
 
   #mayRetry(call: Call<Attempt>, end: AttemptEnd, attempts: number): boolean {
     if (attempts >= this.#policy.maxAttempts || call.signal?.aborted) return false;
-    if (end === "unreachable") return true;
+    if (isUnconnected(end)) return true;
     // The instance may have executed the request, even if a reused connection was reset before any response.
     if (!call.isRepeatable) return false;
     return (end === "unavailable" || end === "reset" || end === "timeout") && this.#tokens >= 1;

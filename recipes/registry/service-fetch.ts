@@ -10,20 +10,19 @@ import { RecipeError, reasonOf } from "../errors.ts";
 import { ServiceFetchError } from "../fetch/fetch-error.ts";
 import { readAhead, StreamedBody } from "../fetch/request-body.ts";
 import { discard, isRedirect, located, redirected, toResponse } from "../fetch/response.ts";
-import { type Exchange, type OutgoingRequest, Transport } from "../fetch/transport.ts";
+import { type AnsweredExchange, type Exchange, type OutgoingRequest, Transport } from "../fetch/transport.ts";
+import type { Attempt, AttemptEnd } from "./connection-race.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
 import { checkedService } from "./endpoint-record.ts";
 import { httpVerdict } from "./outlier-detection.ts";
 import {
-  type Attempt,
-  type AttemptEnd,
   type CallPolicy,
   type ResolverFactory,
   ServiceCaller,
   type ServiceCallOptions,
   serviceCallOptionNames,
-  toAttemptTimeoutMs,
   toCallPolicy,
+  toTimeoutMs,
 } from "./service-caller.ts";
 
 /** Options of {@link Registry.createFetch}. */
@@ -77,6 +76,8 @@ export interface ServiceFetch extends AsyncDisposable {
 const idempotentMethods = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
 /** The limit of the Fetch Standard. */
 const maxRedirects = 20;
+/** As in the global fetch. It limits a request whose signal never aborts. */
+const headersTimeoutMs = 300_000;
 
 export function createServiceFetch(createResolver: ResolverFactory, options: FetchOptions): ServiceFetch {
   const client = new FetchClient(createResolver, options);
@@ -87,6 +88,7 @@ export function createServiceFetch(createResolver: ResolverFactory, options: Fet
 
 interface HttpAttempt extends Attempt {
   readonly exchange: Exchange;
+  readonly address: string;
 }
 
 class FetchClient {
@@ -211,8 +213,11 @@ class FetchClient {
     isRedirected: boolean,
   ): Promise<IncomingMessage> {
     const { url, method, body, signal } = outgoing;
-    const { attemptTimeoutMs, options } = this.#policy;
-    const timeoutMs = init?.attemptTimeout === undefined ? attemptTimeoutMs : toAttemptTimeoutMs(init.attemptTimeout);
+    const { attemptTimeoutMs, connectTimeoutMs, options } = this.#policy;
+    const chosen = init?.attemptTimeout ?? options.attemptTimeout;
+    // A signal does not reveal its deadline, and the default must not end a request that its caller gave more time.
+    const isCallerLimited = chosen === undefined && signal !== undefined;
+    const timeoutMs = isCallerLimited ? headersTimeoutMs : toTimeoutMs(chosen ?? attemptTimeoutMs, "attemptTimeout");
     const startMs = monotonicMs();
     let attempts = 0;
     let address: string | undefined;
@@ -223,26 +228,34 @@ class FetchClient {
       requestChannel.publish({ protocol: "http", service, method, address, attempts, durationMs, ...result });
     };
     try {
-      const { exchange } = await this.#callerOf(service).run<HttpAttempt>({
+      const last = await this.#callerOf(service).run<HttpAttempt>({
         isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
         affinity: init?.affinity,
         signal,
-        attempt: async (endpoint) => {
+        suspectAfterMs: isCallerLimited && !(body instanceof StreamedBody) ? attemptTimeoutMs : undefined,
+        attempt: async (endpoint, gate) => {
           const destination = destinationOf(endpoint, options.portName ?? url.protocol.slice(0, -1));
           attempts += 1;
-          address = formatDestination(destination);
-          const exchange = await this.#transport.send(outgoing, destination, timeoutMs);
+          const exchange = await this.#transport.send(outgoing, destination, { timeoutMs, connectTimeoutMs, gate });
           isSent ||= exchange.failure === undefined || exchange.isSent;
-          return { exchange, end: endOf(exchange), discard: () => exchange.failure ?? discard(exchange.message) };
+          return {
+            exchange,
+            address: formatDestination(destination),
+            end: endOf(exchange),
+            bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange) : undefined,
+            discard: () => exchange.failure ?? discard(exchange.message),
+          };
         },
       });
+      const { exchange } = last;
+      address = last.address;
       if (exchange.failure === undefined) {
         publish({ status: exchange.message.statusCode, error: undefined });
         return exchange.message;
       }
       if (exchange.failure === "caller") throw exchange.error;
-      const code = exchange.failure === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
-      const remedy = exchange.failure === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
+      const code = last.end === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
+      const remedy = last.end === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
       const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new ServiceFetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
@@ -255,7 +268,14 @@ class FetchClient {
   }
 }
 
-/** The error for a host name with several addresses has only a code. */
+async function bodyEndOf({ message, bodyFailure }: AnsweredExchange): Promise<AttemptEnd> {
+  const failed = await bodyFailure;
+  const end = failed === undefined ? "canceled" : endOf(failed);
+  if (end === "reset") return end;
+  // A timeout is a normal way to end an event stream. Elsewhere it may be too short for the body, so only a run counts.
+  return end === "canceled" || message.headers["content-type"]?.startsWith("text/event-stream") ? "success" : "error";
+}
+
 function endOf(exchange: Exchange): AttemptEnd {
   if (exchange.failure === undefined) {
     const verdict = httpVerdict(exchange.message.statusCode ?? 0);
@@ -266,7 +286,7 @@ function endOf(exchange: Exchange): AttemptEnd {
     const { name, code } = (exchange.error ?? {}) as { readonly name?: unknown; readonly code?: unknown };
     return name === "TimeoutError" || code === "ETIMEDOUT" ? "deadline" : "canceled";
   }
-  if (!exchange.isSent) return "unreachable";
+  if (!exchange.isSent) return exchange.failure === "timeout" ? "connectTimeout" : "unreachable";
   return exchange.failure === "timeout" ? "timeout" : "reset";
 }
 
