@@ -51,6 +51,7 @@ import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
 import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
+import { peerTimeouts } from "./peers/timeouts.ts";
 import type { RoleState } from "./raft/types.ts";
 import { ReplicaError } from "./replica/errors.ts";
 import type { Replica } from "./replica/replica.ts";
@@ -198,8 +199,9 @@ async function buildMember(
   const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
+  const timeouts = peerTimeouts(config.electionTimeoutMs);
   const ask = (urls: readonly string[]) =>
-    fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
+    fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger: logger.child("peers/fetch-cluster"), ...callTls });
   const listenerTls = await openTls(context, "peer", peerTls);
   const identity = await loadIdentity(disk, dir, config, ask, () =>
     joinOverNetwork(context, dir, callTls, listenerTls, pki?.hasNewCas),
@@ -253,6 +255,7 @@ async function buildMember(
         ownPeerUrls,
         peerVerifier,
         versions,
+        timeouts,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
@@ -299,6 +302,7 @@ async function buildMember(
     protocol: pki?.enrollment(replica, tokenScope),
     onCaller: (caller) => transport?.meet(caller),
     versions,
+    timeouts,
     clock,
     logger,
     metrics,

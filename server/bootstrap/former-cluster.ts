@@ -9,6 +9,7 @@ import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { Hello } from "../peers/hello.ts";
+import { peerTimeouts } from "../peers/timeouts.ts";
 import { areLoopback, isValidPeerUrl } from "../replica/membership/peer-urls.ts";
 import type { RejoinRecord } from "./rejoin-file.ts";
 
@@ -23,7 +24,7 @@ export interface FormerCluster
 type FounderConfig = Pick<MemberConfig, "join" | "initialCluster" | "initialClusterState" | "initialAdvertisePeerUrls">;
 
 export interface FormerClusterOptions {
-  readonly config: FounderConfig;
+  readonly config: FounderConfig & Pick<MemberConfig, "electionTimeoutMs">;
   readonly disk: Disk;
   /** The member directory. */
   readonly dir: string;
@@ -35,7 +36,7 @@ export interface FormerClusterOptions {
 }
 
 /** Covers a whole cycle of a peer's reconnection attempts: its dial timeout and its longest backoff. */
-export const redialCycleMs = 4000;
+export const redialCycleMs = (electionTimeoutMs: number): number => peerTimeouts(electionTimeoutMs).dialMs + 1000;
 const maxPeerUrls = 32;
 const fileName = "former-cluster.json";
 
@@ -66,7 +67,8 @@ export async function findFormerCluster(options: FormerClusterOptions): Promise<
     }
   }
   if (!mayHaveFormerPeers(config)) return undefined;
-  logger.log("info", "listening for members of an existing cluster before founding one", { "wait-ms": redialCycleMs });
+  const waitMs = redialCycleMs(config.electionTimeoutMs);
+  logger.log("info", "listening for members of an existing cluster before founding one", { "wait-ms": waitMs });
   let clusterId: bigint | undefined;
   const peerUrls = new Set<string>();
   const close = await options.listen((hello) => {
@@ -77,7 +79,7 @@ export async function findFormerCluster(options: FormerClusterOptions): Promise<
       if (hello.clusterId === clusterId && peerUrls.size < maxPeerUrls) peerUrls.add(url);
     }
   });
-  await sleep(clock, redialCycleMs, signal);
+  await sleep(clock, waitMs, signal);
   await close();
   signal.throwIfAborted();
   if (clusterId === undefined) return undefined;

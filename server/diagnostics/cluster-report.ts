@@ -181,21 +181,30 @@ async function probeAll(
     const probes = urls.map((url) => earlier.find((one) => one.url === url) ?? probe(url, prober));
     return { listed, probes: await Promise.all(probes) };
   };
-  const first = await context(await listMembers(client, prober, maxListTimeoutMs), []);
+  const first = await context(await listMembers(client, prober, maxListTimeoutMs, maxListTimeoutMs), []);
   if (first.listed.failure === undefined) return first;
   // The first attempt has a short timeout, so that an outage is reported quickly. The cluster may only be slow, or the
   // client may have chosen a learner or a member that hangs, so retry on a voter that has responded.
   const voter = first.probes.find(({ status }) => status?.isLearner === false);
   if (voter === undefined) return first;
-  const listed = await withClientOf(voter.url, prober, (direct) => listMembers(direct, prober, prober.timeoutMs));
+  // A linearizable read takes up to two round trips between members, and is worth waiting for if there is a leader.
+  const maxLinearizableMs = voter.status?.leaderId ? prober.timeoutMs : maxListTimeoutMs;
+  const listed = await withClientOf(voter.url, prober, (direct) =>
+    listMembers(direct, prober, maxLinearizableMs, prober.timeoutMs),
+  );
   return context(listed, first.probes);
 }
 
 /** Tries a linearizable member list first, then a serializable one, which needs no quorum. */
-async function listMembers(client: Client, { signal, timeoutMs }: Prober, maxRememberedMs: number): Promise<Listed> {
+async function listMembers(
+  client: Client,
+  { signal, timeoutMs }: Prober,
+  maxLinearizableMs: number,
+  maxRememberedMs: number,
+): Promise<Listed> {
   let failure: Failure | undefined;
   for (const serializable of [false, true]) {
-    const timeout = Math.min(timeoutMs, serializable ? maxRememberedMs : maxListTimeoutMs);
+    const timeout = Math.min(timeoutMs, serializable ? maxRememberedMs : maxLinearizableMs);
     try {
       const { header, members } = await client.cluster.list({ serializable, signal, timeout });
       return { clusterId: header.clusterId, members, failure: undefined };

@@ -288,12 +288,13 @@ export class ManagedPki {
     const path = join(this.#dir.path, "former-peers");
     if (!existsSync(path)) {
       if (!mayHaveFormerPeers(config)) return;
-      const fields = { "wait-ms": redialCycleMs };
+      const listenMs = redialCycleMs(config.electionTimeoutMs);
+      const fields = { "wait-ms": listenMs };
       this.#logger.log("info", "listening for members of an existing cluster before creating the CAs", fields);
       const urls = await findFormerPeers({
         listenUrls: config.listenPeerUrls,
         advertisedUrls: config.initialAdvertisePeerUrls,
-        listenMs: redialCycleMs,
+        listenMs,
         clock: env.clock,
         signal: this.#closed.signal,
       });

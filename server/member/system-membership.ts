@@ -19,6 +19,7 @@ import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
+import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
 import { recordTokenUse } from "../pki/token-store.ts";
 import type { NewMemberResponse } from "../replica/membership/join-protocol.ts";
@@ -46,8 +47,6 @@ export interface MembershipContext {
   readonly onFailed: (error: unknown) => void;
 }
 
-/** Longer than the leader's request timeout at the default election timeout. */
-const requestTimeoutMs = 8000;
 const maxConnections = 64;
 /** How long a new member waits for its first message from the leader before it logs a warning. */
 const firstContactMs = 15_000;
@@ -73,6 +72,7 @@ export async function joinOverNetwork(
 ): Promise<JoinedCluster | undefined> {
   const { clock, disk } = env;
   await checkOwnPeerUrls(config);
+  const timeouts = peerTimeouts(config.electionTimeoutMs);
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
   const listen = async (handlers: Pick<NewMemberListenerOptions, "onNewMember" | "onHello">) => {
@@ -82,6 +82,7 @@ export async function joinOverNetwork(
       reusePort: config.reusePort,
       checksAddresses: config.verifyPeerAddresses,
       connectionsMax: maxConnections,
+      timeouts,
       clock,
       metrics,
       logger: logger.child("peers/peer-listener"),
@@ -95,8 +96,9 @@ export async function joinOverNetwork(
   return joinIfNeeded({
     ...shared,
     rejoinFile: rejoinFileOf(env, config),
-    send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: requestTimeoutMs }),
-    fetchMembers: async (urls) => (await fetchCluster(urls, { ...dialing, clock, logger }))?.members,
+    send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: timeouts.requestMs }),
+    fetchMembers: async (urls) =>
+      (await fetchCluster(urls, { ...dialing, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
     findFormerCluster: async () =>
       hasNewCas
         ? undefined

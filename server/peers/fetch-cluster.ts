@@ -1,21 +1,18 @@
 // Fetches the member list from a running cluster that this member is about to join.
 
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
-import { dial } from "./dial.ts";
-import type { PeerClientTls } from "./peer-tls.ts";
+import { type DialOptions, dial } from "./dial.ts";
 import { unversioned } from "./peer-versions.ts";
 
 const maxRounds = 10;
 const pauseMs = 500;
-const timeoutMs = 2000;
 
 /** Returns the first response, or undefined if no member responds within several rounds. */
 export async function fetchCluster(
   peerUrls: readonly string[],
-  options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => Promise<PeerClientTls> },
+  options: DialOptions & { readonly logger: Logger },
 ): Promise<
   { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
 > {
@@ -33,7 +30,7 @@ export async function fetchCluster(
           peerUrls: [],
           versions: unversioned,
         } as const;
-        const { socket, response: answer } = await dial(url, hello, { ...options, timeoutMs });
+        const { socket, response: answer } = await dial(url, hello, options);
         socket.destroy();
         if (answer.kind === "members")
           return { clusterId: answer.clusterId, members: answer.members, featureVersion: answer.versions.current };

@@ -1,5 +1,8 @@
-// The outgoing connection to one peer, which is re-established whenever it fails. Each member sends over the
+// The outgoing connections to one peer, which are re-established whenever one fails. Each member sends over the
 // connections that it dialed, and receives through its listener.
+//
+// Log entries have their own connection. On a saturated link they queue for seconds, mostly in the kernel, where nothing
+// can overtake them. Heartbeats, votes, acknowledgements, reads and lease renewals use the control connection.
 import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
@@ -8,16 +11,17 @@ import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
-import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
+import { isBulk, type PeerRequest, type PeerResponse } from "../replica/transport.ts";
 import type { OutgoingSnapshot } from "../wal/snapshot-store.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
-import { FramedSocket } from "./framed-socket.ts";
 import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
+import { PeerConnection } from "./peer-connection.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
+import type { PeerTimeouts } from "./timeouts.ts";
 
 /** The options that all links of a member share. */
 export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
@@ -28,6 +32,7 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly ownPeerUrls: () => readonly string[];
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
+  readonly timeouts: PeerTimeouts;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -35,7 +40,7 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly onRemoved: (url: string) => void;
 }
 
-export interface PeerLinkOptions extends PeerLinkContext, DialOptions {
+export interface PeerLinkOptions extends PeerLinkContext {
   readonly peerId: bigint;
   readonly peerUrls: readonly string[];
   readonly onUnreachable: () => void;
@@ -50,10 +55,6 @@ const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
 const stableMs = 100;
 /** Refusals are reported for this many failures after a connection was lost, about a second. Later ones are no news. */
 const maxRefusalsReported = 7;
-const pingMs = 1000;
-/** The connection is closed after this long without a frame, because the peer may have died without closing it. */
-const silenceMaxMs = 5000;
-const requestTimeoutMs = 5000;
 /** A pong that took longer than this is too imprecise to report the peer's clock. */
 const maxClockSampleMs = 1000;
 /** Target frame size for batching messages. The receiver limits the frame size and buffers each frame whole. */
@@ -61,10 +62,15 @@ const frameBytesWanted = 1024 * 1024;
 /** Maximum number of distinct failures that are logged between two successful connections. */
 const maxReports = 16;
 
-type LinkState =
-  | { readonly kind: "connecting" }
-  | { readonly kind: "connected"; readonly socket: FramedSocket; readonly sinceMs: number; readonly maxVersion: number }
-  | { readonly kind: "closed" };
+interface Connected {
+  readonly kind: "connected";
+  readonly control: PeerConnection;
+  readonly bulk: PeerConnection;
+  readonly sinceMs: number;
+  readonly maxVersion: number;
+}
+
+type LinkState = { readonly kind: "connecting" } | Connected | { readonly kind: "closed" };
 
 export class PeerLink {
   readonly #options: PeerLinkOptions;
@@ -73,8 +79,6 @@ export class PeerLink {
   readonly #failures: Counter;
   readonly #isActive: Gauge;
   readonly #roundTrips: Histogram;
-  /** Send times of unanswered pings, oldest first. The idle timeout bounds their number. */
-  #pingedMs: number[] = [];
   #state: LinkState = { kind: "connecting" };
   #urlIndex = 0;
   #failedAttempts = 0;
@@ -87,7 +91,6 @@ export class PeerLink {
   /** Failures logged since the last successful connection, so that each is logged only once. */
   readonly #reported = new Set<string>();
   #timer: Timer | undefined;
-  #lastHeardMs = 0;
   #wallClockOffsetMs: number | undefined;
   #lastRequestId = 0;
   readonly #requests = new Map<number, Deferred<PeerResponse>>();
@@ -132,14 +135,20 @@ export class PeerLink {
       this.#options.onUnreachable();
       return;
     }
-    const { socket } = this.#state;
+    const { control, bulk } = this.#state;
+    const urgent = messages.filter((message) => !isBulk(message));
+    this.#sendOn(control, urgent);
+    if (urgent.length < messages.length) this.#sendOn(bulk, messages.filter(isBulk));
+  }
+
+  #sendOn(connection: PeerConnection, messages: readonly Message[]): void {
     for (let at = 0; at < messages.length; ) {
-      const isSent = socket.send("messages", (writer) => {
+      const sentBytes = connection.send("messages", (writer) => {
         do writeMessage(writer, messages[at++] as Message);
         while (at < messages.length && writer.length < frameBytesWanted);
-        this.#sentBytes.add(writer.length);
       });
-      if (isSent) continue;
+      this.#sentBytes.add(sentBytes);
+      if (sentBytes > 0) continue;
       this.#failures.add(messages.length - at);
       this.#options.onUnreachable();
       return;
@@ -156,16 +165,16 @@ export class PeerLink {
     const id = ++this.#lastRequestId;
     const answer = createDeferred<PeerResponse>();
     this.#requests.set(id, answer);
-    const timer = this.#options.clock.setTimer(requestTimeoutMs, () => {
+    const timer = this.#options.clock.setTimer(this.#options.timeouts.requestMs, () => {
       this.#requests.delete(id);
       answer.reject(new ReplicaError("timed-out"));
     });
-    const isSent = state.socket.send("request", (writer) => {
+    const sentBytes = state.control.send("request", (writer) => {
       writer.uint32(id);
       writeRequest(writer, request);
-      this.#sentBytes.add(writer.length);
     });
-    if (!isSent) {
+    this.#sentBytes.add(sentBytes);
+    if (sentBytes === 0) {
       this.#failures.add(1);
       this.#requests.delete(id);
       answer.reject(new ReplicaError("no-leader", "peer send buffer is full"));
@@ -176,7 +185,7 @@ export class PeerLink {
   /** Closes the connection, or the one that is being dialed once it is established. The link then dials again. */
   reconnect(reason: Error): void {
     this.#isDialStale = true;
-    if (this.#state.kind === "connected") this.#state.socket.close(reason);
+    if (this.#state.kind === "connected") this.#state.control.close(reason);
   }
 
   /** Call when the peer is known to be listening again. Skips the backoff, so that an election can reach the peer. */
@@ -220,7 +229,7 @@ export class PeerLink {
       peerUrls: ownPeerUrls(),
       versions: versions.own,
     };
-    const dialled = await dial(url, hello, this.#options);
+    const dialled = await dial(url, hello, { ...this.#options, timeoutMs: this.#options.timeouts.dialMs });
     const { response: answer, socket } = dialled;
     if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
@@ -239,12 +248,30 @@ export class PeerLink {
     }
   }
 
+  /**
+   * Dials the two connections in turn, so that a peer that is down or rejects this member gets only one attempt. If a
+   * handshake is rejected, the result has that one as `control`, and no `bulk`.
+   */
+  async #dialBoth(url: string): Promise<{ readonly control: Dialled; readonly bulk?: Dialled }> {
+    const control = await this.#dial("stream", url);
+    if (control.response.kind !== "welcome") return { control };
+    try {
+      const bulk = await this.#dial("stream", url);
+      if (bulk.response.kind === "welcome" && !control.socket.destroyed) return { control, bulk };
+      control.socket.destroy();
+      return { control: bulk };
+    } catch (error) {
+      control.socket.destroy();
+      throw error;
+    }
+  }
+
   #connect(): void {
     const url = this.#url;
     this.#isRefused = false;
     this.#isDialStale = false;
-    this.#dial("stream", url).then(
-      (dialled) => this.#onDialled(url, dialled),
+    this.#dialBoth(url).then(
+      ({ control, bulk }) => this.#onDialled(url, control, bulk),
       (error: unknown) => {
         this.#onFailed(url, String((error as Error).message));
         if (isConnectionRefused(error)) this.#onRefused(url);
@@ -262,14 +289,20 @@ export class PeerLink {
     if (url === this.#lostUrl && this.#failedAttempts <= maxRefusalsReported) this.#options.onRefused();
   }
 
-  #onDialled(url: string, { socket, response: answer, rest }: Dialled): void {
+  #onDialled(url: string, control: Dialled, bulk: Dialled | undefined): void {
+    const answer = control.response;
+    const discard = (): void => {
+      control.socket.destroy();
+      bulk?.socket.destroy();
+    };
     if (this.#state.kind === "closed") {
-      socket.destroy();
+      discard();
       return;
     }
-    if (answer.kind !== "welcome") {
-      socket.destroy();
-      const reason = answer.kind === "refused" ? answer.reason : "unexpected handshake response";
+    if (answer.kind !== "welcome" || bulk === undefined) {
+      discard();
+      const other = answer.kind === "welcome" ? "connection closed" : "unexpected handshake response";
+      const reason = answer.kind === "refused" ? answer.reason : other;
       if (reason === "removed") this.#options.onRemoved(url);
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
         this.#options.peerVerifier.onRejectedBy(this.#options.peerId, reason);
@@ -278,34 +311,36 @@ export class PeerLink {
     }
     if (this.#isDialStale) {
       // The peer was verified against the previous CRL.
-      socket.destroy();
+      discard();
       this.#connect();
       return;
     }
-    const { clock, logger, peerId } = this.#options;
+    const { clock, logger, peerId, timeouts } = this.#options;
     logger.log("info", "connected to peer", { peer: peerId.toString(16), url });
     this.#failedAttempts = 0;
     this.#reported.clear();
-    this.#lastHeardMs = clock.nowMs();
-    this.#pingedMs = [];
-    const framed: FramedSocket = new FramedSocket(socket, rest, {
-      onFrame: (kind, payload) => {
-        this.#lastHeardMs = clock.nowMs();
-        if (kind === "response") this.#onResponse(payload);
-        if (kind === "pong") this.#onPong(payload);
-      },
-      onClosed: (reason) => this.#onClosed(framed, url, reason),
-    });
-    this.#state = { kind: "connected", socket: framed, sinceMs: clock.nowMs(), maxVersion: answer.versions.max };
+    const shared = {
+      clock,
+      silenceMs: timeouts.silenceMs,
+      onClosed: (reason: Error | undefined, wasSilent: boolean) => this.#onClosed(state, url, reason, wasSilent),
+    };
+    const state: Connected = {
+      kind: "connected",
+      control: new PeerConnection(control, {
+        ...shared,
+        onResponse: (payload) => this.#onResponse(payload),
+        onPong: (payload, pingedMs) => this.#onPong(payload, pingedMs),
+      }),
+      bulk: new PeerConnection(bulk, shared),
+      sinceMs: clock.nowMs(),
+      maxVersion: answer.versions.max,
+    };
+    this.#state = state;
     this.#isActive.set(1);
-    // The first ping is sent at once, so that the peer's clock is known before this member stamps a proposal.
-    this.#ping(framed);
     this.#options.onConnected();
   }
 
-  #onPong(payload: Buffer): void {
-    const pingedMs = this.#pingedMs.shift();
-    if (pingedMs === undefined) return;
+  #onPong(payload: Buffer, pingedMs: number): void {
     const roundTripMs = this.#options.clock.nowMs() - pingedMs;
     this.#roundTrips.observe(roundTripMs / 1000);
     // Builds before 0.3 send an empty pong.
@@ -321,29 +356,13 @@ export class PeerLink {
     this.#requests.delete(id);
   }
 
-  #schedulePing(): void {
-    this.#timer = this.#options.clock.setTimer(pingMs, () => {
-      if (this.#state.kind !== "connected") return;
-      const { socket } = this.#state;
-      if (this.#options.clock.nowMs() - this.#lastHeardMs > silenceMaxMs) {
-        socket.close(new Error(`no response to pings for ${silenceMaxMs} ms`));
-        return;
-      }
-      this.#ping(socket);
-    });
-  }
-
-  #ping(socket: FramedSocket): void {
-    if (socket.send("ping", () => undefined)) this.#pingedMs.push(this.#options.clock.nowMs());
-    this.#schedulePing();
-  }
-
-  #onClosed(socket: FramedSocket, url: string, reason: Error | undefined): void {
-    if (this.#state.kind !== "connected" || this.#state.socket !== socket) return;
-    const nowMs = this.#options.clock.nowMs();
+  #onClosed(state: Connected, url: string, reason: Error | undefined, wasSilent: boolean): void {
+    if (this.#state !== state) return;
     // After a silence, the next URL is more promising than the same one.
-    const redialsNow = nowMs - this.#state.sinceMs >= stableMs && nowMs - this.#lastHeardMs <= silenceMaxMs;
+    const redialsNow = this.#options.clock.nowMs() - state.sinceMs >= stableMs && !wasSilent;
     this.#state = { kind: "connecting" };
+    state.control.close();
+    state.bulk.close();
     this.#lostUrl = url;
     this.#failRequests();
     this.#onFailed(url, reason?.message ?? "connection closed", redialsNow);
@@ -380,13 +399,15 @@ export class PeerLink {
   }
 
   close(): void {
-    const { kind } = this.#state;
-    const socket = this.#state.kind === "connected" ? this.#state.socket : undefined;
-    if (kind === "closed") return;
+    const state = this.#state;
+    if (state.kind === "closed") return;
     this.#state = { kind: "closed" };
     this.#isActive.set(0);
     this.#timer?.cancel();
-    socket?.close();
+    if (state.kind === "connected") {
+      state.control.close();
+      state.bulk.close();
+    }
     this.#failRequests();
   }
 }

@@ -32,6 +32,7 @@ import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { receiveSnapshot } from "./snapshot-stream.ts";
+import type { PeerTimeouts } from "./timeouts.ts";
 
 /** Another protocol on the TLS peer port, which callers select by ALPN. */
 export interface PeerProtocol {
@@ -50,13 +51,14 @@ export interface PeerListenerOptions {
   readonly clusterId: bigint;
   readonly ownId: bigint;
   readonly clock: Clock;
+  readonly timeouts: PeerTimeouts;
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly handler: PeerHandler;
   readonly members: () => readonly Member[];
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
-  /** Maximum number of open connections. Each peer needs two. */
+  /** Maximum number of open connections. Each peer needs two, and a third for a snapshot. */
   readonly connectionsMax: number;
   /** Sets `SO_REUSEPORT`. Default: false. */
   readonly reusePort?: boolean;
@@ -79,8 +81,6 @@ export type NewMemberListenerOptions = Omit<
   /** Called with each handshake of an existing member, whose connection is then closed. */
   readonly onHello?: (hello: Hello) => void;
 };
-
-const handshakeTimeoutMs = 5000;
 
 export class PeerListener {
   readonly #options: PeerListenerOptions | NewMemberListenerOptions;
@@ -113,7 +113,7 @@ export class PeerListener {
     };
     const startTls = createTlsAcceptor({
       tls,
-      handshakeTimeoutMs: handshakeTimeoutMs,
+      handshakeTimeoutMs: this.#options.timeouts.acceptMs,
       ...(protocol === undefined ? {} : { protocols: [protocol.name] }),
       onVerified: (socket, verdict) => {
         if (protocol !== undefined && socket.alpnProtocol === protocol.name) {
@@ -157,7 +157,7 @@ export class PeerListener {
     const options = this.#options;
     const { clock, onNewMember } = options;
     socket.on("error", () => undefined);
-    const { text, rest } = await readLine(socket, clock, maxHelloBytes, handshakeTimeoutMs);
+    const { text, rest } = await readLine(socket, clock, maxHelloBytes, options.timeouts.acceptMs);
     const request = decodeNewMemberRequest(text);
     const hello = request === undefined || onNewMember === undefined ? decodeHello(text) : undefined;
     const reason = options.protocol?.check(commonName, hello === undefined || hello.purpose === "members");
@@ -272,7 +272,7 @@ export class PeerListener {
     if (verdict.kind === "rejected") return verdict.rejection;
     if (verdict.certificate === undefined || this.#options.checksAddresses !== true) return undefined;
     // Bound the DNS lookups, because the peer is waiting for its handshake response.
-    const timer = this.#options.clock.setTimer(handshakeTimeoutMs, () => socket.destroy());
+    const timer = this.#options.clock.setTimer(this.#options.timeouts.acceptMs, () => socket.destroy());
     try {
       return await verifyAddress(socket, verdict.certificate);
     } finally {

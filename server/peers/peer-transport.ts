@@ -13,7 +13,6 @@ export interface PeerTransportOptions extends PeerLinkContext {
   readonly onConnected: (id: bigint) => void;
 }
 
-const dialTimeoutMs = 3000;
 /** Maximum number of links to peers that are not in the member list. Clusters have fewer members than this. */
 const maxUnlisted = 16;
 
@@ -70,7 +69,6 @@ export class PeerTransport implements Transport {
       peerId,
       peerUrls,
       random: random.fork(`link ${peerId}`),
-      timeoutMs: dialTimeoutMs,
       onUnreachable: () => onUnreachable(peerId),
       onRefused: () => onRefused(peerId),
       onConnected: () => onConnected(peerId),

@@ -5,6 +5,12 @@ import type { Progress } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
 import { type Entry, entrySizeBytes, type MemberId } from "./types.ts";
 
+/**
+ * A probe omits a larger entry. Every heartbeat response allows another probe, and heartbeats overtake appends, so on a
+ * slow link the copies would be queued faster than they are delivered.
+ */
+const maxProbeBytes = 1024;
+
 /** Queues all appends that are due. */
 export function sendAppends(raft: RaftState): void {
   raft.appendsDue = false;
@@ -84,7 +90,7 @@ function sendAppend(raft: RaftState, progress: Progress): boolean {
       progress.state === "probe" ? 1 : options.maxAppendBytes,
     );
     if (typeof found === "string") gap = found;
-    else entries = found;
+    else if (progress.state !== "probe" || found.every(({ data }) => data.length <= maxProbeBytes)) entries = found;
   }
   if (gap === "compacted") return sendSnapshot(raft, progress);
   if (gap === "unavailable") {

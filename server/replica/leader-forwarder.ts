@@ -30,6 +30,8 @@ const retryMs = 50;
 
 export class LeaderForwarder {
   readonly #options: LeaderForwarderOptions;
+  /** The requests in flight to another member, with the function that stops waiting for each. */
+  readonly #forwarded = new Set<{ readonly to: bigint; readonly abandon: () => void }>();
 
   constructor(options: LeaderForwarderOptions) {
     this.#options = options;
@@ -63,19 +65,37 @@ export class LeaderForwarder {
 
   /** Sends a request to the current leader, retrying until there is a response or the timeout expires. */
   async #call(request: LeaderRequest): Promise<PeerResponse> {
-    const { clock, transport, roleState } = this.#options;
+    const { clock, roleState } = this.#options;
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
     for (;;) {
       const { role, leader } = roleState();
       let response: PeerResponse;
       if (role === "leader") response = await this.handle(request);
       else if (leader === undefined) response = { kind: "failed", code: "no-leader" satisfies ReplicaErrorCode };
-      else response = await transport.call(leader, request).catch((error: unknown) => unanswered(request, error));
+      else response = await this.#forward(leader, request).catch((error: unknown) => unanswered(request, error));
       if (response.kind !== "failed") return response;
       const isMoving = response.code === "not-leader" || response.code === "no-leader";
       if (!isMoving || clock.nowMs() + retryMs >= deadlineMs) throw fromFailure(response.code);
       await sleep(clock, retryMs);
     }
+  }
+
+  #forward(to: bigint, request: LeaderRequest): Promise<PeerResponse> {
+    return new Promise((resolve, reject) => {
+      const call = { to, abandon: () => reject(new ReplicaError("no-leader", "the leader changed")) };
+      // A promotion cannot be retried, so the former leader's response is worth the wait.
+      if (request.kind !== "member-promote") this.#forwarded.add(call);
+      this.#options.transport
+        .call(to, request)
+        .then(resolve, reject)
+        .finally(() => this.#forwarded.delete(call));
+    });
+  }
+
+  /** Retries lease requests on a new leader. The link to the former one may be silent for longer than a TTL. */
+  onRoleState({ leader }: RoleState): void {
+    if (leader === undefined) return;
+    for (const { to, abandon } of this.#forwarded) if (to !== leader) abandon();
   }
 
   /** Handles a request on the leader. Expected errors are returned as a `failed` response. */

@@ -26,10 +26,12 @@ export interface ReadIndexOptions {
 interface Batch {
   readonly deferred: Deferred<void>;
   readonly deadlineMs: number;
+  /** Whether the batch has been counted as slow. */
+  isSlow: boolean;
 }
 
-/** Time before an unanswered request is retried, as in etcd. */
-const retryMs = 500;
+/** Interval for checking deadlines. A batch that has no response after this long is counted as slow, as in etcd. */
+const checkMs = 500;
 
 export class ReadIndex {
   readonly #options: ReadIndexOptions;
@@ -37,7 +39,10 @@ export class ReadIndex {
   readonly #failed: Counter;
   /** Reads for which no request has been sent yet. */
   #unrequested: Batch | undefined;
-  /** Reads that wait for a response, keyed by the ID of their latest request. */
+  /**
+   * Reads that wait for a response, keyed by the ID of their request. A request stays valid however long its response
+   * takes, which on a slow link is longer than any retry interval. Raft repeats it under the same ID in case it was lost.
+   */
   readonly #requested = new Map<number, Batch>();
   /** Confirmed reads that wait for their index to be applied. */
   #confirmed: { readonly index: number; readonly batch: Batch }[] = [];
@@ -60,9 +65,9 @@ export class ReadIndex {
     if (this.#isClosed) return Promise.reject(new ReplicaError("stopped"));
     if (this.#unrequested === undefined) {
       const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;
-      this.#unrequested = { deferred: createDeferred<void>(), deadlineMs };
+      this.#unrequested = { deferred: createDeferred<void>(), deadlineMs, isSlow: false };
       this.#options.schedule();
-      this.#timer ??= this.#options.clock.setTimer(retryMs, () => this.#onTimer());
+      this.#timer ??= this.#options.clock.setTimer(checkMs, () => this.#onTimer());
     }
     return this.#unrequested.deferred.promise;
   }
@@ -96,7 +101,7 @@ export class ReadIndex {
     for (const { batch } of ready) batch.deferred.resolve();
   }
 
-  /** Retries a batch under a new request ID. A late response to the old ID is ignored. */
+  /** Retries a batch whose request Raft has dropped because the leader changed. */
   #requestAgain(batch: Batch): void {
     const joined = this.#unrequested;
     if (joined === undefined) this.#unrequested = batch;
@@ -107,12 +112,14 @@ export class ReadIndex {
   #onTimer(): void {
     this.#timer = undefined;
     const nowMs = this.#options.clock.nowMs();
-    const unanswered = [...this.#requested.values()];
-    this.#requested.clear();
-    if (unanswered.length > 0) this.#slow.add(unanswered.length);
-    for (const batch of unanswered) {
-      if (batch.deadlineMs > nowMs) this.#requestAgain(batch);
-      else this.#fail(batch, "timed-out");
+    for (const [id, batch] of this.#requested) {
+      if (!batch.isSlow && nowMs >= batch.deadlineMs - this.#options.timeoutMs + checkMs) {
+        batch.isSlow = true;
+        this.#slow.add(1);
+      }
+      if (batch.deadlineMs > nowMs) continue;
+      this.#requested.delete(id);
+      this.#fail(batch, "timed-out");
     }
     const waiting = this.#unrequested;
     if (waiting !== undefined && waiting.deadlineMs <= nowMs) {
@@ -123,7 +130,7 @@ export class ReadIndex {
     this.#confirmed = this.#confirmed.filter(({ batch }) => batch.deadlineMs > nowMs);
     for (const { batch } of late) this.#fail(batch, "timed-out");
     if (this.#unrequested !== undefined || this.#requested.size > 0 || this.#confirmed.length > 0) {
-      this.#timer = this.#options.clock.setTimer(retryMs, () => this.#onTimer());
+      this.#timer = this.#options.clock.setTimer(checkMs, () => this.#onTimer());
     }
   }
 

@@ -496,6 +496,7 @@ export class Replica {
     this.lessor.onRoleState(state);
     this.#pendingLeaseChanges.onRoleState(state);
     this.#route.onRoleState(state);
+    this.leaderForwarder.onRoleState(state);
     this.#options.onRoleState(state);
   }
 

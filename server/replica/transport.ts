@@ -45,8 +45,17 @@ export type PeerResponse =
   /** The request failed. `code` is usually a ReplicaError or StateError code. */
   | { readonly kind: "failed"; readonly code: string };
 
+/**
+ * Whether a message belongs to the stream of log entries, which can saturate a link. Empty appends do too, because a
+ * follower rejects one that overtakes its predecessors.
+ */
+export const isBulk = ({ type }: Message): boolean => type === "append" || type === "propose";
+
 export interface Transport {
-  /** Sends messages in order, without blocking. They may be lost. */
+  /**
+   * Sends messages without blocking. They may be lost. Bulk messages ({@link isBulk}) stay in order, and so do the others,
+   * which never wait behind bulk messages.
+   */
   send(messages: readonly Message[]): void;
   /**
    * Sets the current peers and leader, and closes connections to removed members. The connection to a removed leader

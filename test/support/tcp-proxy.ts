@@ -17,9 +17,26 @@ interface Rule {
   /** The next chunk is discarded and its connection is reset. */
   isCutNext: boolean;
   bytesPerSecond: number;
+  /** If set, throttled connections take turns on it. Otherwise each has the full rate. */
+  bottleneck: Bottleneck | undefined;
 }
 
-const noRule = (): Rule => ({ delayMs: 0, isHeld: false, isCutNext: false, bytesPerSecond: Number.POSITIVE_INFINITY });
+/** A link that several connections, also of different proxies, share. */
+export class Bottleneck {
+  /** When the bytes that are queued now will have left. */
+  freeMs = 0;
+}
+
+/** A connection with this much waiting for a bottleneck is not read, as TCP slows down a sender to its share. */
+const maxQueuedBytes = 64 * 1024;
+
+const noRule = (): Rule => ({
+  delayMs: 0,
+  isHeld: false,
+  isCutNext: false,
+  bytesPerSecond: Number.POSITIVE_INFINITY,
+  bottleneck: undefined,
+});
 
 export class TcpProxy implements AsyncDisposable {
   readonly #server: Server;
@@ -69,8 +86,8 @@ export class TcpProxy implements AsyncDisposable {
     for (const direction of each(directions)) this.#rules[direction].delayMs = delayMs;
   }
 
-  throttle(bytesPerSecond: number, directions: Directions = "both"): void {
-    for (const direction of each(directions)) this.#rules[direction].bytesPerSecond = bytesPerSecond;
+  throttle(bytesPerSecond: number, directions: Directions = "both", bottleneck?: Bottleneck): void {
+    for (const direction of each(directions)) Object.assign(this.#rules[direction], { bytesPerSecond, bottleneck });
   }
 
   /**
@@ -207,7 +224,8 @@ class Pipe {
   readonly #queue: { readonly bytes: Buffer | "end" | "reset"; readonly dueMs: number }[] = [];
   readonly #onCut: () => void;
   #timer: NodeJS.Timeout | undefined;
-  #freeMs = 0;
+  readonly #ownLink = new Bottleneck();
+  #resumeTimer: NodeJS.Timeout | undefined;
 
   constructor(source: Socket, sink: Socket, rule: Rule, onCut: () => void) {
     this.#source = source;
@@ -232,8 +250,15 @@ class Pipe {
     }
     const now = performance.now();
     const sizeMs = typeof bytes === "string" ? 0 : (bytes.length / rule.bytesPerSecond) * 1000;
-    this.#freeMs = Math.max(this.#freeMs, now) + sizeMs;
-    this.#queue.push({ bytes, dueMs: this.#freeMs + rule.delayMs });
+    const link = rule.bottleneck ?? this.#ownLink;
+    link.freeMs = Math.max(link.freeMs, now) + sizeMs;
+    this.#queue.push({ bytes, dueMs: link.freeMs + rule.delayMs });
+    const pauseMs = link.freeMs - now - (maxQueuedBytes / rule.bytesPerSecond) * 1000;
+    if (rule.bottleneck !== undefined && pauseMs > 0) {
+      this.#source.pause();
+      clearTimeout(this.#resumeTimer);
+      this.#resumeTimer = setTimeout(() => this.#source.resume(), pauseMs).unref();
+    }
     this.flush();
   }
 
@@ -244,7 +269,7 @@ class Pipe {
       const isPlain = this.#rule.delayMs === 0 && this.#rule.bytesPerSecond === Number.POSITIVE_INFINITY;
       const waitMs = isPlain ? 0 : dueMs - performance.now();
       if (waitMs > 0) {
-        this.#timer = setTimeout(() => this.flush(), waitMs);
+        this.#timer = setTimeout(() => this.flush(), waitMs).unref();
         return;
       }
       this.#queue.shift();

@@ -25,6 +25,7 @@ export interface AutopilotOptions {
   readonly replica: Replica;
   readonly transport: Pick<Transport, "connectedMs">;
   readonly intervalMs: number;
+  readonly electionTimeoutMs: number;
   /** How long a member must be unreachable before it is removed; 0 or undefined for never. */
   readonly autoRemoveAfterMs?: number | undefined;
   readonly clock: Clock;
@@ -41,8 +42,11 @@ export class Autopilot {
   #term = 0;
   /** By member ID, including those of interrupted joins. Counted in ticks, so that a pause of the leader adds nothing. */
   #unreachableMs = new Map<bigint, number>();
-  /** The commit index at the previous tick. A learner that has reached it keeps up with the writes. */
-  #previousCommit = Number.POSITIVE_INFINITY;
+  /**
+   * The commit index at each tick of the last half election timeout, oldest first. A learner that has reached the oldest
+   * keeps up with the writes: its acknowledgements lag by a round trip, which may be longer than one tick.
+   */
+  #commits: number[] = [];
   #isBusy = false;
 
   constructor(options: AutopilotOptions) {
@@ -107,17 +111,18 @@ export class Autopilot {
   }
 
   #tick(): void {
-    const { replica, transport, intervalMs, logger, onFailed } = this.#options;
+    const { replica, transport, intervalMs, electionTimeoutMs, logger, onFailed } = this.#options;
     const { machine, roleState } = replica;
     if (roleState.role !== "leader" || machine.appliedTerm !== roleState.term) return;
     if (machine.featureVersion < requiredFeatureVersions.setting) return;
     const ids = [...machine.members.list().map(({ id }) => id), ...this.#records().map(memberIdOfSetting)];
     const unreachable = ids.filter((id) => id !== replica.memberId && transport.connectedMs(id) === undefined);
     this.#unreachableMs = new Map(unreachable.map((id) => [id, this.unreachableMs(id) + intervalMs]));
-    const target = roleState.term === this.#term ? this.#previousCommit : Number.POSITIVE_INFINITY;
+    if (roleState.term !== this.#term) this.#commits = [];
+    const target = this.#commits[0] ?? Number.POSITIVE_INFINITY;
     this.#term = roleState.term;
     const { commit, progress } = replica.raftStatus();
-    this.#previousCommit = commit;
+    this.#commits = [...this.#commits, commit].slice(-Math.ceil(electionTimeoutMs / 2 / intervalMs));
     const caughtUp = progress.filter(({ match }) => match >= target).map(({ id }) => id);
     this.exclusively(async () => {
       await this.#promote(caughtUp);

@@ -43,7 +43,9 @@ export class LeaderTransfer {
     schedule();
     const deadlineMs = clock.nowMs() + electionTimeoutMs;
     while (roleState().leader !== target) {
-      if (clock.nowMs() >= deadlineMs) throw new ReplicaError("transfer-timed-out");
+      // The deadline is for the target to catch up. Its election takes further round trips.
+      const electionMs = roleState().leader === undefined ? electionTimeoutMs : 0;
+      if (clock.nowMs() >= deadlineMs + electionMs) throw new ReplicaError("transfer-timed-out");
       await sleep(clock, checkMs);
     }
   }

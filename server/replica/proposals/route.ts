@@ -11,6 +11,7 @@ import type { ProposalId } from "../../state/command-codec.ts";
 import { ReplicaError, rejectionError } from "../errors.ts";
 import type { Transport } from "../transport.ts";
 import { AcceptedProposals } from "./accepted.ts";
+import { BulkWindow } from "./bulk-window.ts";
 import { ForwardedProposals } from "./forwarded.ts";
 import type { OutcomeWaiter, ProposalTable } from "./table.ts";
 
@@ -45,7 +46,7 @@ const maxHeldBytes = 128 * 1024 * 1024;
  * connection's send buffer, because a dropped proposal is noticed only when its request times out.
  */
 const maxForwardedBytes = 56 * 1024 * 1024;
-/** Only proposals up to this size may overtake those that are held by backpressure. */
+/** Only proposals up to this size are exempt from the bulk window, and may overtake those held by backpressure. */
 const smallBytes = 64 * 1024;
 
 /** Whether the command is the lessor's own decision. It is valid only in this term, so it is never held or retried. */
@@ -57,6 +58,7 @@ export class ProposalRoute {
   readonly #options: ProposalRouteOptions;
   readonly #accepted = new AcceptedProposals();
   readonly #forwarded: ForwardedProposals;
+  readonly #bulkWindow: BulkWindow;
   /**
    * How long proposals are held during a leader change: the election timeout that aborts a transfer, plus two retries.
    */
@@ -81,6 +83,7 @@ export class ProposalRoute {
     this.#options = options;
     this.#holdMs = options.electionTimeoutMs + 2 * retryMs;
     this.#fullHoldMs = 5000 + options.electionTimeoutMs;
+    this.#bulkWindow = new BulkWindow(options.clock, 500 + options.electionTimeoutMs);
     this.#forwarded = new ForwardedProposals((id) => options.table.isWaiting(id));
   }
 
@@ -106,9 +109,14 @@ export class ProposalRoute {
   #tryToPropose(data: Uint8Array): ProposeOutcome {
     const inFlightBytes = this.#inFlightBytes;
     const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
-    const hasTurn = !this.#isFull || data.length <= smallBytes;
+    const hasTurn = data.length <= smallBytes || (!this.#isFull && inFlightBytes < this.#maxBulkBytes);
     if (hasRoom && hasTurn) return this.#options.node.propose(data);
     return { kind: "rejected", reason: "uncommitted-full" };
+  }
+
+  /** A lone voter commits without waiting for any link. */
+  get #maxBulkBytes(): number {
+    return this.#options.isLoneVoter() ? Number.POSITIVE_INFINITY : this.#bulkWindow.maxBytes;
   }
 
   /** Size of the proposals that were accepted or forwarded and have no outcome yet. */
@@ -250,8 +258,11 @@ export class ProposalRoute {
   }
 
   /** Call for every applied entry, whichever member proposed it. */
-  onEntry({ index, term }: Entry, id: ProposalId | undefined): void {
-    if (this.#heldBytes > 0 && this.#inFlightBytes < maxForwardedBytes / 2) this.#releaseSoon();
+  onEntry({ index, term, data }: Entry, id: ProposalId | undefined): void {
+    if (data.length > smallBytes && id !== undefined && this.#options.table.isOwn(id))
+      this.#bulkWindow.onApplied(data.length);
+    if (this.#heldBytes > 0 && this.#inFlightBytes < Math.min(maxForwardedBytes / 2, this.#maxBulkBytes))
+      this.#releaseSoon();
     if (this.#accepted.size > 0) {
       // A different entry was committed at the proposal's index, so the proposal can never be committed.
       const lost = this.#accepted.onApplied(index, id);

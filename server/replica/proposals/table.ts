@@ -79,6 +79,11 @@ export class ProposalTable {
     return this.#bytes;
   }
 
+  /** Whether this process made the proposal. */
+  isOwn(id: ProposalId): boolean {
+    return id.proposer === this.#proposer;
+  }
+
   isWaiting(id: ProposalId): boolean {
     return id.proposer === this.#proposer && this.#get(id.sequence) !== undefined;
   }

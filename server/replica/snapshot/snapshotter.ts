@@ -57,8 +57,9 @@ export class Snapshotter {
   readonly #makeSeconds: Histogram;
   readonly #sendSeconds: Histogram;
   readonly #sendFailures: Counter;
-  #sending: Promise<void> = Promise.resolve();
-  #lastFailure = "";
+  /** The latest transfer to each follower, until it ends. They run in parallel, so that a slow one delays no other. */
+  readonly #sending = new Map<MemberId, Promise<void>>();
+  readonly #lastFailures = new Map<MemberId, string>();
   #isReceiving = false;
   /** The received snapshot that is awaiting Raft's decision or being installed. */
   #received: ReceivedSnapshot | undefined;
@@ -107,11 +108,11 @@ export class Snapshotter {
 
   /** Sends a snapshot of the current state, which may be newer than the one in `message`. */
   send(message: SnapshotMessage): void {
-    this.#sending = this.#sending.then(async () => {
+    const sending = (this.#sending.get(message.to) ?? Promise.resolve()).then(async () => {
       if (this.#closed.signal.aborted) return;
       try {
         await this.#makeAndSend(message);
-        this.#lastFailure = "";
+        this.#lastFailures.delete(message.to);
         this.#options.report(message.to, "finished");
       } catch (error) {
         if (this.#closed.signal.aborted) return;
@@ -121,15 +122,18 @@ export class Snapshotter {
         this.#options.clock.setTimer(retryMs, () => {
           if (!this.#closed.signal.aborted) this.#options.report(message.to, "failed");
         });
+      } finally {
+        if (this.#sending.get(message.to) === sending) this.#sending.delete(message.to);
       }
     });
+    this.#sending.set(message.to, sending);
   }
 
   /** Logs a failure only when it changes, because Raft retries twice per second. */
   #logFailure(id: MemberId, error: string): void {
     const to = id.toString(16);
-    if (this.#lastFailure === `${to} ${error}`) return;
-    this.#lastFailure = `${to} ${error}`;
+    if (this.#lastFailures.get(id) === error) return;
+    this.#lastFailures.set(id, error);
     this.#options.logger.log("warn", "failed to send snapshot; retrying", { to, error });
   }
 
@@ -298,6 +302,6 @@ export class Snapshotter {
     this.#cancelEarlyLoad();
     if (this.#isAccepted) await this.#received?.file.close();
     else this.dismiss();
-    await Promise.all([this.#sending, ...this.#loads]);
+    await Promise.all([...this.#sending.values(), ...this.#loads]);
   }
 }

@@ -13,6 +13,7 @@ const kinds = [
   "one link, one way",
   "client connections reset",
   "compaction",
+  "liveness: stalled readers",
 ];
 const few = { sdk: 2, wire: 3, readers: 2, holders: 2, thinkMs: 60 };
 

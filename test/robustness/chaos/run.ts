@@ -3,6 +3,7 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
 import { Cluster, failpointMember } from "./cluster/cluster.ts";
+import { degradations } from "./faults/degradations.ts";
 import type { Fault, FaultScene, Lane } from "./faults/fault.ts";
 import { membershipFaults } from "./faults/membership-faults.ts";
 import { networkFaults } from "./faults/network-faults.ts";
@@ -15,7 +16,7 @@ import { Oracle } from "./workload/oracle.ts";
 import { Recorder } from "./workload/recorder.ts";
 import { Follower } from "./workload/watcher.ts";
 
-export const allFaults: readonly Fault[] = [...processFaults, ...networkFaults, ...membershipFaults];
+export const allFaults: readonly Fault[] = [...processFaults, ...networkFaults, ...membershipFaults, ...degradations];
 
 /** The number of clients of each kind. */
 export interface Clients {
@@ -128,6 +129,7 @@ class Run {
     await Promise.all([this.#injectFaults("members", endMs), this.#injectFaults("network", endMs)]);
     this.#current.clear();
     await this.#cluster.heal();
+    await this.#injectFaults("liveness", 0);
     const healedAt = this.#recorder.now;
     // Keep the clients running without faults, to show that service has recovered.
     await sleep(2000);

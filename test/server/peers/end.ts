@@ -1,5 +1,6 @@
 // One side of a peer connection, over real sockets.
 import assert from "node:assert/strict";
+import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -9,14 +10,19 @@ import { PeerListener } from "../../../server/peers/peer-listener.ts";
 import { PeerTransport } from "../../../server/peers/peer-transport.ts";
 import { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions } from "../../../server/peers/peer-versions.ts";
+import { peerTimeouts } from "../../../server/peers/timeouts.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { PeerHandler } from "../../../server/replica/transport.ts";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 
 const clusterId = 7n;
-const clock = systemClock;
 const logger = silentLogger;
+
+export interface EndOptions {
+  readonly clock?: Clock;
+  readonly electionTimeoutMs?: number;
+}
 
 /** Opens a peer listener and a transport. */
 export async function openEnd(
@@ -24,7 +30,9 @@ export async function openEnd(
   onMessage: (message: Message, transport: PeerTransport) => void,
   onConnected: (transport: PeerTransport) => void = () => undefined,
   metrics: Metrics = noMetrics,
+  { clock = systemClock, electionTimeoutMs = 1000 }: EndOptions = {},
 ) {
+  const timeouts = peerTimeouts(electionTimeoutMs);
   const peerUrls: string[] = [];
   /** The peer of each reported refusal. */
   const refusals: bigint[] = [];
@@ -54,6 +62,7 @@ export async function openEnd(
     logger,
     metrics,
     random: createRandom(Number(ownId)),
+    timeouts,
     ownPeerUrls: () => peerUrls,
     peerVerifier,
     versions,
@@ -64,6 +73,7 @@ export async function openEnd(
   });
   const handler = {
     onMessage: (message: Message) => onMessage(message, transport),
+    onRequest: async () => ({ kind: "done" }),
     isRemoved: () => false,
   } as Partial<PeerHandler> as PeerHandler;
   const listener = new PeerListener({
@@ -75,6 +85,7 @@ export async function openEnd(
     handler,
     peerVerifier,
     versions,
+    timeouts,
     connectionsMax: 10,
     members: () => [],
     onCaller: (caller) => transport.meet(caller),

@@ -10,12 +10,14 @@ import { encodeHello, type HelloPurpose } from "../../../server/peers/hello.ts";
 import { PeerListener } from "../../../server/peers/peer-listener.ts";
 import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions, unversioned } from "../../../server/peers/peer-versions.ts";
+import { peerTimeouts } from "../../../server/peers/timeouts.ts";
 import type { PeerHandler } from "../../../server/replica/transport.ts";
 
 const connectionsMax = 10;
 
 async function openListener(): Promise<{ readonly listener: PeerListener; readonly port: number }> {
   const listener = new PeerListener({
+    timeouts: peerTimeouts(1000),
     clusterId: 7n,
     ownId: 1n,
     clock: systemClock,

@@ -180,8 +180,9 @@ function setUpFollower() {
   all.route.onRoleState(follower(2n));
   for (let sequence = 1; sequence <= 10; sequence++) all.answers.push({ kind: "forwarded", to: 2n, sequence });
   const carryOut = async (id: ProposalId) => {
+    const data = all.table.dataOf(id) as Uint8Array;
     all.table.resolve(id, { result: { kind: "compact", revision: 5 } } as never);
-    all.route.onEntry(entry(id.sequence, 1), id);
+    all.route.onEntry({ ...entry(id.sequence, 1), data }, id);
     await all.clock.advance(0);
   };
   const sequences = () => all.proposed.map(([sequence]) => sequence);
@@ -190,6 +191,8 @@ function setUpFollower() {
 
 test("proposals beyond the in-flight limit are held, and only small ones overtake them", async () => {
   const { sequences, propose, carryOut, route } = setUpFollower();
+  // The link has just carried this much, so the bulk window is not the limit.
+  route.onEntry({ ...entry(0, 1), data: new Uint8Array(64 * mebibyte) }, { proposer: 1, sequence: 0 });
   const first = propose(command, 10 * mebibyte);
   const second = propose(command, 42 * mebibyte);
   propose(command, 20 * mebibyte);
@@ -200,6 +203,21 @@ test("proposals beyond the in-flight limit are held, and only small ones overtak
   assert.deepEqual(sequences(), [1, 2, 5], "less than half must be on its way before the rest follows");
   await carryOut(second);
   assert.deepEqual(sequences(), [1, 2, 5, 3, 4]);
+  route.close();
+});
+
+test("large proposals in flight are limited to what the link has recently carried", async () => {
+  const { clock, sequences, propose, carryOut, route } = setUpFollower();
+  const large = () => propose(command, 4 * mebibyte);
+  const ids = Array.from({ length: 8 }, large);
+  const small = propose(command, 1000);
+  assert.deepEqual(sequences(), [1, 9], "a small write waits behind one window at most");
+  await carryOut(small);
+  for (const id of ids.slice(0, 2)) await carryOut(id);
+  assert.deepEqual(sequences(), [1, 9, 2, 3, 4], "the window grows while the link keeps up");
+  await clock.advance(2 * electionTimeoutMs);
+  await carryOut(ids[2] as ProposalId);
+  assert.deepEqual(sequences(), [1, 9, 2, 3, 4], "the window shrinks when the link slows down");
   route.close();
 });
 

@@ -90,17 +90,17 @@ test("a confirmed read waits until its read index is applied", async () => {
   assert.equal(read.state(), "read");
 });
 
-test("an unanswered request is retried with a new ID, and responses to the old ID are ignored", async () => {
+test("a response is accepted however slow the link is, until the read times out", async () => {
   const scene = new Scene();
-  const read = scene.read();
-  await scene.clock.advance(500);
+  const [read, late] = [scene.read(), await scene.clock.advance(100).then(() => scene.read())];
+  await scene.clock.advance(6000);
   assert.deepEqual(scene.asked, [1, 2]);
   scene.confirm(1, 10);
   await scene.clock.settle();
-  assert.equal(read.state(), "waits");
-  scene.confirm(2, 10);
-  await scene.clock.settle();
-  assert.equal(read.state(), "read");
+  assert.deepEqual([read.state(), late.state()], ["read", "waits"], "a response confirms no later read");
+  await scene.clock.advance(1500);
+  assert.equal(late.state(), "timed-out");
+  assert.equal(scene.clock.nextDueMs, undefined);
 });
 
 test("a dropped request is retried immediately, batched with newer reads", async () => {

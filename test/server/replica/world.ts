@@ -26,6 +26,7 @@ type Settings = Partial<
   Pick<
     MemberCoreOptions,
     | "quotaBytes"
+    | "electionTimeoutMs"
     | "catchUpEntries"
     | "strictReconfigCheck"
     | "maxRequestBytes"
@@ -81,6 +82,8 @@ export class World {
   readonly snapshots: SnapshotMessage[] = [];
   /** Transfer time per 1,000 bytes of a snapshot. */
   snapshotChunkMs = 0;
+  /** Called once for each Raft message. Returns how long it travels. */
+  delayMs: (message: Message) => number = () => hopMs;
   readonly #cut = new Set<string>();
 
   private constructor(ids: readonly bigint[], settings: Settings) {
@@ -203,6 +206,8 @@ export class WorldMember {
   connectedMs: ((id: bigint) => number | undefined) | undefined;
   /** Peer requests to this member fail, while Raft messages still arrive. */
   rejectsRequests = false;
+  /** Peer requests to this member get no response, as over a link that drops packets. */
+  ignoresRequests = false;
   /** While set, disk operations wait here instead of completing. */
   #stalledDiskOperations: (() => void)[] | undefined;
   /** How long each disk operation takes. */
@@ -318,10 +323,15 @@ export class WorldMember {
     };
     return {
       send: (messages: readonly Message[]) => {
-        for (const message of messages) clock.setTimer(hopMs, () => handlerOf(message.to)?.onMessage(message));
+        for (const message of messages)
+          clock.setTimer(this.#world.delayMs(message), () => handlerOf(message.to)?.onMessage(message));
       },
       setPeers: () => undefined,
       call: async (to, request) => {
+        if (this.#world.members.some(({ id, ignoresRequests }) => id === to && ignoresRequests)) {
+          await new Promise<void>((resolve) => clock.setTimer(8000, resolve));
+          throw new ReplicaError("timed-out");
+        }
         const handler = await reach(to);
         if (this.#world.members.some(({ id, rejectsRequests }) => id === to && rejectsRequests))
           throw new ReplicaError("timed-out");

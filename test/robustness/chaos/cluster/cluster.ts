@@ -11,7 +11,7 @@ import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { sleep } from "../../../support/wait.ts";
 import { DataVolume } from "./data-volume.ts";
 import { MemberProcess, type UnexpectedEnd } from "./member-process.ts";
-import { PeerNetwork } from "./peer-network.ts";
+import { type LinkShape, PeerNetwork } from "./peer-network.ts";
 
 export interface ClusterOptions {
   readonly size: number;
@@ -23,6 +23,8 @@ export interface ClusterOptions {
   readonly program?: (name: string) => readonly string[] | undefined;
   /** Whether peer traffic goes through the fault-injecting network. Default: true. */
   readonly hasNetwork?: boolean;
+  /** The peer links from the first start on. Default: as fast as loopback. */
+  readonly links?: LinkShape;
 }
 
 export interface ClusterMember {
@@ -105,6 +107,7 @@ export class Cluster implements AsyncDisposable {
     const plans = await this.#plan(this.#options.size);
     const initial = plans.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(",");
     for (const plan of plans) await this.#create(plan, memberIdOf([plan.peerUrl], token), initial, "new");
+    if (this.#options.links !== undefined) this.network.shape(this.#options.links);
     for (const { process } of this.members) process.start();
     await this.#allReady(this.members);
   }

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { freePorts } from "../../../support/free-ports.ts";
-import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { Bottleneck, TcpProxy } from "../../../support/tcp-proxy.ts";
 import { sleep } from "../../../support/wait.ts";
 
 interface Door {
@@ -11,6 +11,11 @@ interface Door {
   readonly port: number;
   /** The number of faults that keep the port closed. */
   refusals: number;
+}
+
+export interface LinkShape {
+  readonly roundTripMs: number;
+  readonly bytesPerSecond?: number;
 }
 
 const maxHelloBytes = 16 * 1024;
@@ -120,6 +125,18 @@ export class PeerNetwork implements AsyncDisposable {
 
   throttle(name: string, bytesPerSecond: number): void {
     for (const link of this.#linksOf(name)) link.throttle(bytesPerSecond);
+  }
+
+  /** Gives every link a round-trip time. With `bytesPerSecond`, all that a member sends shares an uplink of that rate. */
+  shape({ roundTripMs, bytesPerSecond }: LinkShape): void {
+    const uplinks = new Map(this.names.map((name) => [name, new Bottleneck()]));
+    for (const [name, link] of this.#links) {
+      const [from = "", to = ""] = name.split(">");
+      link.delay(roundTripMs / 2);
+      if (bytesPerSecond === undefined) continue;
+      link.throttle(bytesPerSecond, "toServer", uplinks.get(from));
+      link.throttle(bytesPerSecond, "toClient", uplinks.get(to));
+    }
   }
 
   /** Resets the connections of a member to and from all others. */

@@ -14,8 +14,11 @@ export interface FaultScene {
   readonly knownTo: () => number;
 }
 
-/** One fault per lane can be active at a time. `members` covers processes, disks and membership. */
-export type Lane = "members" | "network";
+/**
+ * One fault per lane can be active at a time. `members` covers processes, disks and membership. The `liveness` lane runs
+ * on its own, after the others.
+ */
+export type Lane = "members" | "network" | "liveness";
 
 export interface Fault {
   readonly kind: string;

@@ -2,6 +2,7 @@
 // responses.
 
 import { sleep } from "../../../support/wait.ts";
+import { stallReaders } from "../liveness.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
 /** Picks either the leader or a random member. */
@@ -132,6 +133,18 @@ const clientSilence: Fault = {
   },
 };
 
+const stalledReaders: Fault = {
+  kind: "client stops reading",
+  lane: "network",
+  async run(scene) {
+    const member = anyMember(scene);
+    if (member === undefined) return undefined;
+    using _readers = await stallReaders(member);
+    await sleep(between(scene.random, 500, 4000));
+    return member.name;
+  },
+};
+
 export const networkFaults: readonly Fault[] = [
   isolate,
   sendsNothing,
@@ -143,4 +156,5 @@ export const networkFaults: readonly Fault[] = [
   rejection,
   clientResets,
   clientSilence,
+  stalledReaders,
 ];
