@@ -32,6 +32,21 @@ export const replicaMutants: readonly Mutant[] = [
       "const running = this.#requested.values().next().value;\n    if (running !== undefined) return running.deferred.promise;\n    if (this.#unrequested === undefined) {",
   },
   {
+    name: "replica/slow-read-discarded",
+    description: "A ReadIndex request without a response after 500 ms is replaced, and its response is ignored.",
+    file: "server/replica/read-index.ts",
+    line: "if (batch.deadlineMs > nowMs) continue;",
+    broken:
+      "if (batch.deadlineMs > nowMs) {\n        this.#requested.delete(id);\n        this.#requestAgain(batch);\n        continue;\n      }",
+  },
+  {
+    name: "replica/heartbeats-behind-entries",
+    description: "All messages to a peer share one queue with the log entries.",
+    file: "server/replica/transport.ts",
+    line: 'type === "append" || type === "propose"',
+    broken: "true",
+  },
+  {
     name: "replica/snapshot-keeps-queue",
     description: "Queued entries are applied on top of a snapshot that already contains them.",
     file: "server/replica/snapshot/snapshot-installer.ts",

@@ -6,6 +6,7 @@ import type { Random } from "../../../server/lib/random.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Request } from "../linearizability/operation.ts";
+import { checkLiveness } from "./liveness.ts";
 import { runScenario } from "./scenarios.ts";
 import type { SimMember } from "./sim-member.ts";
 import { allVersions, countRows, describeState, hashLines } from "./state-hash.ts";
@@ -55,6 +56,7 @@ export class Convergence {
     await this.#world.joinScenario?.probe();
     await runScenario(this.#world, this.#random);
     await this.#useEach();
+    await checkLiveness(this.#world, this.#random.fork("liveness"), this.#belonging());
     await scheduler.sleep(deliverMs);
     this.#compare();
     const { electionTimeoutMs } = this.#world.profile;

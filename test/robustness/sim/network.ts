@@ -1,7 +1,21 @@
-// The simulated peer network: latency, loss, duplication, reordering and partitions. It does not inspect messages.
+// The simulated peer network: latency, bandwidth, loss, duplication, reordering and partitions. It does not inspect
+// messages.
 import type { Random } from "../../../server/lib/random.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import type { Scheduler } from "./scheduler.ts";
+
+/** The properties of every link. */
+export interface LinkShape {
+  readonly roundTripMs: number;
+  /** For each connection. */
+  readonly bytesPerMs: number;
+}
+
+/** A message's use of a link. Each direction has a connection for bulk messages and one for the others. */
+export interface Load {
+  readonly isBulk: boolean;
+  readonly sizeBytes: number;
+}
 
 export class Network {
   readonly #scheduler: Scheduler;
@@ -16,6 +30,9 @@ export class Network {
   /** Added to the latency of every message. */
   extraDelayMs = 0;
   #isCalm = false;
+  #shape: LinkShape | undefined;
+  /** When each connection of a shaped link will have sent what is queued. */
+  readonly #freeMs = new Map<string, number>();
   lost = 0;
   doubled = 0;
   late = 0;
@@ -31,6 +48,23 @@ export class Network {
     this.#isCalm = true;
     this.extraDelayMs = 0;
     this.healAll();
+  }
+
+  /** Makes the links of a calm network slow or narrow, or with undefined, fast again. */
+  shape(shape: LinkShape | undefined): void {
+    this.#shape = shape;
+  }
+
+  /** Queues a message on its connection, and returns how long it takes to leave. */
+  transmitMs(from: bigint, to: bigint, loadOf: () => Load): number {
+    if (this.#shape === undefined) return 0;
+    const { isBulk, sizeBytes } = loadOf();
+    const { nowMs } = this.#scheduler;
+    const connection = `${from}>${to} ${isBulk}`;
+    const sendMs = sizeBytes / this.#shape.bytesPerMs;
+    const freeMs = Math.max(nowMs, this.#freeMs.get(connection) ?? 0) + sendMs;
+    this.#freeMs.set(connection, freeMs);
+    return freeMs - nowMs;
   }
 
   cut(from: bigint, to: bigint): void {
@@ -80,7 +114,7 @@ export class Network {
   delayMs(): number {
     const { delayMinMs, delayMaxMs } = this.#profile;
     const base = delayMinMs + this.#random.next() ** 3 * delayMaxMs;
-    return this.#isCalm ? delayMinMs : base + this.extraDelayMs;
+    return this.#isCalm ? delayMinMs + (this.#shape?.roundTripMs ?? 0) / 2 : base + this.extraDelayMs;
   }
 
   /** Returns the delay of each delivered copy of a message. Empty if the message is lost. */

@@ -57,6 +57,9 @@ export const probes = {
   "store looked through": "A scrub of the store completed.",
   "accounts changed": "Permissions changed during the workload.",
   "write refused by accounts": "A write was denied for lack of permission.",
+  "served over slow links": "The liveness check ran at a round trip of a quarter of the election timeout or more.",
+  "served over saturated links": "The liveness check ran while bulk writes filled the links.",
+  "served beside stalled readers": "The liveness check ran while ranges and watches were not being read.",
   "serializable read of the past": "A serializable read was answered from an older state than the newest.",
 } as const;
 

@@ -56,6 +56,8 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "replica/log-released-ahead": "D17",
   "replica/read-before-applied": "C8",
   "replica/reads-share-a-request": "C10",
+  "replica/slow-read-discarded": "C8",
+  "replica/heartbeats-behind-entries": "L1",
   "replica/forwarded-again-early": "X1",
   "replica/deletion-made-again": ["X1", "churn-leaders"],
   "replica/forwarded-outlive-snapshot": "X1",

@@ -6,12 +6,13 @@ import { readMessage, writeMessage } from "../../../server/peers/message-codec.t
 import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import type { Message, SnapshotMessage } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
-import type {
-  PeerAddress,
-  PeerHandler,
-  PeerRequest,
-  PeerResponse,
-  Transport,
+import {
+  isBulk,
+  type PeerAddress,
+  type PeerHandler,
+  type PeerRequest,
+  type PeerResponse,
+  type Transport,
 } from "../../../server/replica/transport.ts";
 import type { Member } from "../../../server/state/cluster/member-codec.ts";
 import type { OutgoingSnapshot, SnapshotWriter } from "../../../server/wal/snapshot-store.ts";
@@ -148,9 +149,13 @@ export class SimTransport implements Transport {
     if (arrivals.length > 0 && this.#silent.delete(to) && random.below(4) === 0)
       this.#options.process.input(reconnectMs, () => handler().onConnected(to));
     const connection = network.connectionOf(from, to);
+    const queuedMs = network.transmitMs(from, to, () => ({
+      isBulk: isBulk(message),
+      sizeBytes: encode(message).length,
+    }));
     for (const delayMs of arrivals) {
       const copy = this.#options.isEncoded ? recode(message) : message;
-      receiver.process.input(delayMs, () => {
+      receiver.process.input(queuedMs + delayMs, () => {
         if (network.connectionOf(from, to) === connection) this.#deliver(receiver, copy);
       });
     }
@@ -275,9 +280,13 @@ function giveUp(receiver: Endpoint | undefined, takeWriter: () => SnapshotWriter
   });
 }
 
-/** Round-trips a message through the peer codec. */
-function recode(message: Message): Message {
+function encode(message: Message): Buffer {
   const writer = new ByteWriter();
   writeMessage(writer, message);
-  return readMessage(new ByteReader(Buffer.from(writer.take())));
+  return Buffer.from(writer.take());
+}
+
+/** Round-trips a message through the peer codec. */
+function recode(message: Message): Message {
+  return readMessage(new ByteReader(encode(message)));
 }

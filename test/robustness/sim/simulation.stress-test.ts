@@ -19,6 +19,9 @@ const expected = [
   "members compared",
   "compactions compared",
   "store looked through",
+  "served over slow links",
+  "served over saturated links",
+  "served beside stalled readers",
 ];
 
 test("the first seeds pass", async (t) => {
