@@ -168,6 +168,7 @@ const rules: readonly Rule[] = [
       "recipes/index.ts",
       "recipes/registry/address.ts",
       "recipes/registry/check-options.ts",
+      "recipes/service/detect-address.ts",
       "server/lib/",
       "node:",
     ],

@@ -62,9 +62,18 @@ export const isLoopback = (host: string): boolean =>
     ? /(^|\.)(localhost(\.localdomain)?|ip6-localhost|ip6-loopback)\.?$/i.test(host)
     : loopback.check(host, isIPv6(host) ? "ipv6" : "ipv4");
 
+/** Returns this machine's network interfaces, or `undefined` in a sandbox that forbids listing them. */
+export function listInterfaces(): ReturnType<typeof networkInterfaces> | undefined {
+  try {
+    return networkInterfaces();
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns advice that lists this machine's addresses. */
 function reachable(): string {
-  const found = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
+  const found = Object.entries(listInterfaces() ?? {}).flatMap(([name, addresses = []]) =>
     addresses
       .filter(({ internal, address }) => !internal && !/^fe80:/i.test(address))
       .map(({ address }) => `${address} (${name})`),

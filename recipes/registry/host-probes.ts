@@ -1,8 +1,8 @@
 // Runs the probes whose `runOn` names this host. No other host can take them over, so there is no election, and a result
 // is a heartbeat: if this host fails, the result expires and its instances turn critical.
 import { isIPv6, SocketAddress } from "node:net";
-import { networkInterfaces } from "node:os";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { listInterfaces } from "./address.ts";
 import type { Catalog } from "./catalog.ts";
 import { type Check, hostProbeTtlMs } from "./check-options.ts";
 import { CheckRunner, definitionOf } from "./check-runner.ts";
@@ -59,7 +59,7 @@ export class HostProbes {
   }
 
   #ownAddresses(): ReadonlySet<string> {
-    const addresses = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
+    const addresses = Object.values(listInterfaces() ?? {}).flatMap((list = []) => list.map(({ address }) => address));
     return new Set([...addresses, ...(this.#hostAddress === undefined ? [] : [this.#hostAddress])].map(canonical));
   }
 }

@@ -10,7 +10,7 @@ import { CheckRunner, definitionOf, type Limiter, type RunnerContext } from "./c
 import { changeState, type PersistentRef, type PersistentState, type StoredState } from "./persistent-store.ts";
 import { isDenial } from "./probes.ts";
 import type { CheckState, ServiceInstance } from "./service-instance.ts";
-import { outputIntervalMs, type PersistentRecord, resultsOf } from "./state-record.ts";
+import { missingOutput, outputIntervalMs, type PersistentRecord, resultsOf } from "./state-record.ts";
 
 export interface CheckerContext extends RunnerContext {
   readonly client: Client;
@@ -24,6 +24,9 @@ export interface MonitorContext extends CheckerContext {
 
 /** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
 const repairIntervalMs = 1000;
+
+/** A host without results may only have lost its checker, and the owners of its instances do not add them again. */
+const silentHostGraceMs = 72 * 3_600_000;
 
 const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;
 
@@ -139,7 +142,9 @@ export class InstanceMonitor {
     const output = (running === undefined ? this.#checks.find(({ id }) => id === check.id) : running.result)?.output;
     const isUnproven = check.ttl === undefined && (output === undefined || isDenial(output));
     const sinceMs = isUnproven ? undefined : this.#criticalSinceMs.get(check.id);
-    return (sinceMs ?? Number.POSITIVE_INFINITY) + (check.deregisterAfter ?? Number.POSITIVE_INFINITY);
+    const minDelayMs = check.runOn !== undefined && output === missingOutput(check) ? silentHostGraceMs : 0;
+    const delayMs = Math.max(minDelayMs, check.deregisterAfter ?? Number.POSITIVE_INFINITY);
+    return (sinceMs ?? Number.POSITIVE_INFINITY) + delayMs;
   }
 
   /** Sets the timer for the next repair or for `deregisterAfter`. Returns `true` if the latter has elapsed. */

@@ -209,7 +209,8 @@ export function resultsOf(
   });
 }
 
-function missingOutput({ ttl, runOn }: Check): string {
+/** Returns the output of a check that has no result. */
+export function missingOutput({ ttl, runOn }: Check): string {
   if (runOn !== undefined) return `no result from a health checker on ${runOn}`;
   return ttl === undefined ? "not probed yet" : `no heartbeat within ${ttl / 1000} s`;
 }

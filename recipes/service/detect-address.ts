@@ -6,7 +6,7 @@ import { networkInterfaces } from "node:os";
 import { splitAddress } from "../registry/address.ts";
 
 /** A documentation address (RFC 5737), which only the default route matches. */
-const defaultRouteProbe = "192.0.2.1";
+export const defaultRouteProbe = "192.0.2.1";
 
 export const isLoopback = (host: string): boolean => /^(127\.|::1$|::ffff:127\.|localhost$)/.test(host);
 
@@ -52,7 +52,7 @@ export async function detectAddress(
 }
 
 /** Returns the local address of the route to `host`, if there is one. Connecting a UDP socket sends nothing. */
-async function sourceAddress(type: "udp4" | "udp6", host: string): Promise<string | undefined> {
+export async function sourceAddress(type: "udp4" | "udp6", host: string): Promise<string | undefined> {
   const socket = createSocket(type);
   try {
     return await new Promise((resolve) => {

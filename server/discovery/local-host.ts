@@ -1,11 +1,10 @@
 // The host that this server runs on. A Consul client that calls it over loopback takes it for the agent of that host, and
 // leaves the host's address to it.
-import { createSocket } from "node:dgram";
-import { lookup } from "node:dns/promises";
-import { once } from "node:events";
 import { BlockList, isIP, isIPv6 } from "node:net";
-import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
-import { isLoopback } from "../../recipes/registry/address.ts";
+import type { NetworkInterfaceInfo } from "node:os";
+import { isLoopback, listInterfaces } from "../../recipes/registry/address.ts";
+import { defaultRouteProbe, sourceAddress } from "../../recipes/service/detect-address.ts";
+import type { Clock } from "../lib/clock.ts";
 
 export interface LocalHost {
   /** The IP address at which other hosts reach this one, or `undefined` while that is unknown. */
@@ -24,7 +23,8 @@ export interface LocalHostOptions {
   /** Returns the peer and client URLs of all members. */
   memberUrls(): Promise<readonly string[]>;
   /** Default: those of the operating system. */
-  readonly interfaces?: typeof networkInterfaces;
+  readonly interfaces?: typeof listInterfaces;
+  readonly clock: Pick<Clock, "nowMs">;
 }
 
 /** A host that is the whole deployment. */
@@ -33,14 +33,17 @@ export const singleHost: LocalHost = { address: async () => "127.0.0.1", isOnBri
 /** The default interface names of Docker, Podman, libvirt and LXC. */
 const bridgeName = /^(docker(\d+|_gwbridge)|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+|lx[cd]br\d+)$/;
 
-/** An address reserved for documentation, which only the default route covers. */
-const beyondDefaultRoute = "203.0.113.1";
+/** Every heartbeat needs the interfaces, and a host with many containers has hundreds. */
+const interfacesTtlMs = 1000;
 
 export function createLocalHost(options: LocalHostOptions): LocalHost {
-  const interfacesOf = (isBridge: boolean): readonly NetworkInterfaceInfo[] =>
-    Object.entries((options.interfaces ?? networkInterfaces)()).flatMap(([name, list = []]) =>
-      bridgeName.test(name) === isBridge ? list : [],
-    );
+  const { interfaces = listInterfaces, clock } = options;
+  let listed = { atMs: Number.NEGATIVE_INFINITY, all: {} as ReturnType<typeof listInterfaces> };
+  const interfacesOf = (isBridge: boolean): readonly NetworkInterfaceInfo[] | undefined => {
+    if (clock.nowMs() - listed.atMs >= interfacesTtlMs) listed = { atMs: clock.nowMs(), all: interfaces() };
+    const { all } = listed;
+    return all && Object.entries(all).flatMap(([name, list = []]) => (bridgeName.test(name) === isBridge ? list : []));
+  };
   let known = options.address;
   let pending: Promise<string | undefined> | undefined;
   return {
@@ -56,7 +59,7 @@ export function createLocalHost(options: LocalHostOptions): LocalHost {
     },
     isOnBridge(address) {
       const subnets = new BlockList();
-      for (const { address: own, cidr } of interfacesOf(true)) {
+      for (const { address: own, cidr } of interfacesOf(true) ?? []) {
         if (cidr !== null) subnets.addSubnet(own, Number(cidr.split("/")[1]), familyOf(own));
       }
       return isIP(address) !== 0 && subnets.check(address, familyOf(address));
@@ -69,8 +72,9 @@ const familyOf = (address: string) => (isIPv6(address) ? "ipv6" : "ipv4");
 /** Returns the listen address, or the only address, or the one from which this host reaches the cluster. */
 async function detect(
   { listenHost, endpoints, memberUrls }: LocalHostOptions,
-  interfaces: readonly NetworkInterfaceInfo[],
+  interfaces: readonly NetworkInterfaceInfo[] | undefined,
 ): Promise<string | undefined> {
+  if (interfaces === undefined) return undefined;
   const own = interfaces.flatMap(({ address, internal }) =>
     internal || /^(fe80:|169\.254\.)/i.test(address) ? [] : [address],
   );
@@ -80,13 +84,15 @@ async function detect(
   if (preferred.length === 1) return preferred[0];
   if (own.length === 0) return hostsOf(endpoints).every(isLoopback) ? "127.0.0.1" : undefined;
   const sourceFor = async (hosts: readonly string[]): Promise<string | undefined> =>
-    (await Promise.all(hosts.map(sourceAddress))).find((address) => address !== undefined && own.includes(address));
+    (await Promise.all(hosts.flatMap((host) => [sourceAddress("udp4", host), sourceAddress("udp6", host)]))).find(
+      (address) => address !== undefined && own.includes(address),
+    );
   const direct = await sourceFor(hostsOf(endpoints));
   if (direct !== undefined) return direct;
   // The cluster may be unavailable. The next request tries again.
   const members = await memberUrls().then(hostsOf, () => undefined);
   if (members === undefined) return undefined;
-  return sourceFor(members.every(isLoopback) ? [beyondDefaultRoute] : members);
+  return sourceFor(members.every(isLoopback) ? [defaultRouteProbe] : members);
 }
 
 const hostsOf = (urls: readonly string[]): readonly string[] =>
@@ -94,19 +100,3 @@ const hostsOf = (urls: readonly string[]): readonly string[] =>
     .filter((url) => !url.startsWith("unix"))
     .map((url) => (url.includes("://") ? url : `http://${url}`))
     .flatMap((url) => (URL.canParse(url) ? [new URL(url).hostname.replace(/^\[|\]$/g, "")] : []));
-
-/** Returns the local address of the route to `host`, if there is one. Connecting a UDP socket sends nothing. */
-async function sourceAddress(host: string): Promise<string | undefined> {
-  const target = await lookup(host).catch(() => undefined);
-  if (target === undefined) return undefined;
-  const socket = createSocket(target.family === 6 ? "udp6" : "udp4");
-  try {
-    socket.connect(9, target.address);
-    await once(socket, "connect");
-    return socket.address().address;
-  } catch {
-    return undefined;
-  } finally {
-    socket.close();
-  }
-}

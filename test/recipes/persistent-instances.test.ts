@@ -221,9 +221,11 @@ eachTarget((world) => {
     const reason = "tcp: 127.0.0.2:1 is not on the allow list of the health checker; add its network and port";
     await untilInstance(registry, `${prefix}denied`, { reason });
     await add("denied", { tcp: "127.0.0.2:1", deregisterAfter: 1 });
+    await add("silent", { tcp: "127.0.0.1:1", runOn: "203.0.113.2", deregisterAfter: 1 });
     await add("gone", { tcp: "127.0.0.1:1", deregisterAfter: 200 });
     await waitFor("it is removed", async () => (await registry.inspect(`${prefix}gone`)).length === 0);
     await untilInstance(registry, `${prefix}denied`, { reason });
+    assert.equal((await registry.inspect(`${prefix}silent`)).length, 1);
 
     await host.close();
     await expire(client, `${prefix}own`, "http");

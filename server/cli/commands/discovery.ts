@@ -129,6 +129,7 @@ async function run(context: CommandContext): Promise<void> {
       listenHost: http?.address.host ?? "",
       endpoints,
       memberUrls,
+      clock: systemClock,
     });
     const server = await DiscoveryServer.start({
       client,

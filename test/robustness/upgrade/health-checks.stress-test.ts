@@ -1,14 +1,19 @@
 // Checkers, readers and writers of release 0.3 work beside this version on checks that have later fields.
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { Registry } from "../../../recipes/index.ts";
 import { startHttpTarget, untilInstance } from "../../recipes/health-support.ts";
 import { eachTarget } from "../../recipes/support.ts";
 import { waitFor } from "../../support/wait.ts";
-import { buildCommit, release03Commit } from "./old-build.ts";
+import { release03Commit, transpileCommit } from "./old-build.ts";
 
-const oldUrl = new URL("../../recipes/everything.js", pathToFileURL(buildCommit(release03Commit)));
+const buildDir = mkdtempSync(join(tmpdir(), "quorate-0.3-"));
+after(() => rmSync(buildDir, { recursive: true, force: true }));
+const oldUrl = new URL("../../recipes/everything.js", pathToFileURL(transpileCommit(release03Commit, buildDir)));
 const old = (await import(oldUrl.href)) as typeof import("../../../recipes/everything.ts");
 
 eachTarget((world) => {

@@ -1,6 +1,6 @@
 // How a discovery server finds the address of its host, and the host of a Consul client.
 import assert from "node:assert/strict";
-import type { NetworkInterfaceInfo } from "node:os";
+import { hostname, type NetworkInterfaceInfo } from "node:os";
 import { test } from "node:test";
 import { originOf } from "../../../server/discovery/http/consul/origin.ts";
 import type { HttpRequest } from "../../../server/discovery/http/request.ts";
@@ -9,6 +9,7 @@ import { createLocalHost, type LocalHostOptions } from "../../../server/discover
 function hostWith(addresses: Readonly<Record<string, string>>, options: Partial<LocalHostOptions> = {}) {
   const toInfo = (address: string) => [{ address, cidr: `${address}/16`, internal: false } as NetworkInterfaceInfo];
   return createLocalHost({
+    clock: { nowMs: () => 0 },
     listenHost: "127.0.0.1",
     endpoints: ["127.0.0.1:2379"],
     memberUrls: () => Promise.reject(new Error("unavailable")),
@@ -24,6 +25,7 @@ test("the address of a host is never a guess", async () => {
   assert.equal(await hostWith(two, { listenHost: "10.1.0.1" }).address(), "10.1.0.1");
   assert.equal(await hostWith(two, { address: "203.0.113.1" }).address(), "203.0.113.1");
   assert.equal(await hostWith(two).address(), undefined);
+  assert.equal(await hostWith(two, { interfaces: () => undefined }).address(), undefined);
   assert.equal(await hostWith({}).address(), "127.0.0.1");
   assert.equal(await hostWith({}, { endpoints: ["https://10.0.0.9:2379"] }).address(), undefined);
   // Loopback stands for the interface that leads to the cluster, because every machine has that route.
@@ -52,5 +54,6 @@ test("a container's IDs and checks belong to its host, and a remote caller canno
     [own.place({ tcp: "localhost:80" }).runOn, own.place({ tcp: "10.0.0.1:80" }).runOn],
     ["10.0.0.1", undefined],
   );
+  assert.equal(local.place({ tcp: `${hostname()}:80` }).runOn, "10.0.0.1");
   for (const { place } of [container, remote]) assert.throws(() => place({ tcp: "localhost:80" }), /not the caller's/);
 });

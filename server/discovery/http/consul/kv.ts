@@ -64,8 +64,8 @@ export class ConsulKv {
     const isPrefix = request.query.has("recurse") || request.query.has("keys");
     if (key === "" && !isPrefix) throw new HttpError(400, "Missing key name");
     const rangesOf = (name: string) => (isPrefix ? servedPrefixes(name, prefixes) : servedKey(name, prefixes));
-    if (rangesOf(key).length === 0) return this.#notServed(request, key);
     try {
+      if (rangesOf(key).length === 0) return await this.#notServed(request, key);
       return await callers.run(request, (client) =>
         this.#query(client, request, key, rangesOf(key)).catch((error: unknown) => {
           // Clients name the directory `config/web/` as `config/web`, which a role on that directory does not cover.

@@ -1,6 +1,7 @@
 // Consul has one agent per host, so its clients send IDs that are unique only on their host, omit their address, and
 // check `localhost`. This file decides which host a request comes from.
 import { isIPv6 } from "node:net";
+import { hostname } from "node:os";
 import type { CheckOptions } from "../../../../recipes/index.ts";
 import { isLoopback, splitAddress } from "../../../../recipes/registry/address.ts";
 import { targetOf } from "../../../../recipes/registry/check-options.ts";
@@ -33,6 +34,9 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     );
   }
   const isSingleHost = host !== undefined && isLoopback(host);
+  // Often only a host's own /etc/hosts has its name.
+  const isKnownOnlyHere = (target: string): boolean =>
+    localHost.isOnBridge(target) || target.toLowerCase() === hostname().toLowerCase();
   const place = (check: CheckOptions): CheckOptions => {
     if (check.ttl !== undefined) return check;
     const target = targetOf(check).host;
@@ -42,7 +46,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
       const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
       throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
     }
-    const isBound = host !== undefined && !isSingleHost && (isOwn ?? localHost.isOnBridge(target));
+    const isBound = host !== undefined && !isSingleHost && (isOwn ?? isKnownOnlyHere(target));
     return isBound ? { ...check, runOn: host } : check;
   };
   if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place };
