@@ -152,8 +152,8 @@ const supplierOf = (states: readonly SourceState[], path: Path): number =>
   states.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
 
 /**
- * Replaces a parsed value by its text, or a string by the YAML document that it holds. Returns `false` if the value has
- * no other reading.
+ * Replaces a parsed value by its text, or a string by the number or the YAML document that it holds. Returns `false` if
+ * the value has no other reading.
  */
 async function useOtherReading(states: SourceState[], path: Path): Promise<boolean> {
   const index = supplierOf(states, path);
@@ -161,8 +161,9 @@ async function useOtherReading(states: SourceState[], path: Path): Promise<boole
   if (state?.texts === undefined) return false;
   const value = valueAt(state.tree, path);
   const text = state.texts[pathId(path)];
-  if (text !== undefined) states[index] = { ...state, tree: withValueAt(state.tree, path, text) };
-  else {
+  if (text !== undefined) {
+    states[index] = { ...state, tree: withValueAt(state.tree, path, typeof value === "string" ? Number(text) : text) };
+  } else {
     if (typeof value !== "string" || !/:\s/.test(value)) return false;
     const document = await parseDocument(value).catch(() => undefined);
     if (document === undefined) return false;

@@ -1,11 +1,20 @@
 // Lossless parsing of configuration values: a string is converted only if no information is lost.
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
-import { type ConfigTree, isTree, type Path, pathId, valueAt, withValueAt } from "./config-tree.ts";
+import {
+  type ConfigTree,
+  findPaths,
+  isTree,
+  type Path,
+  pathId,
+  pathText,
+  valueAt,
+  withValueAt,
+} from "./config-tree.ts";
 
 /**
- * The source text of values that were parsed to something other than a string, by `pathId`. Text does not say whether
- * `483920` is a number or a password, so the schema decides.
+ * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
+ * or a password, so the schema decides. The entry of a string holds a number, and any other entry the source text.
  */
 export interface SourceTexts {
   readonly [pathId: string]: string;
@@ -21,19 +30,23 @@ const suspicious = /\d{16}|\d[eE]/;
 const stringOrNumber = /"(?:[^"\\]+|\\.)*"|-?\d[\d.eE+-]*/g;
 
 /**
- * Parses JSON. Integers that a `number` cannot represent exactly, and numbers that overflow, are kept as strings, so
- * that a schema can convert them (`z.coerce.bigint()`) or reject them.
+ * Parses JSON. Integers whose digits a `number` would change, and numbers that overflow or underflow, are kept as
+ * strings, so that a schema can convert them (`z.coerce.bigint()`) or reject them.
  */
 export function parseJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!suspicious.test(text)) return value;
-  return JSON.parse(text.replace(stringOrNumber, (token) => (isKept(token) ? token : `"${token}"`)));
+  return parseQuoting(text, isOutOfRange);
 }
 
-function isKept(token: string): boolean {
-  if (token.startsWith('"')) return true;
+/** Parses valid JSON. The numbers that satisfy `isQuoted` become strings. */
+const parseQuoting = (text: string, isQuoted: (token: string) => boolean): unknown =>
+  JSON.parse(text.replace(stringOrNumber, (token) => (token[0] !== '"' && isQuoted(token) ? `"${token}"` : token)));
+
+function isOutOfRange(token: string): boolean {
   const value = Number(token);
-  return Number.isFinite(value) && (!/^-?\d+$/.test(token) || BigInt(token) === BigInt(value));
+  if (/^-?\d+$/.test(token)) return !Number.isSafeInteger(value) && String(value) !== token;
+  return !Number.isFinite(value) || (value === 0 && /^-?[0.]*[1-9]/.test(token));
 }
 
 /**
@@ -52,50 +65,102 @@ export function parseValue(text: string): unknown {
   return isNumber && String(value) !== text.trim() ? text : value;
 }
 
-/** Like {@link parseConfigDocument}, and also returns the text of YAML's unquoted scalars. */
-export async function parseDocument(source: string): Promise<ParsedDocument> {
+/** A document read twice: with the types of its format, and with its unquoted scalars as text. */
+interface Readings {
+  readonly typed: unknown;
+  readonly literal: unknown;
+}
+
+/** An unquoted scalar. */
+interface Scalar {
+  readonly path: Path;
+  readonly text: string;
+  readonly value: unknown;
+}
+
+async function readDocument(source: string): Promise<{ readonly tree: ConfigTree; readonly scalars: Scalar[] }> {
   // Strip the byte order mark that some editors write.
   const text = source.replace(/^\uFEFF/, "");
   // Malformed JSON is often valid YAML with another meaning, so it is never parsed as YAML.
-  const { tree, texts } = /^\s*\{/.test(text) ? { tree: parseValue(text), texts: {} } : await parseYaml(text);
-  if (!isTree(tree)) throw invalidDocument("");
-  return { tree, texts };
+  const { typed, literal } = /^\s*\{/.test(text) ? readJson(text) : await readYaml(text);
+  if (!isTree(typed)) throw invalidDocument("");
+  const paths = findPaths(literal, (inner, path) => typeof inner === "string" && inner !== valueAt(typed, path));
+  const scalars = paths.map((path) => ({ path, text: valueAt(literal, path) as string, value: valueAt(typed, path) }));
+  return { tree: typed, scalars };
 }
 
 const invalidDocument = (detail: string): ConfigError =>
   ConfigError.of([{ path: "", message: `expected a JSON object or a YAML mapping${detail}` }]);
 
-async function parseYaml(text: string): Promise<{ readonly tree: unknown; readonly texts: SourceTexts }> {
+/** How the JSON serializers of other languages print floats: `1.0`, `1e-07` and `1.0E10`. */
+const serializedFloat = /^-?(\d{1,15}\.0|\d(\.\d{1,16})?(e[+-]|E[+-]?)\d+)$/;
+
+function readJson(text: string): Readings {
+  const typed = parseValue(text);
+  const isChanged = (token: string): boolean =>
+    isOutOfRange(token) || (String(Number(token)) !== token && !serializedFloat.test(token));
+  return { typed, literal: isTree(typed) ? parseQuoting(text, isChanged) : undefined };
+}
+
+async function readYaml(text: string): Promise<Readings> {
   const yaml = await import("yaml");
-  const document = yaml.parseDocument(text, { merge: true, logLevel: "error" });
+  const document = yaml.parseDocument(text, { merge: true, stringKeys: true, logLevel: "error" });
   // The parser's messages quote the text, which may contain secrets. An unknown tag is only a warning to the parser.
   const [error] = [...document.errors, ...document.warnings];
   if (error !== undefined) throw invalidDocument(`: ${error.code} in line ${error.linePos?.[0].line}`);
-  let tree: unknown;
+  // Editing the nodes, instead of the result, also covers aliases and merged mappings.
+  const withTexts = (isReplaced: (source: string) => boolean): unknown => {
+    yaml.visit(document, {
+      Scalar(role, node) {
+        if (role !== "key" && node.tag === undefined && node.source && isReplaced(node.source))
+          node.value = node.source;
+      },
+    });
+    return document.toJS();
+  };
   try {
-    tree = document.toJS();
+    const typed = withTexts((source) => /^[+-]?\d+$/.test(source) && isOutOfRange(source.replace("+", "")));
     // An alias can refer to its own ancestor.
-    JSON.stringify(tree);
+    JSON.stringify(typed);
+    return { typed, literal: withTexts(() => true) };
   } catch (cause) {
     throw invalidDocument(/alias|circular/i.test(reasonOf(cause)) ? ": invalid alias" : "");
   }
+}
+
+/** Whether a program that receives the value as text would not get what was written. */
+const isLossy = ({ text, value }: Scalar): boolean => String(value) !== text && text !== "~";
+
+/**
+ * Parses a document for a schema. A number that would lose its text, such as `1.10` or `0x1F`, is a string unless the
+ * schema rejects that.
+ */
+export async function parseDocument(source: string): Promise<ParsedDocument> {
+  let { tree, scalars } = await readDocument(source);
   const texts: Record<string, string> = {};
-  const visit = (node: unknown, path: Path): void => {
-    if (yaml.isMap(node)) for (const { key, value } of node.items) visit(value, [...path, String(key)]);
-    else if (yaml.isSeq(node)) for (const [index, item] of node.items.entries()) visit(item, [...path, `${index}`]);
-    else if (yaml.isScalar(node) && node.source && typeof node.value !== "string") {
-      const isLossy = typeof valueAt(tree, path) === "number" && /^-?\d+$/.test(node.source) && !isKept(node.source);
-      if (isLossy) tree = withValueAt(tree, path, node.source);
-      else texts[pathId(path)] = node.source;
-    }
-  };
-  visit(document.contents, []);
+  for (const scalar of scalars) {
+    const isText = typeof scalar.value === "number" && isLossy(scalar);
+    if (isText) tree = withValueAt(tree, scalar.path, scalar.text);
+    texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
+  }
   return { tree, texts };
 }
 
+const maxListedScalars = 20;
+
 /**
- * Parses a JSON object or a YAML mapping. Integers that a `number` cannot represent exactly are kept as strings.
+ * Parses a JSON object or a YAML mapping, to publish it. Integers whose digits a `number` would change are kept as
+ * strings. Any other unquoted value that would lose its text, such as `1.10`, `000415` or `0x1F`, is rejected: only
+ * its author knows whether it is a string.
  *
- * @throws {ConfigError} `CONFIG_INVALID` for any other text. The message does not quote it.
+ * @throws {ConfigError} `CONFIG_INVALID` for such a value and for any other text. The message does not quote it.
  */
-export const parseConfigDocument = async (text: string): Promise<ConfigTree> => (await parseDocument(text)).tree;
+export async function parseConfigDocument(text: string): Promise<ConfigTree> {
+  const { tree, scalars } = await readDocument(text);
+  const issues = scalars.filter(isLossy).map(({ path, value }) => {
+    const form = typeof value === "number" ? "a number in its shortest decimal form" : "true, false or null";
+    return { path: pathText(path), message: `the value would lose its text; quote it, or write ${form}` };
+  });
+  if (issues.length > 0) throw ConfigError.of(issues.slice(0, maxListedScalars));
+  return tree;
+}

@@ -5,7 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
-import { cluster, defaults, env, file, loadConfig } from "../../recipes/index.ts";
+import { cluster, defaults, env, file, loadConfig, parseConfigDocument } from "../../recipes/index.ts";
+import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
@@ -28,6 +29,7 @@ const meanings: readonly (readonly [text: string, value: unknown])[] = [
   ["12345678901234567890", "12345678901234567890"],
   ["9007199254740993", "9007199254740993"],
   ["1e999", "1e999"],
+  ["[9223372036854775808, 1e-999]", ["9223372036854775808", "1e-999"]],
   ["[1.10, 9007199254740993]", [1.1, "9007199254740993"]],
   [
     '{"id": -12345678901234567890, "text": "id \\" 12345678901234567890 \\\\", "far": 1e999, "pi": 3.14159265358979323846}',
@@ -57,6 +59,40 @@ test("file: a byte order mark is ignored and long numbers keep their digits", as
   } finally {
     rmSync(folder, { recursive: true });
   }
+});
+
+const lossyNumbers = ["000415", "1.10", "1234e56", "0x1F", "0o17", "+4930", ".5", "1.", "-0", ".inf", "-.Inf", ".nan"];
+
+test("a document to publish is rejected if a value would lose its text", async () => {
+  const documents = [
+    ...[...lossyNumbers, "1.0", "True", "NULL"].map((text) => `a:\n  - ${text}`),
+    ...["1.10", "1234e56", "3.14159265358979323846"].map((text) => `{"a": [${text}]}`),
+  ];
+  for (const text of documents) {
+    await assert.rejects(parseConfigDocument(text), { message: /^a\.0: the value would lose its text[^\d]*$/ }, text);
+  }
+  const id = "9223372036854775808";
+  const yaml = `base: &base { id: &id ${id} }\n007: { <<: *base, 1.10: *id }\nrest: [1.5, -3, "1.10", !!float 1.10, ~, true]`;
+  assert.deepEqual(await parseConfigDocument(yaml), {
+    base: { id },
+    "007": { id, "1.10": id },
+    rest: [1.5, -3, "1.10", 1.1, null, true],
+  });
+  assert.deepEqual(await parseConfigDocument(`{"a": [1.0, 1e-07, 2.5E10, ${id}]}`), { a: [1, 1e-7, 2.5e10, id] });
+});
+
+test("file: a number keeps its text, unless the schema requires a number", async (t) => {
+  const path = join(tempDir(t), "app");
+  const load = async (text: string, value: z.ZodType): Promise<unknown> => {
+    writeFileSync(path, text);
+    await using config = await loadConfig({ schema: z.object({ a: value }), sources: [file(path)] });
+    return config.current.a;
+  };
+  for (const text of lossyNumbers) assert.equal(await load(`b: &b ${text}\na: *b`, z.unknown()), text);
+  assert.equal(await load('{"a": 1.10}', z.coerce.string()), "1.10");
+  assert.equal(await load('{"a": 1.10}', z.number()), 1.1);
+  assert.deepEqual(await load("a: [0x1F, 0.50, 1e3]", z.array(z.number())), [31, 0.5, 1000]);
+  await assert.rejects(load("a: 0.50", z.number().min(1)), /a: Too small/);
 });
 
 eachTarget((world) => {

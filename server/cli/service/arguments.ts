@@ -1,4 +1,5 @@
 // Arguments, flags and error advice shared by the `service` commands.
+import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
 import { advertisedAddress } from "../../../recipes/registry/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/endpoint-record.ts";
@@ -46,7 +47,7 @@ function readMetadata(text: string, zone: string): unknown {
   if (text === "") return undefined;
   let metadata: unknown;
   try {
-    metadata = JSON.parse(text);
+    metadata = parseJson(text);
   } catch {
     throw badArguments(`invalid --metadata: expected JSON, such as '{"version":2}', got ${text}`);
   }

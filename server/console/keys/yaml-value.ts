@@ -1,5 +1,5 @@
 // Converts YAML values to JSON for the UI's tree view.
-import { parseDocument } from "yaml";
+import { parseDocument, visit } from "yaml";
 
 /** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
 export const maxYamlLength = 16 * 1024;
@@ -15,8 +15,16 @@ const start = /^(?:[^\S\n]*(?:---[^\S\n]*)?(?:#[^\n]*)?\n)*[^\S\n]*(?:- |[\w."'/
 export function yamlAsJson(text: string): string | undefined {
   if (text.length > maxYamlLength || !start.test(text)) return undefined;
   try {
-    const document = parseDocument(text, { intAsBigInt: true, logLevel: "silent", prettyErrors: false });
+    const options = { intAsBigInt: true, stringKeys: true, logLevel: "silent", prettyErrors: false } as const;
+    const document = parseDocument(text, options);
     if (document.errors.length > 0) return undefined;
+    visit(document, {
+      // Show what is stored: `000415` is not 415, and `.inf` is not null.
+      Scalar(_, node) {
+        const isNumber = typeof node.value === "number" || typeof node.value === "bigint";
+        if (isNumber && String(node.value) !== node.source) node.value = node.source;
+      },
+    });
     const value: unknown = document.toJS({ maxAliasCount: maxAliases });
     return typeof value === "object" && value !== null ? toJson(value) : undefined;
   } catch {

@@ -105,6 +105,11 @@ test("detects YAML after comments, blank lines and document markers", () => {
   assert.equal(yamlAsJson("just a text"), undefined);
 });
 
+test("the tree of a YAML value shows numbers and keys as they are stored", () => {
+  const json = yamlAsJson("a: [000415, 1.10, 1234e56, .inf, 0x1F, 1.5, 12345678901234567890]\n007: x");
+  assert.equal(json, '{"a":["000415","1.10","1234e56",".inf","0x1F",1.5,12345678901234567890],"007":"x"}');
+});
+
 test("hostile keys and values do not cause catastrophic backtracking", () => {
   // An ambiguous pattern would double the running time with each line, so a regression hangs this test.
   assert.equal(yamlAsJson(`${"---\n\n\n".repeat(200)}!`), undefined);
