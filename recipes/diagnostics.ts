@@ -73,7 +73,7 @@ export interface RequestDiagnostics {
 
 /** A message on the diagnostics channel `quorate:config`. */
 export interface ConfigDiagnostics {
-  readonly event: "applied" | "rejected" | "last-good" | "incomplete";
+  readonly event: "applied" | "rejected" | "recovered" | "earlier-release" | "last-good" | "incomplete";
   /** The store revision that this reflects. */
   readonly revision: bigint;
   /** The affected paths. Values are never published. */

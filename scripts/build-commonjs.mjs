@@ -151,7 +151,13 @@ export async function buildCommonjs() {
   rmSync(target, { recursive: true, force: true });
   mkdirSync(target, { recursive: true });
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
-  await bundle(entries.index, "index.js", { external });
+  // The configuration recipe finds the script of its thread next to its own file.
+  const ownUrl = {
+    define: { "import.meta.url": "bundleUrl" },
+    banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
+  };
+  await bundle(entries.index, "index.js", { external, ...ownUrl });
+  await bundle("recipes/config/schema-check-worker", "schema-check-worker.js", {});
   await bundle(testing, `${testing}.js`, { packages: "external", plugins: [testServerPlugin] });
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, `${name}.js`, { packages: "external", plugins: [frameworkPlugin] });

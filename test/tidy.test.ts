@@ -322,6 +322,8 @@ const maxFileLines = 500;
 const longFiles: { readonly [file: string]: string } = {
   "sdk/client.ts": "the public Client class with its docstrings",
   "recipes/registry/leased-key-reconciler.ts": "one state machine",
+  "recipes/config/config.ts": "the public Config class with its docstrings",
+  "recipes/config/config-releases.ts": "the public ConfigReleases class with its docstrings",
   "server/server.ts": "the composition root: all wiring, in start order",
   "server/replica/replica.ts": "the composition root of the replica",
   "server/state/mvcc/mvcc-store.ts": "the read side of the MVCC tables",

@@ -9,6 +9,7 @@ import {
   type ConfigSource,
   type LiveFeed,
   type LiveSource,
+  namespaceOf,
   type SourceProblem,
   type SourceState,
   treeOf,
@@ -44,6 +45,7 @@ export function cluster(client: Client, keys: ClusterKeys): LiveSource {
     lastError: () => connectionError(client),
     watch: ({ onState, onError }) => new ClusterFeed([location], ([state]) => onState(state!), onError),
     location,
+    namespace: namespaceOf(client),
   };
 }
 

@@ -76,12 +76,14 @@ export interface ConfigRejection {
  * - `live`: all sources, up to date.
  * - `stale`: the last state received; the watch on `source` failed with `reason`, for example because the cluster was
  *   replaced or a permission was revoked. A lost connection alone only increases `staleForMs()`.
+ * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected at startup.
  * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
  * - `incomplete`: all sources except those in `missing`, which have not responded yet.
  */
 export type ConfigOrigin =
   | { readonly kind: "live" }
   | { readonly kind: "stale"; readonly source: string; readonly reason: unknown }
+  | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly reason: ConfigError }
   | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly reason: ConfigError }
   | { readonly kind: "lastGood"; readonly savedAt: string; readonly reason: ConfigError };
 
@@ -91,6 +93,11 @@ export interface ConfigEvents<T> {
   change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
   /** Emitted when an update fails validation. `current` is unchanged. */
   rejected: [rejection: ConfigRejection];
+  /**
+   * Emitted with the last rejection when the sources are valid again. Unlike `change`, it is also emitted if they
+   * returned to the values in `current`.
+   */
+  recovered: [rejection: ConfigRejection];
   /**
    * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
    * retried.

@@ -1,7 +1,6 @@
 // The publisher's API for configuration releases.
 import { randomUUID } from "node:crypto";
 import { hostname, userInfo } from "node:os";
-import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
@@ -9,8 +8,21 @@ import { RecipeError, WaitTimeoutError } from "../errors.ts";
 import { noResponseError, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "./config-tree.ts";
-import { copyValues, differencesOf, draftStored, draftValues, objectionsTo, secretsOf } from "./release-draft.ts";
-import { ReleaseKeys, type StoredRelease } from "./release-layout.ts";
+import { findMoved } from "./known-secrets.ts";
+import {
+  contentOf,
+  copyValues,
+  type Draft,
+  differencesOf,
+  draftStored,
+  draftUndo,
+  draftValues,
+  isUnchanged,
+  secretsOf,
+  selectEarlier,
+  validateDraft,
+} from "./release-draft.ts";
+import { type EarlierRelease, ReleaseKeys, type StoredRelease } from "./release-layout.ts";
 import { encryptedPaths, Keyring } from "./release-secrets.ts";
 import { checkSelector, listIds, selectCanaries, statusOf } from "./release-status.ts";
 import { ReleaseStore, type Snapshot } from "./release-store.ts";
@@ -28,7 +40,8 @@ import type {
   ReleaseStatus,
   RollbackOptions,
 } from "./release-types.ts";
-import { watchStatus } from "./release-watch.ts";
+import { type DraftContext, validateValues } from "./release-validation.ts";
+import { waitForReports, watchStatus } from "./release-watch.ts";
 
 const finishNames = [...callOptionNames, "onProgress"];
 const defaultCanaryBakeTime = "15s";
@@ -36,6 +49,8 @@ const historyLimit = 1000;
 const maxMessageLength = 4096;
 /** Time for rolling back a canary after the caller's timeout. */
 const withdrawTimeout = "5s";
+/** What the rollback of the first release restores. */
+const nothing: EarlierRelease = { version: 0, values: {}, previous: 0 };
 
 /**
  * Publishes and inspects the releases of one configuration. A release is an immutable set of values that the
@@ -63,7 +78,7 @@ export class ConfigReleases {
     this.name = name;
     this.#client = client;
     this.#keys = new ReleaseKeys(name);
-    this.#keyring = new Keyring(name, options.keys);
+    this.#keyring = new Keyring(client, name, options.keys);
     this.#author = options.author;
   }
 
@@ -77,7 +92,7 @@ export class ConfigReleases {
     checkChoice(options.secrets, ["masked", "encrypted", "decrypted"], "secrets");
     checkInteger(options.version, "version", 0);
     return this.#run(options, async (store) => {
-      const snapshot = await store.read({ withSchemas: true });
+      const snapshot = await store.read({ forDraft: true });
       const { stable } = snapshot.current;
       const found = await store.release(options.version ?? stable?.version ?? 0);
       if (found === undefined) return undefined;
@@ -85,10 +100,7 @@ export class ConfigReleases {
       const base = { ...found.info, secrets: encryptedPaths(values).map(pathText) };
       if (options.secrets === "encrypted") return { ...base, values };
       if (options.secrets !== "decrypted") {
-        return {
-          ...base,
-          values: maskSecrets(values, secretsOf(snapshot, [values, stable?.values ?? {}])) as ConfigTree,
-        };
+        return { ...base, values: maskSecrets(values, secretsOf(snapshot, [values])) as ConfigTree };
       }
       const { tree, locked, problems } = await this.#keyring.decrypt(values);
       const issues = [...locked, ...problems].map(({ path, message }) => ({ path: pathText(path), message }));
@@ -104,22 +116,31 @@ export class ConfigReleases {
    * @throws {RecipeError} `CONFLICT` if a version is not in the history.
    */
   async diff(to: ConfigTree | number, options: DiffOptions = {}): Promise<ReleaseDiff> {
-    checkOptions(options, [...callOptionNames, "from", "secrets"], "diff");
+    checkOptions(options, [...callOptionNames, "from", "secrets", "plainText"], "diff");
+    checkPaths(options);
     checkInteger(options.from, "from", 0);
     const target = typeof to === "number" ? checkInteger(to, "version", 1) : copyValues(to);
     return this.#run(options, async (store) => {
-      const snapshot = await store.read({ withSchemas: true });
+      const snapshot = await store.read({ forDraft: true });
       const { stable } = snapshot.current;
       const baseVersion = options.from ?? stable?.version ?? 0;
       const before = baseVersion === 0 ? {} : (await store.requireRelease(baseVersion)).release.values;
       const stored = typeof target === "number" ? (await store.requireRelease(target)).release.values : undefined;
+      const context = this.#contextOf(store, snapshot);
       const draft = await (stored === undefined
-        ? draftValues(this.#keyring, snapshot, target as ConfigTree, options.secrets)
-        : draftStored(this.#keyring, snapshot, stored));
+        ? draftValues(context, target as ConfigTree, options)
+        : draftStored(context, stored, options));
+      const { objections, warnings } = await validateDraft(context, draft);
       const after = stored ?? draft.values;
-      const secrets = secretsOf(snapshot, [before, after, stable?.values ?? {}], options.secrets);
-      const issues = [...draft.problems, ...draft.objections];
-      return { baseVersion, differences: differencesOf(before, after, secrets), issues };
+      // The old side may have a secret in plain text, at a path that it has since left.
+      const moved = findMoved(before, after, draft.secrets).map(({ path }) => path);
+      for (const path of [...encryptedPaths(before), ...moved]) draft.hidden.add(path);
+      return {
+        baseVersion,
+        differences: differencesOf(before, after, draft.hidden),
+        issues: [...draft.problems, ...objections],
+        ...(warnings.length > 0 && { warnings }),
+      };
     });
   }
 
@@ -128,45 +149,56 @@ export class ConfigReleases {
    * release, nothing is published. Secrets that `keys` can decrypt are moved to the first key.
    *
    * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the values, a secret cannot be
-   *   encrypted, or the values exceed 256 KiB.
-   * @throws {RecipeError} `CONFLICT` if another release was published first, a canary is in progress, or `canary`
-   *   selects no instance.
+   *   encrypted or would be stored in plain text, or the values exceed 256 KiB.
+   * @throws {RecipeError} `CONFLICT` if another release was published first, a canary is in progress, `canary`
+   *   selects no instance, or `create` is `false` and the configuration does not exist.
    */
   async publish(values: ConfigTree, options: PublishOptions = {}): Promise<PublishResult> {
-    const names = ["message", "baseVersion", "secrets", "canary", "bakeTime", "wait", "force", "maxHistory"];
-    checkOptions(options, [...finishNames, ...names], "publish");
-    const { canary: selector, message = "", wait = false } = options;
+    const names = ["message", "baseVersion", "secrets", "plainText", "canary", "bakeTime", "wait", "force", "create"];
+    checkOptions(options, [...finishNames, ...names, "maxHistory"], "publish");
+    const { canary: selector, message = "", wait = false, force: isForced = false } = options;
     if (selector !== undefined) checkSelector(selector);
+    if (typeof wait !== "boolean") checkChoice(wait, ["verdicts"], "wait");
     checkInteger(options.maxHistory, "maxHistory", 2, historyLimit);
     checkMessage(message);
+    checkPaths(options);
     const bakeTimeMs = toMs(options.bakeTime ?? (selector === undefined ? 0 : defaultCanaryBakeTime), "bakeTime");
     const copy = copyValues(values);
     const remaining = countDown(options);
     let isUnfinished = true;
-    const result = await this.#change("publish", options, async (store, snapshot) => {
+    let warnings: readonly ConfigIssue[] = [];
+    let result = await this.#change("publish", options, async (store, snapshot) => {
       const { current, reports } = snapshot;
-      const { stable } = current;
+      const previous = current.stable?.version ?? 0;
+      if (options.create === false && snapshot.latest === 0 && snapshot.schemas.size === 0) {
+        const remedy = "check the name, or create it with `create` (--create)";
+        throw this.#conflict("publish", `it has no release, and no application has registered for it; ${remedy}`);
+      }
       this.#throwIfCanary("publish", snapshot);
-      const draft = await draftValues(this.#keyring, snapshot, copy, options.secrets);
-      this.#throwIfAny("publish", [...draft.problems, ...(options.force ? [] : draft.objections)]);
+      const context = this.#contextOf(store, snapshot);
+      const draft = await draftValues(context, copy, options);
+      warnings = await this.#check("publish", context, draft, isForced);
       const maxHistory = options.maxHistory ?? current.maxHistory;
-      const content = { values: draft.values, secretPatterns: draft.secretPatterns };
-      const isSame =
-        isDeepStrictEqual(content, { values: stable?.values, secretPatterns: stable?.secretPatterns ?? [] }) &&
-        maxHistory === current.maxHistory;
+      const isSame = isUnchanged(snapshot, draft) && maxHistory === current.maxHistory;
       // A repeated call finds its values already stable, but their rollout may be unfinished.
       isUnfinished = !isSame || current.rollout !== undefined;
-      if (isSame) return resultOf("unchanged", stable!.version, stable!.version);
-      const release = this.#newRelease(snapshot, { ...content, message, previous: stable?.version ?? 0 });
+      if (isSame) return resultOf("unchanged", previous, previous);
+      const release = this.#newRelease(snapshot, { ...contentOf(draft), message, previous });
       const { version } = release;
       const rollout = wait || selector !== undefined ? { version, bakeTimeMs } : undefined;
-      const isForced = options.force ?? false;
-      const canary = selector && { release, selector, isForced, instances: selectCanaries(selector, reports, version) };
-      const next = { ...current, maxHistory, rollout, ...(canary ? { canary } : { stable: release }) };
-      if (!(await store.add(snapshot, next, release))) return undefined;
-      return resultOf(canary ? "canary" : "released", version, next.stable?.version ?? 0);
+      const releases = selectEarlier(snapshot, draft, previous);
+      const canary = selector && {
+        ...{ release, selector, isForced, instances: selectCanaries(selector, reports, version) },
+        earlierVersions: releases.map((earlier) => earlier.version),
+      };
+      const change = canary ? { canary } : { stable: release, earlier: { of: version, releases } };
+      if (!(await store.add(snapshot, { ...current, maxHistory, rollout, ...change }, release, draft.record)))
+        return undefined;
+      return resultOf(canary ? "canary" : "released", version, canary ? previous : version);
     });
-    return wait && isUnfinished ? this.#finish(result.version, remaining()) : result;
+    if (wait && isUnfinished) result = await this.#finish(result.version, remaining(), wait === true);
+    else if (wait) result = await waitForReports(this.#client, this.#keys, remaining(), result);
+    return warnings.length > 0 ? { ...result, warnings } : result;
   }
 
   /** Returns the retained releases, newest first. `limit` defaults to all of them. */
@@ -195,7 +227,7 @@ export class ConfigReleases {
     let { version } = options;
     const result = await this.#run(options, async (store) => {
       for (let isRetry = false; ; isRetry = true) {
-        const snapshot = await store.read({ withSchemas: true });
+        const snapshot = await store.read({ forDraft: true });
         const release = snapshot.current.canary?.release;
         version ??= release?.version;
         if (release === undefined || release.version !== version) {
@@ -203,7 +235,7 @@ export class ConfigReleases {
           if (outcome?.outcome === "released") return outcome;
           throw this.#conflict("promote", `no canary${version ? ` of version ${version}` : ""} is in progress`);
         }
-        if (!isForced) await this.#checkPromotion(snapshot);
+        if (!isForced) await this.#checkPromotion(store, snapshot);
         if (await store.promote(snapshot, { isForced, isAwaited })) return resultOf("released", version, version);
       }
     });
@@ -215,10 +247,13 @@ export class ConfigReleases {
    * further back.
    *
    * @throws {RecipeError} `CONFLICT` if there is no earlier release, or `to` was itself rolled back.
-   * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values.
+   * @throws {ConfigError} `CONFIG_INVALID` if a running application would reject the earlier values, or if they have a
+   *   secret in plain text and there are no `keys` to encrypt it.
    */
   async rollback(options: RollbackOptions = {}): Promise<PublishResult> {
-    checkOptions(options, [...finishNames, "to", "version", "message", "baseVersion", "force", "wait"], "rollback");
+    const names = ["to", "version", "message", "baseVersion", "plainText", "force", "wait"];
+    checkOptions(options, [...finishNames, ...names], "rollback");
+    checkPaths(options);
     checkInteger(options.to, "to", 1);
     const reason = checkMessage(options.message || `requested by ${this.#author ?? defaultAuthor()}`);
     const remaining = countDown(options);
@@ -231,6 +266,7 @@ export class ConfigReleases {
         throw this.#conflict("roll back", `version ${options.version} is no longer the newest release in effect`);
       }
       if (canary !== undefined && options.to === undefined) {
+        if (options.plainText?.length) throw this.#conflict("roll back", "withdrawing a canary takes no `plainText`");
         withdrawing = canary.release.version;
         return this.#undo(store, snapshot, reason);
       }
@@ -245,14 +281,12 @@ export class ConfigReleases {
           `version ${to} was itself rolled back (${info.reason}); use force to restore it`,
         );
       }
-      const draft = await draftStored(this.#keyring, snapshot, release.values);
-      this.#throwIfAny("roll back", [...draft.problems, ...(options.force ? [] : draft.objections)]);
-      return this.#restore(store, snapshot, { ...release, values: draft.values }, reason);
+      const context = this.#contextOf(store, snapshot);
+      const draft = await draftStored(context, release.values, options);
+      await this.#check("roll back", context, draft, options.force ?? false);
+      return this.#restore(store, snapshot, release, draft, reason);
     });
-    if (!options.wait) return result;
-    return watchStatus(this.#client, this.#keys, remaining(), async (_store, _snapshot, { instances }) =>
-      instances.some(({ state }) => state === "pending") ? undefined : result,
-    );
+    return options.wait ? waitForReports(this.#client, this.#keys, remaining(), result) : result;
   }
 
   /**
@@ -270,7 +304,7 @@ export class ConfigReleases {
   }
 
   /** Finishes the rollout of the version `given`, or else whichever is in progress. */
-  async #finish(given: number | undefined, options: FinishOptions): Promise<PublishResult> {
+  async #finish(given: number | undefined, options: FinishOptions, mayPromote = true): Promise<PublishResult> {
     let version = given;
     /** Returns the result if the rollout has ended. */
     const ended = (store: ReleaseStore, snapshot: Snapshot) => {
@@ -279,15 +313,18 @@ export class ConfigReleases {
       if (version === undefined) return resultOf("unchanged", stable?.version ?? 0, stable?.version ?? 0);
       return rollout?.version === version ? undefined : outcomeOf(store, snapshot, version);
     };
-    const step = async (store: ReleaseStore, snapshot: Snapshot, { rollout }: ReleaseStatus) => {
+    const step = async (store: ReleaseStore, snapshot: Snapshot, { rollout, instances }: ReleaseStatus) => {
       const result = ended(store, snapshot);
       if (result !== undefined || rollout === undefined) return result;
       // After a write, or a lost race for one, the watch triggers the next step.
       if (rollout.verdict === "failed") await this.#undo(store, snapshot, rollout.reason);
-      else if (rollout.verdict === "pending") return undefined;
+      else if (rollout.stage === "canary" && !mayPromote) {
+        if (instances.some(({ isCanary, state }) => isCanary && state === "pending")) return undefined;
+        return resultOf("canary", rollout.release.version, snapshot.current.stable?.version ?? 0);
+      } else if (rollout.verdict === "pending") return undefined;
       else if (rollout.stage === "all") await store.complete(snapshot);
       else {
-        const issues = await this.#objectionsToCanary(await store.read({ withSchemas: true }));
+        const issues = await this.#objectionsToCanary(store, await store.read({ forDraft: true }));
         if (issues.length > 0) await this.#undo(store, snapshot, ConfigError.of(issues).message);
         else await store.promote(snapshot, { isForced: false, isAwaited: true });
       }
@@ -316,47 +353,55 @@ export class ConfigReleases {
       const isDone = await store.withdrawCanary(snapshot, reason);
       return isDone ? resultOf("rolledBack", canary.release.version, stable?.version ?? 0, reason) : undefined;
     }
-    const previous = stable?.previous ? (await store.requireRelease(stable.previous)).release : undefined;
-    return this.#restore(store, snapshot, previous ?? { version: 0, values: {}, previous: 0 }, reason);
+    const complete = await store.read({ forDraft: true });
+    if (complete.revision !== snapshot.revision) return undefined;
+    const previous = stable?.previous ? (await store.requireRelease(stable.previous)).release : nothing;
+    const { draft, exposed } = await draftUndo(this.#contextOf(store, complete), previous.values);
+    const note = `; failed to encrypt ${exposed.join(", ")}, which version ${previous.version} has in plain text`;
+    return this.#restore(store, complete, previous, draft, exposed.length > 0 ? reason + note : reason);
   }
 
   async #restore(
     store: ReleaseStore,
     snapshot: Snapshot,
-    {
-      version: restores,
-      values,
-      secretPatterns: restoredPatterns = [],
-      previous,
-    }: Pick<StoredRelease, "version" | "values" | "secretPatterns" | "previous">,
+    { version: restores, previous }: EarlierRelease,
+    draft: Draft,
     reason: string,
   ): Promise<PublishResult | undefined> {
-    // The restored release may predate a secret. The next release must encrypt that path again.
-    const replaced = snapshot.current.stable;
-    const encrypted = encryptedPaths(values).map(pathText);
-    const dropped = encryptedPaths(replaced?.values ?? {})
-      .map(pathText)
-      .filter((path) => !encrypted.includes(path));
-    const secretPatterns = [...new Set([...restoredPatterns, ...(replaced?.secretPatterns ?? []), ...dropped])];
-    const stable = this.#newRelease(snapshot, { values, secretPatterns, previous, restores, message: reason });
-    const isDone = await store.add(snapshot, { ...snapshot.current, stable, rollout: undefined }, stable, reason);
-    return isDone ? resultOf("rolledBack", snapshot.current.stable?.version ?? 0, stable.version, reason) : undefined;
+    const { current } = snapshot;
+    const stable = this.#newRelease(snapshot, { ...contentOf(draft), previous, restores, message: reason });
+    const earlier = { of: stable.version, releases: selectEarlier(snapshot, draft, previous) };
+    const next = { ...current, stable, earlier, rollout: undefined };
+    const isDone = await store.add(snapshot, next, stable, draft.record, reason);
+    return isDone ? resultOf("rolledBack", current.stable?.version ?? 0, stable.version, reason) : undefined;
   }
 
-  async #checkPromotion(snapshot: Snapshot): Promise<void> {
+  /** Throws if `draft` must not be stored, and returns the warnings about it. */
+  async #check(verb: string, context: DraftContext, draft: Draft, isForced: boolean): Promise<readonly ConfigIssue[]> {
+    const { objections = [], warnings = [] } = isForced ? {} : await validateDraft(context, draft);
+    this.#throwIfAny(verb, [...draft.problems, ...objections]);
+    return warnings;
+  }
+
+  async #checkPromotion(store: ReleaseStore, snapshot: Snapshot): Promise<void> {
     const { rollout, instances } = statusOf(this.name, snapshot);
     if (rollout?.verdict === "failed") throw this.#conflict("promote", `${rollout.reason}; roll it back`);
     const pending = instances.filter(({ isCanary, state }) => isCanary && state === "pending").map(({ id }) => id);
     if (pending.length > 0) throw this.#conflict("promote", `the canary has not been applied by ${listIds(pending)}`);
-    this.#throwIfAny("promote", await this.#objectionsToCanary(snapshot));
+    this.#throwIfAny("promote", await this.#objectionsToCanary(store, snapshot));
   }
 
   /** Validates the canary again, because other versions of the application may have started since it was published. */
-  async #objectionsToCanary(snapshot: Snapshot): Promise<readonly ConfigIssue[]> {
+  async #objectionsToCanary(store: ReleaseStore, snapshot: Snapshot): Promise<readonly ConfigIssue[]> {
     const { canary } = snapshot.current;
     if (canary === undefined || canary.isForced) return [];
     const { values } = canary.release;
-    return objectionsTo(snapshot, values, (await this.#keyring.decrypt(values)).tree, secretsOf(snapshot, [values]));
+    const { tree } = await this.#keyring.decrypt(values);
+    return (await validateValues(this.#contextOf(store, snapshot), values, tree, secretsOf(snapshot, []))).objections;
+  }
+
+  #contextOf({ deadline }: ReleaseStore, snapshot: Snapshot): DraftContext {
+    return { keyring: this.#keyring, snapshot, deadline };
   }
 
   #newRelease(snapshot: Snapshot, content: Omit<StoredRelease, "id" | "version" | "author" | "time">): StoredRelease {
@@ -374,7 +419,7 @@ export class ConfigReleases {
     let latest: number | undefined;
     return this.#run(options, async (store) => {
       for (;;) {
-        const snapshot = await store.read({ withSchemas: true, mayOmitReports: options.canary === undefined });
+        const snapshot = await store.read({ forDraft: true, mayOmitReports: options.canary === undefined });
         const { stable } = snapshot.current;
         baseVersion ??= stable?.version ?? 0;
         latest ??= snapshot.latest;
@@ -446,6 +491,13 @@ function countDown({ timeout, signal, onProgress }: FinishOptions): () => Finish
 function checkInteger<T extends number | undefined>(value: T, name: string, min: number, max = 2 ** 32): T {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
   throw new InvalidArgumentError(`invalid ${name}: expected an integer from ${min} to ${max}, got ${value}`);
+}
+
+function checkPaths({ secrets = [], plainText = [] }: Pick<PublishOptions, "secrets" | "plainText">): void {
+  for (const [name, paths] of Object.entries({ secrets, plainText })) {
+    if (Array.isArray(paths) && paths.every((path) => typeof path === "string")) continue;
+    throw new InvalidArgumentError(`invalid ${name}: expected an array of paths`);
+  }
 }
 
 function checkMessage(message: string): string {

@@ -30,6 +30,8 @@ export interface SourceState {
   readonly release?: { readonly name: string; readonly version: number };
   /** @internal The state to use if this one is rejected: the stable release, for a canary. */
   readonly fallback?: SourceState;
+  /** @internal Yields the releases to start from if this one is rejected, newest first. */
+  readonly earlier?: (signal: AbortSignal | undefined) => AsyncIterable<SourceState>;
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
@@ -52,6 +54,8 @@ export interface LiveSource {
   readonly watch: (options: FollowOptions) => LiveFeed;
   /** @internal Converts what was saved in the `lastGood` file back to a state. */
   readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<SourceState>;
+  /** @internal The client's namespace, without which `name` does not identify the source. */
+  readonly namespace?: string;
   /** @internal Set for plain keys. Those of one client are read together. */
   readonly location?: ClusterLocation;
   /** @internal The prefix of a source whose keys are not plain values. */
@@ -200,3 +204,6 @@ function place(tree: Record<string, unknown>, path: Path, value: unknown): boole
   current[last] = value;
   return true;
 }
+
+/** Returns the prefix of all keys of `client`. */
+export const namespaceOf = (client: Client): string => client.namespace("/").prefix.slice(0, -1);

@@ -116,14 +116,20 @@ export const pathId = (path: Path): string => JSON.stringify(path);
  * A name with dots, such as the key `"db.password"`, matches as it is displayed too.
  */
 export class PathPatterns {
-  readonly #patterns: Path[];
+  /** A tree, so that a match does not take longer with many patterns: applications register them. */
+  readonly #root: PatternNode = { isEnd: false, children: new Map() };
 
   constructor(patterns: readonly (string | Path)[]) {
-    this.#patterns = patterns.map((pattern) => (typeof pattern === "string" ? pattern.split(".") : pattern));
+    for (const pattern of patterns) this.add(typeof pattern === "string" ? pattern.split(".") : pattern);
   }
 
   add(path: Path): void {
-    if (!this.has(path)) this.#patterns.push(path);
+    let node = this.#root;
+    for (const name of path) {
+      if (!node.children.has(name)) node.children.set(name, { isEnd: false, children: new Map() });
+      node = node.children.get(name)!;
+    }
+    node.isEnd = true;
   }
 
   /** Returns whether a pattern matches the path or one of its ancestors. */
@@ -137,13 +143,22 @@ export class PathPatterns {
   }
 
   #matches(path: Path, mayBeLonger: boolean): boolean {
-    const isMatch = this.#patterns.some((pattern) =>
-      pattern.every((name, index) => (index < path.length ? name === "*" || name === path[index] : mayBeLonger)),
-    );
+    const visit = (node: PatternNode | undefined, depth: number): boolean => {
+      if (node === undefined || node.isEnd) return node !== undefined;
+      const name = path[depth];
+      if (name === undefined) return mayBeLonger && node.children.size > 0;
+      return visit(node.children.get(name), depth + 1) || (name !== "*" && visit(node.children.get("*"), depth + 1));
+    };
     return (
-      isMatch || (path.some((name) => name.includes(".")) && this.#matches(pathText(path).split("."), mayBeLonger))
+      visit(this.#root, 0) ||
+      (path.some((name) => name.includes(".")) && this.#matches(pathText(path).split("."), mayBeLonger))
     );
   }
+}
+
+interface PatternNode {
+  isEnd: boolean;
+  readonly children: Map<string, PatternNode>;
 }
 
 /** Placeholder for secret values. */
@@ -161,12 +176,33 @@ export function maskSecrets(value: unknown, secrets: PathPatterns, at: Path = []
 
 /** Shorter strings occur in messages by chance, and masking them there would reveal them. */
 const minRedactedLength = 4;
+/** Shorter secrets are part of unrelated values by chance. */
+const minEmbeddedLength = 6;
 
-/** Masks the secret strings and numbers of `value` where `text` quotes them. */
-export function redactText(text: string, value: unknown, secrets: PathPatterns): string {
-  return findPaths(value, (inner, path) => typeof inner !== "object" && secrets.has(path))
-    .map((path) => String(valueAt(value, path)))
-    .filter((secret) => secret.length >= minRedactedLength)
+const isText = (value: unknown): value is string | number => typeof value === "string" || typeof value === "number";
+
+/** Returns the strings and numbers in a secret: as they are, and as JSON and URLs escape them. */
+export function textsOf(secret: unknown): string[] {
+  if (Array.isArray(secret) || isTree(secret)) return Object.values(secret).flatMap(textsOf);
+  const text = isText(secret) ? String(secret) : "";
+  if (text.length < minRedactedLength) return [];
+  // The round trip replaces lone surrogates, for which `encodeURIComponent` throws.
+  return [...new Set([text, JSON.stringify(text).slice(1, -1), encodeURIComponent(Buffer.from(text).toString())])];
+}
+
+/** Returns the {@link textsOf} all secrets in `value`. */
+export const secretTextsOf = (value: unknown, secrets: PathPatterns): string[] =>
+  findPaths(value, (_, path) => secrets.has(path)).flatMap((path) => textsOf(valueAt(value, path)));
+
+/** Returns whether `value` is one of the secret `texts`, or contains one, as a connection string does. */
+export const quotesAny = (value: unknown, texts: readonly string[]): boolean =>
+  isText(value) &&
+  texts.some((text) => (text.length < minEmbeddedLength ? String(value) === text : String(value).includes(text)));
+
+/** Masks the secrets of `trees` where `text` quotes them. */
+export function redactText(text: string, trees: readonly unknown[], secrets: PathPatterns): string {
+  return trees
+    .flatMap((tree) => secretTextsOf(tree, secrets))
     .sort((a, b) => b.length - a.length)
     .reduce((redacted, secret) => redacted.replaceAll(secret, masked), text);
 }

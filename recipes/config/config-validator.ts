@@ -77,7 +77,7 @@ export class ConfigValidator<T> {
         return ConfigError.of(
           state.problems.map(({ path, message }) => ({
             path: pathText(path),
-            message: redactText(message, state.tree, this.#secrets),
+            message: redactText(message, [state.tree], this.#secrets),
           })),
           slot.source.name,
         );
@@ -143,7 +143,7 @@ export class ConfigValidator<T> {
   /** Replaces the message of an issue about a secret, because it may quote the value. */
   #hidden({ path, message }: SourceProblem, values: ConfigTree): ConfigIssue {
     const isSecret = this.#secrets.touches(path) && path.length > 0;
-    return { path: pathText(path), message: isSecret ? "invalid value" : redactText(message, values, this.#secrets) };
+    return { path: pathText(path), message: isSecret ? "invalid value" : redactText(message, [values], this.#secrets) };
   }
 }
 

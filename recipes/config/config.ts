@@ -18,16 +18,19 @@ import type { LiveFeed, SourceState, StaticSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
   differingPaths,
+  findPaths,
   freezeDeep,
   maskSecrets,
   type Path,
   PathPatterns,
   pathText,
+  quotesAny,
   redactText,
+  secretTextsOf,
   valueAt,
 } from "./config-tree.ts";
 import { ConfigValidator, type Slot } from "./config-validator.ts";
-import { loadLastGood, restoreState, type SavedConfig, saveLastGood } from "./last-good.ts";
+import { findSaved, loadLastGood, restoreState, type SavedConfig, saveLastGood } from "./last-good.ts";
 
 /** How long to wait for the cluster at startup before falling back. */
 const waitDefault: Duration = "5s";
@@ -101,8 +104,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   /** Where `current` comes from, and whether it still receives updates. */
   get origin(): ConfigOrigin {
     const failed = this.#slots.find(({ lastError }) => lastError !== undefined);
-    if (failed === undefined || this.#origin.kind !== "live") return this.#origin;
+    if (failed === undefined || !this.#isFromCluster) return this.#origin;
     return { kind: "stale", source: failed.source.name, reason: failed.lastError };
+  }
+
+  get #isFromCluster(): boolean {
+    return this.#origin.kind === "live" || this.#origin.kind === "earlierRelease";
   }
 
   /** The latest update if it was rejected; `undefined` once a later update is applied. */
@@ -189,7 +196,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     const saved = await this.#readLastGood();
     for (const slot of this.#slots) {
       if (slot.source.kind === "static") slot.state = await readStatic(slot.source);
-      else slot.applied = saved?.sources.find(({ name }) => name === slot.source.name);
+      else slot.applied = saved && findSaved(saved, slot.source);
     }
     const arrivals = this.#watch();
     const timeout = options.timeout ?? waitDefault;
@@ -207,7 +214,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     if (failure !== undefined) throw failure;
     // A publisher should know this instance's schema by the time the application is running.
-    if (this.#origin.kind !== "live") return;
+    if (!this.#isFromCluster) return;
     await this.#waitFor(Promise.all(this.#reports), { timeout, signal }).catch(ignoreTimeout);
   }
 
@@ -221,8 +228,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   /**
-   * Applies the initial state. If the sources are unusable, falls back to the last good state or, if there is none, to
-   * the sources that have responded. Returns an error if no valid configuration results.
+   * Applies the initial state. If the sources are unusable, falls back to an earlier release, to the last good state or,
+   * if there is none, to the sources that have responded. Returns an error if no valid configuration results.
    */
   async #begin(saved: SavedConfig | undefined): Promise<ConfigError | undefined> {
     const states = this.#slots.map(({ state }) => state);
@@ -232,13 +239,40 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       this.#reject(reason, this.#slots.find(({ state }) => state?.fallback !== undefined)!);
       return undefined;
     }
+    if (reason.code === "CONFIG_INVALID" && (await this.#beginWithEarlier(reason))) return undefined;
     const failure =
       saved === undefined ? await this.#beginWithout(states, reason) : await this.#beginWith(saved, reason);
     if (failure === undefined) this.#report(reason);
     return failure;
   }
 
+  /** Applies the last release that is valid, like the instances that were running when the stable one was published. */
+  async #beginWithEarlier(reason: ConfigError): Promise<boolean> {
+    for (const slot of this.#slots) {
+      for await (const earlier of slot.state?.earlier?.(this.#options.signal) ?? []) {
+        if (this.#options.signal?.aborted) return false;
+        const states = this.#slots.map((other) => (other === slot ? earlier : other.state));
+        if ((await this.#apply(states, undefined)) !== undefined) continue;
+        const [source, version] = [slot.source.name, earlier.release!.version];
+        this.#origin = { kind: "earlierRelease", source, version, reason };
+        this.#rejected = { revision: earlier.revision, source, error: reason };
+        this.#warn(`rejected the stable release, starting with version ${version} of ${source}: ${reason.message}`);
+        this.#publish("earlier-release", earlier.revision, []);
+        this.#report(reason);
+        return true;
+      }
+    }
+    return false;
+  }
+
   async #beginWith(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
+    // A file that has none of the sources was written for another configuration, such as that of another namespace.
+    const isOwn = this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source) !== undefined);
+    if (!isOwn)
+      return this.#beginWithout(
+        this.#slots.map(({ state }) => state),
+        reason,
+      );
     const states = await Promise.all(
       this.#slots.map(async ({ source, state }) =>
         source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
@@ -344,8 +378,14 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
+    const rejection = this.#rejected;
     const failure = await this.#applyLatest(cause);
     if (failure !== undefined) this.#reject(failure, cause);
+    else if (rejection !== undefined) {
+      this.#options.logger?.info({ revision: String(this.#revision) }, "configuration is valid again");
+      this.#publish("recovered", this.#revision, []);
+      safeEmit(() => this.emit("recovered", rejection));
+    }
   }
 
   /** Applies the latest states, or returns why they are invalid. An invalid canary yields to its stable release. */
@@ -365,13 +405,27 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     if (this.#isClosed || this.#slots.some(({ state }) => state === undefined)) return;
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);
-    const redact = (text: string): string => redactText(text, this.#current, this.#secrets);
+    const redact = (text: string): string => this.#redact(text);
     const warn = (message: string): void => this.#warn(message);
     this.#reports = [...this.#feeds].map(([at, feed]) => {
       const { state, inEffect: applied } = this.#slots[at]!;
       const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];
       return feed.report?.({ latest: state!, applied, error, schema, secrets, below, above, redact, warn });
     });
+  }
+
+  /** A message may quote a secret of the latest state or of the one in effect, before or after the schema's changes. */
+  #redact(text: string, ...more: readonly unknown[]): string {
+    const trees = this.#slots.flatMap(({ state, inEffect }) => [state?.tree, inEffect?.tree]);
+    return redactText(text, [...trees, this.#current, ...more], this.#secrets);
+  }
+
+  /** A schema can move a secret to another path, or build a connection string from it. */
+  #followSecrets(states: readonly (SourceState | undefined)[], output: unknown): void {
+    const texts = states.flatMap((state) => secretTextsOf(state?.tree, this.#secrets));
+    const isMoved = (value: unknown, path: Path): boolean =>
+      quotesAny(value, texts) && states.every((state) => valueAt(state?.tree, path) !== value);
+    if (texts.length > 0) for (const path of findPaths(output, isMoved)) this.#secrets.add(path);
   }
 
   /** Validates the merged states and applies them. Returns the error if they are invalid. */
@@ -385,12 +439,14 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     if (outcome instanceof ConfigError) return outcome;
     const previous = this.#current;
     const next = freezeDeep(outcome.value);
+    this.#followSecrets(states, next);
     const differences = previous === undefined ? [] : differingPaths(previous, next);
     try {
       if (previous === undefined || differences.length > 0) await this.#options.apply?.(next);
     } catch (error) {
       // The error is not kept as the cause, because its message may contain a secret.
-      return ConfigError.of([{ path: "", message: redactText(reasonOf(error), next, this.#secrets) }]);
+      const trees = states.map((state) => state?.tree);
+      return ConfigError.of([{ path: "", message: this.#redact(reasonOf(error), next, ...trees) }]);
     }
     this.#current = next;
     this.#first ??= next;
@@ -455,7 +511,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     const sources = this.#slots.flatMap(({ source, applied }, index) => {
       const state = states[index];
       if (source.kind !== "live" || applied === undefined || state === undefined) return [];
-      return [{ ...applied, tree: state.cached ?? state.tree, texts: state.texts }];
+      return [{ ...applied, namespace: source.namespace, tree: state.cached ?? state.tree, texts: state.texts }];
     });
     try {
       await saveLastGood(this.#options.lastGood, sources);

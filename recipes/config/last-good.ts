@@ -8,6 +8,8 @@ import { parseValue, type SourceTexts } from "./config-value.ts";
 /** The saved state of one live source. */
 export interface SavedSource {
   readonly name: string;
+  /** `undefined` in a file of 0.3. */
+  readonly namespace?: string | undefined;
   readonly clusterId: bigint;
   readonly revision: bigint;
   readonly tree: ConfigTree;
@@ -25,8 +27,9 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
   const stored = {
     version: formatVersion,
     savedAt: new Date().toISOString(),
-    sources: sources.map(({ name, clusterId, revision, tree, texts }) => ({
+    sources: sources.map(({ name, namespace, clusterId, revision, tree, texts }) => ({
       name,
+      namespace,
       clusterId: String(clusterId),
       revision: String(revision),
       tree,
@@ -46,18 +49,30 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
     throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);
   }
   const sources = (stored["sources"] as readonly unknown[]).map((source) => {
-    const { name, clusterId, revision, tree, texts } = isTree(source) ? source : {};
+    const { name, namespace, clusterId, revision, tree, texts } = isTree(source) ? source : {};
     if (typeof name !== "string" || !isTree(tree))
       throw new TypeError(`invalid file ${path}: expected each source to have a name and a tree`);
     const position = { clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)) };
-    return { name, ...position, tree, texts: isTree(texts) ? (texts as SourceTexts) : undefined };
+    return {
+      name,
+      namespace: namespace as string | undefined,
+      ...position,
+      tree,
+      texts: isTree(texts) ? (texts as SourceTexts) : undefined,
+    };
   });
   return { savedAt: String(stored["savedAt"]), sources };
 }
 
+/** Returns the entry of `source`. One from another namespace holds another configuration. */
+export const findSaved = (saved: SavedConfig, source: LiveSource): SavedSource | undefined =>
+  saved.sources.find(
+    ({ name, namespace = source.namespace }) => name === source.name && namespace === source.namespace,
+  );
+
 /** Returns the saved state of `source`, if the file has one. */
 export async function restoreState(saved: SavedConfig, source: LiveSource): Promise<SourceState | undefined> {
-  const found = saved.sources.find(({ name }) => name === source.name);
+  const found = findSaved(saved, source);
   if (found === undefined) return undefined;
   const { tree, texts, revision } = found;
   return source.restore?.(tree, revision) ?? { tree, texts, problems: [], revision };

@@ -8,9 +8,10 @@ import type { ConfigSource } from "./config-sources.ts";
 /**
  * Loads a configuration and keeps it up to date.
  *
- * If the cluster does not respond in time or its values are invalid, the `lastGood` file is used until the cluster
- * delivers a valid state. Without that file, an unresponsive cluster is skipped if the other sources satisfy the
- * schema. Both fallbacks log a warning and are visible in {@link Config.origin}.
+ * If the stable release is invalid, the last valid release before it is used. Otherwise, if the cluster does not
+ * respond in time or its values are invalid, the `lastGood` file is used until the cluster delivers a valid state.
+ * Without that file, an unresponsive cluster is skipped if the other sources satisfy the schema. All fallbacks log a
+ * warning and are visible in {@link Config.origin}.
  *
  * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with. `CONFIG_UNAVAILABLE` if a
  *   source cannot be read, if the cluster rejects the credentials or denies access, or if the cluster is needed and did

@@ -1,4 +1,5 @@
 // Turns a publisher's values into the values of a release: encrypted, validated, and compared with another release.
+import { isDeepStrictEqual } from "node:util";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import type { ConfigIssue } from "./config-error.ts";
 import type { ConfigDifference } from "./config-options.ts";
@@ -17,22 +18,38 @@ import {
   valueAt,
   withValueAt,
 } from "./config-tree.ts";
-import { checkJsonSchema } from "./release-schema.ts";
-import { encryptedPaths, type Keyring, keyIdAt, unmask } from "./release-secrets.ts";
-import { listIds } from "./release-status.ts";
+import { findMoved, forget, patternsOf, type RevealedSecret, remember, reveal, trim } from "./known-secrets.ts";
+import { type EarlierRelease, earlierOf, type SecretRecord } from "./release-layout.ts";
+import { encryptedPaths, isEncrypted, legacyNameOf, unmask } from "./release-secrets.ts";
 import { type Snapshot, schemasInUse } from "./release-store.ts";
+import type { PublishOptions } from "./release-types.ts";
+import { type DraftContext, missingKeys, type Validation, validateValues } from "./release-validation.ts";
 
-/** A transaction holds up to three copies of this size, and etcd limits a request to 1.5 MiB. */
+/**
+ * The limit of a release, of the earlier releases together, and of the secret record. A transaction holds up to five
+ * times this size, and etcd limits a request to 1.5 MiB.
+ */
 const maxReleaseBytes = 256 * 1024;
+const maxEarlierReleases = 5;
+const maxLegacyPatterns = 100;
 
 export interface Draft {
   /** The values to store. */
   readonly values: ConfigTree;
+  /** The same, with as many secrets as possible in plain text. */
+  readonly plain: ConfigTree;
   /** Why they cannot be stored, even by force. */
   readonly problems: readonly ConfigIssue[];
-  /** Why applications would reject them. */
+  /** Objections that need no schema. */
   readonly objections: readonly ConfigIssue[];
+  /** The record to store with them, and its secrets. */
+  readonly record: SecretRecord;
+  readonly secrets: readonly RevealedSecret[];
+  /** The paths that messages and diffs must mask. */
+  readonly hidden: PathPatterns;
 }
+
+type SecretOptions = Pick<PublishOptions, "secrets" | "plainText">;
 
 const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ path: pathText(path), message });
 
@@ -51,19 +68,14 @@ export function copyValues(values: ConfigTree): ConfigTree {
   return JSON.parse(JSON.stringify(copy)) as ConfigTree;
 }
 
-/** Returns the paths to mask: those that are encrypted in `trees`, and those that an application or `extra` declares. */
+/** Returns the paths to mask: those that are or were encrypted, and those that an application or `extra` declares. */
 export function secretsOf(
-  { current, schemas }: Snapshot,
+  { secrets, schemas }: Snapshot,
   trees: readonly ConfigTree[],
   extra: readonly string[] = [],
 ): PathPatterns {
   const declared = [...schemas.values()].flatMap(({ value }) => value?.secrets ?? []);
-  return new PathPatterns([
-    ...trees.flatMap(encryptedPaths),
-    ...declared,
-    ...(current.stable?.secretPatterns ?? []),
-    ...extra,
-  ]);
+  return new PathPatterns([...trees.flatMap(encryptedPaths), ...declared, ...patternsOf(secrets), ...extra]);
 }
 
 /** Returns whether `pattern` matches a value, or may match part of an encrypted one. */
@@ -73,90 +85,170 @@ function isUsed(pattern: string, values: ConfigTree): boolean {
   return findPaths(values, (_, path) => patterns.has(path)).length > 0;
 }
 
+const requirementsOf = (snapshot: Snapshot) =>
+  [...schemasInUse(snapshot).keys()].flatMap((hash) => snapshot.schemas.get(hash)?.value ?? []);
+
 /** Drafts new values on top of the stable release. */
-export async function draftValues(
-  keyring: Keyring,
-  snapshot: Snapshot,
-  values: ConfigTree,
-  secrets: readonly string[] = [],
-): Promise<Draft & { readonly secretPatterns: readonly string[] }> {
-  const { values: base = {}, secretPatterns: inherited = [] } = snapshot.current.stable ?? {};
-  const hidden = secretsOf(snapshot, [base, values], secrets);
+export async function draftValues(context: DraftContext, values: ConfigTree, options: SecretOptions): Promise<Draft> {
+  const { secrets = [], plainText = [] } = options;
+  const { snapshot } = context;
+  const { values: base = {}, version = 0, restores = version } = snapshot.current.stable ?? {};
+  const hidden = secretsOf(snapshot, [values], secrets);
   const unmasked = unmask(values, hidden, base);
   // An application without keys could not read an encrypted value, so its secrets are only masked.
-  const declared = [...schemasInUse(snapshot).keys()]
-    .map((hash) => snapshot.schemas.get(hash)?.value)
-    .flatMap((requirements) => (requirements?.keyIds.length ? requirements.secrets : []));
-  const encrypted = new PathPatterns([...encryptedPaths(base), ...declared, ...inherited, ...secrets]);
-  const draft = await draftOf(keyring, snapshot, unmasked.tree, encrypted, hidden);
+  const declared = requirementsOf(snapshot).flatMap(({ keyIds, secrets: paths }) => (keyIds.length > 0 ? paths : []));
+  const draft = await draftOf(context, unmasked.tree, options, declared, hidden);
   // A mistyped path would leave its secret in plain text.
   const unused = secrets
     .filter((path) => !isUsed(path, unmasked.tree))
     .map((path) => ({ path, message: "the secret path matches no value" }));
+  const allowed = new PathPatterns([...plainText, ...patternsOf(draft.record), ...secrets, ...declared]);
+  const moved = findMoved(draft.values, base, draft.secrets, restores).filter(({ path }) => !allowed.has(path));
+  for (const { path } of moved) hidden.add(path);
+  const exposed = moved.map(({ path, from }) => ({
+    path: pathText(path),
+    message: `the value may be, or contain, the secret ${pathText(from)}; add its path to \`secrets\` (--secret), or ${plainTextRemedy}`,
+  }));
+  const size = Buffer.byteLength(JSON.stringify(trim(draft.record)));
+  const overflow = `the known secrets have ${size} bytes, but the limit is ${maxReleaseBytes}; remove unused paths with \`plainText\``;
   // A secret that was renamed, or copied from another configuration, would be replaced by its placeholder.
   const isStray = (value: unknown, at: Path): boolean =>
     value === masked && !hidden.has(at) && valueAt(base, at) !== masked;
   const message = `"${masked}" does not identify a stored secret; give the value, or use force to publish this text`;
   return {
-    values: draft.values,
-    problems: [...unmasked.problems.map(issueOf), ...unused, ...draft.problems],
-    objections: [...findPaths(values, isStray).map((path) => issueOf({ path, message })), ...draft.objections],
-    secretPatterns: [...new Set([...inherited, ...secrets])].filter(
-      (pattern) => pattern.includes("*") && isUsed(pattern, draft.values),
-    ),
+    ...draft,
+    problems: [
+      ...unmasked.problems.map(issueOf),
+      ...unused,
+      ...draft.problems,
+      ...exposed,
+      ...(size > maxReleaseBytes ? [{ path: "", message: overflow }] : []),
+    ],
+    objections: findPaths(values, isStray).map((path) => issueOf({ path, message })),
   };
 }
 
-/** Drafts the values of an existing release. Its secrets move to the first key, if they can be decrypted. */
-export const draftStored = (keyring: Keyring, snapshot: Snapshot, values: ConfigTree): Promise<Draft> =>
-  draftOf(keyring, snapshot, values, new PathPatterns([]), secretsOf(snapshot, [values]));
+const plainTextRemedy = "to `plainText` (--plain-text) to store it unencrypted";
+
+/**
+ * Drafts the values of an existing release. What has become a secret since is encrypted, and its other secrets move to
+ * the first key if they can be decrypted.
+ */
+export async function draftStored(context: DraftContext, values: ConfigTree, options: SecretOptions): Promise<Draft> {
+  const { keyring, snapshot } = context;
+  const base = snapshot.current.stable?.values ?? {};
+  const moved = findMoved(values, base, await reveal(keyring, snapshot.secrets)).map(({ path }) => path);
+  const hidden = secretsOf(snapshot, [values]);
+  for (const path of moved) hidden.add(path);
+  return draftOf(context, values, options, moved, hidden);
+}
+
+/**
+ * Drafts the values that were stable before a failed rollout. This must not fail, so a new secret stays in plain text if
+ * the publisher or an instance lacks its key. That discloses nothing: it was stored so until the rollout began.
+ * `exposed` lists these paths.
+ */
+export async function draftUndo(
+  context: DraftContext,
+  values: ConfigTree,
+): Promise<{ readonly draft: Draft; readonly exposed: readonly string[] }> {
+  const draft = await draftStored(context, values, {});
+  // The instances can read the old ciphertext, but may have rejected the release for its key.
+  const old = encryptedPaths(values);
+  const restored = old
+    .filter((path) => isEncrypted(valueAt(draft.values, path)))
+    .reduce((tree, path) => withValueAt(tree, path, valueAt(values, path)), draft.values);
+  const failed = [...draft.problems, ...missingKeys(context.snapshot, restored)].map(({ path }) => path);
+  const harmless = new Set(old.map(pathText));
+  const exposed = [...new Set(failed)].filter((path) => !harmless.has(path)).map((path) => path || "the secrets");
+  return { draft: { ...draft, values: exposed.length > 0 ? values : restored }, exposed };
+}
 
 async function draftOf(
-  keyring: Keyring,
-  snapshot: Snapshot,
+  { keyring, snapshot }: DraftContext,
   values: ConfigTree,
-  encrypted: PathPatterns,
+  { secrets = [], plainText = [] }: SecretOptions,
+  extra: readonly (string | Path)[],
   hidden: PathPatterns,
 ): Promise<Draft> {
-  const result = await keyring.encrypt(values, encrypted, snapshot.current.stable?.values ?? {});
-  const problems = result.problems.map(issueOf);
-  const size = Buffer.byteLength(JSON.stringify(result.stored));
+  const base = snapshot.current.stable?.values ?? {};
+  const allowed = new PathPatterns(plainText);
+  const known = new PathPatterns([...patternsOf(snapshot.secrets), ...extra]);
+  const named = new PathPatterns(secrets);
+  const readerNames = [
+    ...encryptedPaths(base).map((path) => legacyNameOf(valueAt(base, path))),
+    ...requirementsOf(snapshot).map(({ relativeName }) => relativeName),
+    ...snapshot.secrets.secrets.map(({ value }) => legacyNameOf(value)),
+  ];
+  const isSecret = (path: Path): boolean => named.has(path) || (known.has(path) && !allowed.has(path));
+  const { stored, tree, problems: found } = await keyring.encrypt(values, isSecret, base, readerNames);
+  const problems = found.map(({ path, message }) => {
+    const isKnown = !named.has(path) && !isEncrypted(valueAt(values, path));
+    return issueOf({ path, message: isKnown ? `${message}, or add the path ${plainTextRemedy}` : message });
+  });
+  for (const path of plainText) {
+    const pattern = new PathPatterns([path]);
+    if (encryptedPaths(stored).some((at) => pattern.touches(at))) {
+      const message = "the path stays encrypted; give the value of the whole secret, and do not name it in `secrets`";
+      problems.push({ path, message });
+    } else if (!isUsed(path, values) && !known.touches(path.split("."))) {
+      problems.push({ path, message: "the plain-text path matches no value and no known secret" });
+    }
+  }
+  const size = Buffer.byteLength(JSON.stringify(stored));
   if (size > maxReleaseBytes) {
     problems.push({ path: "", message: `the release has ${size} bytes, but the limit is ${maxReleaseBytes}` });
   }
-  return {
-    values: result.stored,
-    problems,
-    objections: await objectionsTo(snapshot, result.stored, result.tree, hidden),
-  };
+  const secretPatterns = secrets.filter((pattern) => pattern.includes("*"));
+  const record = remember(forget(snapshot.secrets, allowed), {
+    version: snapshot.latest + 1,
+    values: stored,
+    secretPatterns,
+  });
+  const revealed = await reveal(keyring, record);
+  return { values: stored, plain: tree, problems, objections: [], record, secrets: revealed, hidden };
 }
 
-/** Returns why applications would reject `stored`. In `plain`, as many of its secrets as possible are decrypted. */
-export async function objectionsTo(
-  snapshot: Snapshot,
-  stored: ConfigTree,
-  plain: ConfigTree,
-  hidden: PathPatterns,
-): Promise<readonly ConfigIssue[]> {
-  const issues: ConfigIssue[] = [];
-  for (const [hash, ids] of schemasInUse(snapshot)) {
-    const requirements = snapshot.schemas.get(hash)?.value;
-    const source = ids.length === 0 ? "the last registered schema" : `the schema of ${listIds(ids)}`;
-    if (requirements === undefined) {
-      issues.push({ path: "", message: "the schema is missing or malformed; restart the instance", source });
-      continue;
-    }
-    for (const path of encryptedPaths(stored)) {
-      const keyId = keyIdAt(stored, path);
-      if (requirements.keyIds.includes(keyId)) continue;
-      const holder = ids.length === 0 ? "the last instance that ran" : listIds(ids);
-      const message = `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releases(client, name, { keys })`;
-      issues.push({ path: pathText(path), message });
-    }
-    const problems = await checkJsonSchema(requirements, plain, encryptedPaths(plain), hidden);
-    issues.push(...problems.map((problem) => ({ ...issueOf(problem), source })));
-  }
-  return issues;
+export async function validateDraft(context: DraftContext, draft: Draft): Promise<Validation> {
+  const { objections, warnings } = await validateValues(context, draft.values, draft.plain, draft.hidden);
+  return { objections: [...draft.objections, ...objections], warnings };
+}
+
+/** Returns the fields of the release that `draft` becomes. */
+export function contentOf({ values, record }: Draft): { values: ConfigTree; secretPatterns: readonly string[] } {
+  const absent = record.secrets.filter(({ path }) => !isEncrypted(valueAt(values, path)));
+  const patterns = new Set([...record.patterns, ...absent.map(({ path }) => pathText(path))]);
+  return { values, secretPatterns: [...patterns].slice(0, maxLegacyPatterns) };
+}
+
+/** Returns whether `draft` has the values of the stable release, and the same paths are secret. */
+export function isUnchanged({ current, secrets }: Snapshot, { values, record }: Draft): boolean {
+  const idsOf = (of: SecretRecord): Set<string> => new Set(patternsOf(of).map((pattern) => JSON.stringify(pattern)));
+  return isDeepStrictEqual(values, current.stable?.values) && isDeepStrictEqual(idsOf(record), idsOf(secrets));
+}
+
+/** Selects the releases, up to the version `previous`, that an instance can start from if it rejects `draft`. */
+export function selectEarlier({ current, reports }: Snapshot, draft: Draft, previous: number): EarlierRelease[] {
+  const known = new PathPatterns(patternsOf(draft.record));
+  // Applications can read `current`, so it must not keep a plain-text copy of what has become a secret.
+  const isExposing = (values: ConfigTree): boolean =>
+    findMoved(values, draft.values, draft.secrets).length > 0 ||
+    findPaths(values, (value, path) => isEncrypted(value) || known.has(path)).some(
+      (path) => !isEncrypted(valueAt(values, path)),
+    );
+  // After several releases that instances have rejected, the one that they still run matters most.
+  const running = new Set(reports.map(({ version }) => version));
+  let bytes = 0;
+  return [...(current.stable === undefined ? [] : [current.stable]), ...earlierOf(current)]
+    .filter(({ version, values }) => version <= previous && !isExposing(values))
+    .sort((a, b) => Number(running.has(b.version)) - Number(running.has(a.version)))
+    .slice(0, maxEarlierReleases)
+    .filter(({ values }) => {
+      bytes += Buffer.byteLength(JSON.stringify(values));
+      return bytes <= maxReleaseBytes;
+    })
+    .sort((a, b) => b.version - a.version)
+    .map((release) => ({ version: release.version, previous: release.previous, values: release.values }));
 }
 
 /** Compares stored values. A secret differs if its value or its key has changed. */

@@ -16,6 +16,8 @@ export class ReleaseKeys {
   readonly releases: string;
   /** A `ReleaseInfo` per version, so that listing the history does not read the values. */
   readonly history: string;
+  /** A {@link SecretRecord}. */
+  readonly secrets: string;
   /** A leased {@link Report} per process. */
   readonly instances: string;
   /** {@link Requirements} by their hash. They are not leased, because many instances share them. */
@@ -34,6 +36,7 @@ export class ReleaseKeys {
     this.current = name + currentSuffix;
     this.releases = `${name}/releases/`;
     this.history = `${name}/history/`;
+    this.secrets = `${name}/known-secrets`;
     this.instances = `${name}/reports/instances/`;
     this.schemas = `${name}/reports/schemas/`;
     this.verdicts = `${name}/reports/verdicts/`;
@@ -66,8 +69,28 @@ export interface StoredRelease extends Omit<ReleaseInfo, "state" | "reason"> {
   readonly previous: number;
   /** Secrets are encrypted. */
   readonly values: ConfigTree;
-  /** Secret paths that the next release inherits: those with a wildcard, and those that a rollback dropped. */
+  /** Secret paths that are not encrypted in `values`. Publishers of 0.3 read them instead of the {@link SecretRecord}. */
   readonly secretPatterns?: readonly string[] | undefined;
+}
+
+/** What a starting instance needs of a release that preceded the stable one. */
+export type EarlierRelease = Pick<StoredRelease, "version" | "previous" | "values">;
+
+/** What has ever been a secret. It outlives rollbacks and the history, and only `plainText` removes from it. */
+export interface SecretRecord {
+  /** The last version that it covers. Publishers of 0.3 add releases without updating it. */
+  readonly version: number;
+  readonly patterns: readonly string[];
+  /** Newest first. A path has an entry for each of its last values. */
+  readonly secrets: readonly KnownSecret[];
+}
+
+export interface KnownSecret {
+  readonly path: Path;
+  /** The last release that had it. */
+  readonly version: number;
+  /** Encrypted. Omitted if the record would be too large. */
+  readonly value?: unknown;
 }
 
 export interface Canary {
@@ -77,6 +100,8 @@ export interface Canary {
   readonly isForced: boolean;
   /** Fixed at publication, so that the publisher knows every instance whose verdict it must await. */
   readonly instances: readonly string[];
+  /** The versions that promotion keeps in {@link Current.earlier}. Choosing them takes keys, which a promoter may lack. */
+  readonly earlierVersions?: readonly number[] | undefined;
 }
 
 /** Holds whole releases, so that one watch event carries everything an instance needs and it cannot see a mix. */
@@ -86,6 +111,11 @@ export interface Current {
   readonly canary?: Canary | undefined;
   /** Set until the rollout of the canary, or else of the stable release, is finished. */
   readonly rollout?: { readonly version: number; readonly bakeTimeMs: number } | undefined;
+  /**
+   * Releases for a starting instance that rejects the stable one, newest first: its role can read no other key. They
+   * apply only while `of` is the stable version, because a publisher of 0.3 copies the field unchanged.
+   */
+  readonly earlier?: { readonly of: number; readonly releases: readonly EarlierRelease[] } | undefined;
   readonly maxHistory: number;
   /** The number of instances at the time of writing, by which they spread out their reports. */
   readonly instanceCount: number;
@@ -117,6 +147,8 @@ export interface Requirements {
   /** Patterns of secret paths. */
   readonly secrets: readonly string[];
   readonly keyIds: readonly string[];
+  /** The name within the client's namespace, if it has one. */
+  readonly relativeName?: string | undefined;
 }
 
 const decoder = new TextDecoder();
@@ -143,15 +175,27 @@ const isVersioned = (value: unknown): value is ConfigTree => isTree(value) && Nu
 const isRelease = (value: unknown): boolean =>
   isVersioned(value) && isTree(value["values"]) && isStrings(value["secretPatterns"] ?? []);
 
+const isEarlier = (value: unknown): boolean =>
+  isTree(value) && Array.isArray(value["releases"]) && value["releases"].every(isRelease);
+const isKnownSecret = (value: unknown): boolean => isVersioned(value) && isStrings(value["path"]);
+
 export const codecs = {
   current: record<Current>(
-    ({ format: found, stable, canary, rollout }) =>
+    ({ format: found, stable, canary, rollout, earlier }) =>
       found === format &&
       (stable === undefined || isRelease(stable)) &&
+      (earlier === undefined || isEarlier(earlier)) &&
       (rollout === undefined || isVersioned(rollout)) &&
       (canary === undefined || (isTree(canary) && isRelease(canary["release"]) && isStrings(canary["instances"]))),
   ),
   release: record<StoredRelease>(isRelease),
+  secrets: record<SecretRecord>(
+    (value) =>
+      isVersioned(value) &&
+      isStrings(value["patterns"]) &&
+      Array.isArray(value["secrets"]) &&
+      value["secrets"].every(isKnownSecret),
+  ),
   info: record<ReleaseInfo>(isVersioned),
   report: record<Report>(
     (value) =>
@@ -169,6 +213,10 @@ export const codecs = {
 /** Returns the release that the instance should run. */
 export const releaseFor = ({ stable, canary }: Current, instance: string): StoredRelease | undefined =>
   canary?.instances.includes(instance) ? canary.release : stable;
+
+/** Returns the releases that `current` holds from before its stable one, newest first. */
+export const earlierOf = ({ stable, earlier }: Current): readonly EarlierRelease[] =>
+  earlier !== undefined && earlier.of === stable?.version ? earlier.releases : [];
 
 export function infoOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): ReleaseInfo {
   const { version, author, time, message, restores } = release;

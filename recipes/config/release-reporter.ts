@@ -34,6 +34,7 @@ export interface Identity {
   readonly id: string;
   readonly labels: Report["labels"];
   readonly keyIds: readonly string[];
+  readonly relativeName: string | undefined;
   readonly check: HealthCheck | undefined;
   readonly jsonSchema: object | undefined;
 }
@@ -339,8 +340,15 @@ export class Reporter {
     } catch (error) {
       this.#warn(`failed to export a JSON Schema: ${reasonOf(error)}; pass \`jsonSchema\` to have releases validated`);
     }
-    const { keyIds } = this.#identity;
-    const requirements = { jsonSchema, below: pathsSetBy(below), above: pathsSetBy(above), secrets, keyIds };
+    const { keyIds, relativeName } = this.#identity;
+    const requirements = {
+      jsonSchema,
+      below: pathsSetBy(below),
+      above: pathsSetBy(above),
+      secrets,
+      keyIds,
+      relativeName,
+    };
     return { text: JSON.stringify(requirements satisfies Requirements), hasSchema: jsonSchema !== undefined };
   }
 

@@ -1,8 +1,9 @@
 // Encryption of secret values. A secret is stored as `{ "$jwe": <compact JWE> }` (RFC 7516, `dir` with A256GCM). The
 // authenticated header names the configuration and the path, so a ciphertext that is copied elsewhere does not decrypt.
+// `absoluteName` includes the client's namespace. Version 0.3 wrote and checks only `config`, the name without it.
 import { createHash, randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { InvalidArgumentError } from "../../sdk/index.ts";
+import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import type { SourceProblem } from "./config-sources.ts";
 import {
   type ConfigTree,
@@ -30,7 +31,7 @@ interface Encrypted {
   readonly $jwe: string;
 }
 
-const isEncrypted = (value: unknown): value is Encrypted => isTree(value) && typeof value["$jwe"] === "string";
+export const isEncrypted = (value: unknown): value is Encrypted => isTree(value) && typeof value["$jwe"] === "string";
 
 /** Builds no paths, because every instance runs it on every release and most releases have no secrets. */
 const hasEncrypted = (value: unknown): boolean =>
@@ -48,6 +49,10 @@ function headerOf({ $jwe }: Encrypted): ConfigTree {
 export const keyIdAt = (values: ConfigTree, path: Path): string =>
   String(headerOf(valueAt(values, path) as Encrypted)["kid"]);
 
+/** Returns the name under which an instance of 0.3 can decrypt `secret`. */
+export const legacyNameOf = (secret: unknown): unknown =>
+  isEncrypted(secret) ? headerOf(secret)["config"] : undefined;
+
 export interface Decrypted {
   /** The values in plain text, except for those in `locked` and `problems`. */
   readonly tree: ConfigTree;
@@ -58,11 +63,15 @@ export interface Decrypted {
 }
 
 export class Keyring {
-  readonly #name: string;
+  /** The name of the configuration, including the client's namespace. */
+  readonly absoluteName: string;
+  /** The name within the client's namespace, if it has one. */
+  readonly relativeName: string | undefined;
   readonly #keys = new Map<string, Uint8Array>();
 
-  constructor(name: string, keys: ConfigKeys = []) {
-    this.#name = name;
+  constructor(client: Client, name: string, keys: ConfigKeys = []) {
+    this.absoluteName = client.namespace(name).prefix;
+    this.relativeName = this.absoluteName === name ? undefined : name;
     const texts = typeof keys === "string" ? keys.split(",").filter((text) => text.trim() !== "") : keys;
     for (const [index, text] of texts.entries()) {
       if (typeof text !== "string" || !/^[\w+/-]{43}=?$/.test(text.trim())) {
@@ -88,8 +97,11 @@ export class Keyring {
       const secret = valueAt(values, path) as Encrypted;
       const header = headerOf(secret);
       const key = this.#keys.get(String(header["kid"]));
-      if (header["config"] !== this.#name || !isDeepStrictEqual(header["path"], path)) {
-        problems.push({ path, message: "the secret was encrypted for another path or configuration" });
+      const { absoluteName, config } = header;
+      const isOwn = absoluteName === undefined ? this.#mayBeNamed(config) : absoluteName === this.absoluteName;
+      if (!isOwn || !isDeepStrictEqual(header["path"], path)) {
+        const names = isOwn ? "" : ` (${absoluteName ?? config}, not ${this.absoluteName})`;
+        problems.push({ path, message: `the secret was encrypted for another path or configuration${names}` });
       } else if (key === undefined) {
         locked.push({
           path,
@@ -110,39 +122,53 @@ export class Keyring {
     return { tree, locked, problems };
   }
 
+  /** Whether a client could know this configuration as `name`. Its namespace is taken to end at a separator. */
+  #mayBeNamed(name: unknown): name is string {
+    if (typeof name !== "string" || name === "" || !this.absoluteName.endsWith(name)) return false;
+    const start = this.absoluteName.length - name.length;
+    return start === 0 || name === this.relativeName || /[^a-z\d]/i.test(this.absoluteName.slice(start - 1, start + 1));
+  }
+
   /**
-   * Encrypts the values that match `secrets` with the first key, as well as those that are already encrypted. An
+   * Encrypts the values that satisfy `isSecret` with the first key, as well as those that are already encrypted. An
    * unchanged secret keeps its ciphertext from `base`, so comparing stored values shows exactly what has changed.
+   *
+   * @param readerNames Names that instances of 0.3 may use for the configuration, the most likely first.
    */
   async encrypt(
     values: ConfigTree,
-    secrets: PathPatterns,
+    isSecret: (path: Path) => boolean,
     base: ConfigTree,
+    readerNames: readonly unknown[],
   ): Promise<Decrypted & { stored: ConfigTree }> {
     const { tree, locked, problems: found } = await this.decrypt(values);
     const { tree: plainBase } = await this.decrypt(base);
     const problems = [...found];
     const [kid] = this.ids;
+    const config = this.relativeName ?? readerNames.find((name) => this.#mayBeNamed(name)) ?? this.absoluteName;
+    const isCurrent = (header: ConfigTree): boolean =>
+      header["kid"] === kid &&
+      header["config"] === config &&
+      (header["absoluteName"] ?? header["config"]) === this.absoluteName;
     let stored = values;
-    for (const path of findPaths(values, (value, at) => isEncrypted(value) || secrets.has(at))) {
+    for (const path of findPaths(values, (value, at) => isEncrypted(value) || isSecret(at))) {
       const [value, old] = [valueAt(tree, path), valueAt(base, path)];
       if (isEncrypted(value)) continue;
       if (kid === undefined || locked.some((secret) => isWithin(secret.path, path))) {
         problems.push({ path, message: `failed to encrypt the secret: its key is missing; ${keysRemedy}` });
         continue;
       }
-      const isKept =
-        isEncrypted(old) && keyIdAt(base, path) === kid && isDeepStrictEqual(valueAt(plainBase, path), value);
-      stored = withValueAt(stored, path, isKept ? old : await this.#encrypt(value, path, kid));
+      const isKept = isEncrypted(old) && isCurrent(headerOf(old)) && isDeepStrictEqual(valueAt(plainBase, path), value);
+      stored = withValueAt(stored, path, isKept ? old : await this.#encrypt(value, { kid, config, path }));
     }
     return { stored, tree, locked, problems };
   }
 
-  async #encrypt(value: unknown, path: Path, kid: string): Promise<Encrypted> {
+  async #encrypt(value: unknown, fields: { kid: string; config: string; path: Path }): Promise<Encrypted> {
     const { CompactEncrypt } = await import("jose/jwe/compact/encrypt");
-    const header = { alg: "dir", enc: "A256GCM", kid, config: this.#name, path };
+    const header = { alg: "dir", enc: "A256GCM", ...fields, absoluteName: this.absoluteName };
     const jwe = new CompactEncrypt(Buffer.from(JSON.stringify(value))).setProtectedHeader(header);
-    return { $jwe: await jwe.encrypt(this.#keys.get(kid)!) };
+    return { $jwe: await jwe.encrypt(this.#keys.get(fields.kid)!) };
   }
 }
 

@@ -1,17 +1,27 @@
 // The source that follows releases.
 import { hostname } from "node:os";
-import { type Client, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
+import { type Client, ClientError, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
 import type { HealthCheck } from "../registry/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
-import type { FollowOptions, LiveFeed, LiveSource, SourceState } from "./config-sources.ts";
-import { type ConfigTree, isTree } from "./config-tree.ts";
-import { type Current, codecs, emptyCurrent, format, ReleaseKeys, releaseFor } from "./release-layout.ts";
+import { type FollowOptions, type LiveFeed, type LiveSource, namespaceOf, type SourceState } from "./config-sources.ts";
+import { type ConfigTree, isTree, valueAt } from "./config-tree.ts";
+import {
+  type Current,
+  codecs,
+  type EarlierRelease,
+  earlierOf,
+  emptyCurrent,
+  format,
+  ReleaseKeys,
+  releaseFor,
+  versionKey,
+} from "./release-layout.ts";
 import { Reporter } from "./release-reporter.ts";
-import { encryptedPaths, Keyring } from "./release-secrets.ts";
+import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
 import type { ConfigKeys } from "./release-types.ts";
 
 /** Options of {@link releases}. */
@@ -34,6 +44,11 @@ export interface ReleaseSourceOptions {
   readonly jsonSchema?: object | undefined;
   /** If `false`, the instance writes nothing: publishers do not see it, and it is never a canary. Default: `true`. */
   readonly report?: boolean | undefined;
+  /**
+   * If the instance rejects the stable release at startup, it starts from the last earlier release that it accepts. With
+   * `false`, it fails to start, unless it has a `lastGood` file. Default: `true`.
+   */
+  readonly fallback?: boolean | undefined;
   /** The session of the instance's report. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
 }
@@ -51,7 +66,11 @@ export interface ReleaseSourceOptions {
  * const config = await loadConfig({ schema, sources: [defaults({ port: 8080 }), releases(client, "releases/shop")] });
  */
 export function releases(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveSource {
-  checkOptions(options, ["instance", "labels", "keys", "check", "jsonSchema", "report", "session"], "releases");
+  checkOptions(
+    options,
+    ["instance", "labels", "keys", "check", "jsonSchema", "report", "fallback", "session"],
+    "releases",
+  );
   const { instance: id = `${hostname()}-${process.pid}`, labels = {}, check, jsonSchema, report = true } = options;
   if (typeof id !== "string" || id === "")
     throw new InvalidArgumentError("invalid instance: expected a non-empty string");
@@ -60,7 +79,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
   }
   const sessions = sessionsOf(client, options.session);
   const keys = new ReleaseKeys(name);
-  const keyring = new Keyring(name, options.keys);
+  const keyring = new Keyring(client, name, options.keys);
 
   const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<SourceState> => {
     const secrets = encryptedPaths(values);
@@ -71,15 +90,21 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
   };
 
   const stateOf = async (current: Current, revision: bigint): Promise<SourceState> => {
-    const stable = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
+    async function* earlier(signal: AbortSignal | undefined): AsyncIterable<SourceState> {
+      if (options.fallback === false) return;
+      for await (const { version, values } of earlierReleases(client, keys, current, signal)) {
+        yield await decode(version, values, revision);
+      }
+    }
+    const stable = { ...(await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision)), earlier };
     const own = report ? releaseFor(current, id) : current.stable;
     if (own === undefined || own === current.stable) return stable;
     // A canary is not cached: it may have been rolled back by the time the cache is used.
-    return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable };
+    return { ...(await decode(own.version, own.values, revision)), cached: stable.cached!, fallback: stable, earlier };
   };
 
   const watch = ({ onState, onError }: FollowOptions): LiveFeed => {
-    const identity = { id, labels, keyIds: keyring.ids, check, jsonSchema };
+    const identity = { id, labels, keyIds: keyring.ids, relativeName: keyring.relativeName, check, jsonSchema };
     const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
     let waitingSinceMs: number | undefined = monotonicMs();
     const onBatch = async ({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> => {
@@ -123,5 +148,42 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
     watch,
     restore: ({ version, values }, revision) => decode(Number(version), isTree(values) ? values : {}, revision),
     reserved: { client, prefix: keys.prefix },
+    namespace: namespaceOf(client),
   };
+}
+
+/** Each one is validated and may be applied, which delays the startup. */
+const maxEarlierAttempts = 20;
+
+/**
+ * Yields the releases that successive rollbacks would restore. `current` holds the last few, and the others are read
+ * from the history if the role permits that.
+ */
+async function* earlierReleases(
+  client: Client,
+  keys: ReleaseKeys,
+  current: Current,
+  signal: AbortSignal | undefined,
+): AsyncIterable<EarlierRelease> {
+  const held = earlierOf(current);
+  const secrets = encryptedPaths(current.stable?.values);
+  const read = async (version: number): Promise<EarlierRelease | undefined> => {
+    try {
+      return (await client.kv.get(versionKey(keys.releases, version), { codec: codecs.release, signal }))?.value;
+    } catch (error) {
+      // The caller reports why the stable release was rejected, which matters more than a history that is out of reach.
+      if (error instanceof ClientError && !signal?.aborted) return undefined;
+      throw error;
+    }
+  };
+  let wanted = current.stable?.previous ?? 0;
+  for (let attempt = 0; wanted > 0 && attempt < maxEarlierAttempts; attempt++) {
+    const nearest = held.find(({ version }) => version <= wanted);
+    const release = nearest?.version === wanted ? nearest : ((await read(wanted)) ?? nearest);
+    if (release === undefined) return;
+    // A release from before a secret was encrypted would put it into the `lastGood` file in plain text.
+    const found = secrets.map((path) => valueAt(release.values, path));
+    if (found.every((value) => value === undefined || isEncrypted(value))) yield release;
+    wanted = release.previous;
+  }
 }

@@ -5,15 +5,18 @@ import { type Client, type Compare, compare, type KeyValue, type Op, type OpResu
 import { RecipeError } from "../errors.ts";
 import { retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { ConfigError } from "./config-error.ts";
+import { noSecrets, remember, trim } from "./known-secrets.ts";
 import {
   type Current,
   codecs,
+  earlierOf,
   emptyCurrent,
   format,
   infoOf,
   type ReleaseKeys,
   type Report,
   type Requirements,
+  type SecretRecord,
   type StoredRelease,
   versionKey,
   versionRange,
@@ -34,8 +37,10 @@ export interface Snapshot {
   readonly failure: string | undefined;
   /** IDs of the canaries that have shut down. */
   readonly departed: readonly string[];
-  /** By hash. Empty unless requested. */
+  /** By hash. Empty without `forDraft`. */
   readonly schemas: ReadonlyMap<string, KeyValue<Requirements | undefined>>;
+  /** Covers all releases. Empty without `forDraft`. */
+  readonly secrets: SecretRecord;
 }
 
 /** Keeps the transaction under etcd's limit of 128 operations. */
@@ -44,6 +49,8 @@ const maxSchemaDeletes = 50;
 const maxOrphanedVersion = 2 ** 31;
 /** As many as a message names. */
 const sampledReports = 3;
+/** Up to 4 MiB. */
+const releasesPerPage = 16;
 
 /** Applications write these values, so invalid UTF-8 must not fail the read. */
 const lenientText = { ...codecs.info, decode: (bytes: Uint8Array) => Buffer.from(bytes).toString() };
@@ -51,33 +58,36 @@ const lenientText = { ...codecs.info, decode: (bytes: Uint8Array) => Buffer.from
 export class ReleaseStore {
   readonly #client: Client;
   readonly #keys: ReleaseKeys;
-  readonly #deadline: WaitDeadline;
+  readonly deadline: WaitDeadline;
 
   /** All requests are retried until `deadline`. */
   constructor(client: Client, keys: ReleaseKeys, deadline: WaitDeadline) {
     this.#client = client;
     this.#keys = keys;
-    this.#deadline = deadline;
+    this.deadline = deadline;
   }
 
   /**
-   * With `mayOmitReports`, only a few reports are read if all instances have the same schema. Decoding a large fleet's
-   * reports would take almost as long as delivering the release.
+   * With `forDraft`, the schemas and the known secrets are read too. With `mayOmitReports`, only a few reports are read
+   * if all instances have the same schema. Decoding a large fleet's reports would take almost as long as delivering the
+   * release.
    */
-  async read({ withSchemas = false, mayOmitReports = false } = {}): Promise<Snapshot> {
+  async read({ forDraft = false, mayOmitReports = false } = {}): Promise<Snapshot> {
     const keys = this.#keys;
-    const [stored, [last], instances, verdicts, schemas] = await this.#read(
+    const [stored, [last], instances, verdicts, schemas, record] = await this.#read(
       op.get(keys.current, { codec: codecs.current }),
       op.keys(versionRange(keys.history), { sort: { by: "key", order: "descending" }, limit: 1 }),
       op.list({ prefix: keys.instances }, { codec: codecs.report, limit: mayOmitReports ? sampledReports : 0 }),
       op.list({ prefix: keys.verdicts }, { codec: lenientText }),
-      op.list(withSchemas ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
+      op.list(forDraft ? { prefix: keys.schemas } : keys.schemas, { codec: codecs.requirements }),
+      op.get(forDraft ? keys.secrets : keys.schemas, { codec: codecs.secrets }),
     );
-    if (instances.more && (schemas.count !== 1 || stored === undefined)) return this.read({ withSchemas });
+    if (instances.more && (schemas.count !== 1 || stored === undefined)) return this.read({ forDraft });
     const current = stored === undefined ? emptyCurrent : stored.value;
     const listed = last === undefined ? 0 : Number(last.key.slice(keys.history.length));
-    if (current === undefined || !Number.isSafeInteger(listed)) {
-      const key = current === undefined ? keys.current : last?.key;
+    const secrets = record === undefined ? noSecrets : record.value;
+    if (current === undefined || secrets === undefined || !Number.isSafeInteger(listed)) {
+      const key = current === undefined ? keys.current : secrets === undefined ? keys.secrets : last?.key;
       const message = `${key} is not in the format ${format}; upgrade this client, or delete the key if it is corrupt`;
       throw ConfigError.of([{ path: "", message }]);
     }
@@ -96,7 +106,24 @@ export class ReleaseStore {
       failure: verdicts.items.find(({ key }) => key === keys.failure(version))?.value,
       departed: verdicts.items.filter(({ key }) => key.startsWith(left)).map(({ key }) => key.slice(left.length)),
       schemas: new Map(schemas.items.map((item) => [item.key.slice(keys.schemas.length), item])),
+      secrets: forDraft ? await this.#completeSecrets(secrets, current, listed) : noSecrets,
     };
+  }
+
+  /** Adds the releases that a publisher of 0.3 has written, and the values of the stable one, which may be trimmed. */
+  async #completeSecrets(stored: SecretRecord, { stable }: Current, latest: number): Promise<SecretRecord> {
+    const { releases } = this.#keys;
+    // A record from before the other keys were deleted says nothing about the versions that were used again.
+    let record = stored.version > latest ? { ...stored, version: 0 } : stored;
+    const to = versionKey(releases, latest + 1);
+    for (let from = record.version < latest && versionKey(releases, record.version + 1); from !== false; ) {
+      const [{ items, more }] = await this.#read(
+        op.list({ from, to }, { codec: codecs.release, limit: releasesPerPage }),
+      );
+      for (const { value } of items) if (value !== undefined) record = remember(record, value);
+      from = more && `${items.at(-1)!.key}\0`;
+    }
+    return stable === undefined ? record : remember(record, { version: stable.version, values: stable.values });
   }
 
   /** Returns `undefined` if the version does not exist or is no longer retained. */
@@ -127,11 +154,18 @@ export class ReleaseStore {
    * Adds `release`, which is the canary or the stable release of `next`. With `reason`, the stable release is recorded
    * as rolled back. Returns `false` if another publisher has written first.
    */
-  async add(snapshot: Snapshot, next: Current, release: StoredRelease, reason?: string): Promise<boolean> {
+  async add(
+    snapshot: Snapshot,
+    next: Current,
+    release: StoredRelease,
+    secrets: SecretRecord,
+    reason?: string,
+  ): Promise<boolean> {
     const { stable } = snapshot.current;
     const key = versionKey(this.#keys.releases, release.version);
     const ops = [
       op.put(key, JSON.stringify(release)),
+      op.put(this.#keys.secrets, JSON.stringify(trim(secrets))),
       this.#record(release, next.canary === undefined ? "released" : "canary"),
       ...(stable === undefined || reason === undefined ? [] : [this.#record(stable, "rolledBack", reason)]),
       op.delete({ prefix: this.#keys.verdicts }),
@@ -145,11 +179,21 @@ export class ReleaseStore {
 
   /** Makes the canary stable. Unless forced, this fails if an instance has reported a failure in the meantime. */
   promote(snapshot: Snapshot, options: { readonly isForced: boolean; readonly isAwaited: boolean }): Promise<boolean> {
-    const { release } = snapshot.current.canary!;
+    const { current } = snapshot;
+    const { release, earlierVersions = [] } = current.canary!;
+    const releases = [...(current.stable === undefined ? [] : [current.stable]), ...earlierOf(current)]
+      .filter(({ version }) => earlierVersions.includes(version))
+      .map(({ version, previous, values }) => ({ version, previous, values }));
     // A forced release must not be rolled back for the failure that was overridden.
     const forget = options.isForced ? [op.delete(this.#keys.failure(release.version))] : [];
     const rollout = options.isAwaited ? { version: release.version, bakeTimeMs: 0 } : undefined;
-    const next = { ...snapshot.current, stable: release, canary: undefined, rollout };
+    const next = {
+      ...current,
+      stable: release,
+      canary: undefined,
+      rollout,
+      earlier: { of: release.version, releases },
+    };
     const guards = options.isForced ? [] : [this.#hasNotFailed(release.version)];
     return this.#commit(snapshot, next, guards, [this.#record(release, "released"), ...forget]);
   }
@@ -208,12 +252,12 @@ export class ReleaseStore {
       .txn()
       .if(compare(this.#keys.current).modRevision("==", snapshot.revision), ...guards)
       .then(op.put(this.#keys.current, value), ...ops);
-    return (await retry(this.#deadline, (signal) => txn.commit({ signal }))).succeeded;
+    return (await retry(this.deadline, (signal) => txn.commit({ signal }))).succeeded;
   }
 
   async #read<const Ops extends readonly Op<unknown>[]>(...ops: Ops): Promise<OpResults<Ops>> {
     const txn = this.#client.txn().then(...ops);
-    return (await retryRead(this.#deadline, (signal) => txn.commit({ signal }))).responses as OpResults<Ops>;
+    return (await retryRead(this.deadline, (signal) => txn.commit({ signal }))).responses as OpResults<Ops>;
   }
 }
 

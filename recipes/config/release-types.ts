@@ -63,6 +63,8 @@ export interface DiffOptions extends WaitOptions {
   readonly from?: number | undefined;
   /** See {@link PublishOptions.secrets}. */
   readonly secrets?: readonly string[] | undefined;
+  /** See {@link PublishOptions.plainText}. */
+  readonly plainText?: readonly string[] | undefined;
 }
 
 /** Result of {@link ConfigReleases.diff}. */
@@ -73,6 +75,8 @@ export interface ReleaseDiff {
   readonly differences: readonly ConfigDifference[];
   /** Why `publish` would reject the new values. The `source` of an issue names the instances that object. */
   readonly issues: readonly ConfigIssue[];
+  /** See {@link PublishResult.warnings}. */
+  readonly warnings?: readonly ConfigIssue[] | undefined;
 }
 
 /** Selects the instances that receive a release first. Instances that start later receive the stable release. */
@@ -113,17 +117,30 @@ export interface PublishOptions extends FinishOptions {
   /** Fails with `CONFLICT` unless this is the stable version; 0 means none. Default: the version that the call reads. */
   readonly baseVersion?: number | undefined;
   /**
-   * Paths to encrypt, such as `db.password` or `services.*.token`. Paths that are encrypted in the stable release, and
-   * the `secrets` of applications that have keys, are always encrypted. The value `"***"` keeps the stored secret.
-   * Each path must match a value. One with `*` also applies to later releases, for as long as it matches a value.
+   * Paths to encrypt, such as `db.password` or `services.*.token`. Each must match a value. The configuration
+   * remembers them, and encrypts them in every later release, like the `secrets` of applications that have keys. The
+   * value `"***"` keeps the stored secret.
    */
   readonly secrets?: readonly string[] | undefined;
+  /**
+   * Paths to store unencrypted although they are, or look like, known secrets. The configuration forgets that they
+   * were secret. Nothing else has this effect, including `force`. Default: none.
+   */
+  readonly plainText?: readonly string[] | undefined;
+  /**
+   * If `false`, the call fails with `CONFLICT` unless the configuration has a release or an application has registered
+   * for it. Use it for names that a person types. Default: `true`.
+   */
+  readonly create?: boolean | undefined;
   /** Releases to these instances only, until the release is promoted. Default: all instances at once. */
   readonly canary?: CanarySelector | undefined;
   /** How long each instance must run the release before it passes. Default: `"15s"` for a canary, otherwise 0. */
   readonly bakeTime?: Duration | undefined;
-  /** Runs the rollout to its end, like {@link ConfigReleases.finish}. Default: `false`. */
-  readonly wait?: boolean | undefined;
+  /**
+   * `true` runs the rollout to its end, like {@link ConfigReleases.finish}. `"verdicts"` does the same, but does not
+   * promote a canary: it returns once the canaries have applied it, or rolls it back. Default: `false`.
+   */
+  readonly wait?: boolean | "verdicts" | undefined;
   /** Skips validation against the applications' schemas and keys. Default: `false`. */
   readonly force?: boolean | undefined;
   /** Number of releases to keep, from 2 to 1,000. It is stored and applies to later releases too. Initially 100. */
@@ -142,7 +159,9 @@ export interface RollbackOptions extends FinishOptions {
   readonly baseVersion?: number | undefined;
   /** Skips validation, and allows restoring a release that was rolled back. Default: `false`. */
   readonly force?: boolean | undefined;
-  /** Waits until no instance is pending. Default: `false`. */
+  /** See {@link PublishOptions.plainText}. Otherwise, what has become a secret since the release is encrypted. */
+  readonly plainText?: readonly string[] | undefined;
+  /** Waits until no instance is pending, and sets {@link PublishResult.rejection}. Default: `false`. */
   readonly wait?: boolean | undefined;
 }
 
@@ -161,6 +180,10 @@ export interface PublishResult {
   readonly stableVersion: number;
   /** Why the release was rolled back. */
   readonly reason?: string | undefined;
+  /** Set if a `rollback`, or an `unchanged` `publish`, waited and instances reject the stable release: which, and why. */
+  readonly rejection?: string | undefined;
+  /** The keys of the values that no registered schema describes. Omitted if there are none, and with `force`. */
+  readonly warnings?: readonly ConfigIssue[] | undefined;
 }
 
 /** A running instance of an application. */

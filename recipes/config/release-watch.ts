@@ -8,9 +8,9 @@ import { safeEmit } from "../internal/safe-emit.ts";
 import { connectionError, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
 import { follow } from "../internal/watch-changes.ts";
 import type { ReleaseKeys } from "./release-layout.ts";
-import { statusOf } from "./release-status.ts";
+import { listIds, statusOf } from "./release-status.ts";
 import { ReleaseStore, type Snapshot } from "./release-store.ts";
-import type { FinishOptions, ReleaseStatus } from "./release-types.ts";
+import type { FinishOptions, PublishResult, ReleaseStatus } from "./release-types.ts";
 
 /** Each read returns every report, so reads are spaced out in proportion to their number. */
 const pauseMsPerInstance = 0.25;
@@ -59,3 +59,19 @@ export async function watchStatus<T>(
     done.abort();
   }
 }
+
+/** Waits until no instance is pending, and adds to `result` which of them reject their release. */
+export const waitForReports = (
+  client: Client,
+  keys: ReleaseKeys,
+  options: FinishOptions,
+  result: PublishResult,
+): Promise<PublishResult> =>
+  watchStatus(client, keys, options, async (_store, _snapshot, { instances }) => {
+    if (instances.some(({ state }) => state === "pending")) return undefined;
+    const rejecting = instances.filter(({ state }) => state === "rejected");
+    const [first] = rejecting;
+    if (first === undefined) return result;
+    const ids = listIds(rejecting.map(({ id }) => id));
+    return { ...result, rejection: `${ids} rejected version ${first.targetVersion}: ${first.reason}` };
+  });

@@ -64,7 +64,9 @@ async function readSource(
   if (kind !== "release") return (client) => cluster(client, kind === "key" ? { key: name } : { prefix: name });
   const instance = flags.string("instance") || undefined;
   const options = { report, instance, check, labels: readLabels(context, "labels"), keys: await readKeys(context) };
-  return (client) => releases(client, name, options);
+  // A single render is a step of a script, which must fail rather than continue with older values.
+  const fallback = report || watchFlag === "restart";
+  return (client) => releases(client, name, { ...options, fallback });
 }
 
 /** Applies the current values and then each change, until the result is closed. */
@@ -98,6 +100,7 @@ async function subscribe(
     throw failure instanceof CommandError ? failure : error;
   });
   config.on("warning", (error) => warn({}, error instanceof Error ? error.message : String(error)));
+  config.on("recovered", () => context.warn("the configuration is valid again"));
   return { config, client };
 }
 

@@ -2,7 +2,13 @@
 import { text as readText } from "node:stream/consumers";
 import { stringify } from "yaml";
 import { valueAt } from "../../../recipes/config/config-tree.ts";
-import { ConfigReleases, type ConfigTree, listConfigs, parseConfigDocument } from "../../../recipes/index.ts";
+import {
+  type ConfigIssue,
+  ConfigReleases,
+  type ConfigTree,
+  listConfigs,
+  parseConfigDocument,
+} from "../../../recipes/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -13,8 +19,17 @@ import { diffText, historyText, statusText, suggestCommand } from "./output.ts";
 
 export const secretFlag = flag.list(
   "secret",
-  "Paths to encrypt, such as db.password or services.*.token; paths that are already encrypted stay encrypted",
+  "Paths to encrypt, such as db.password or services.*.token; they stay encrypted in all later releases",
 );
+
+export const plainTextFlag = flag.list(
+  "plain-text",
+  "Paths to store unencrypted, although they are or look like known secrets",
+);
+
+export function warnAbout(context: CommandContext, warnings: readonly ConfigIssue[] = []): void {
+  for (const { path, message } of warnings) context.warn(escapeControls(`Warning: ${path}: ${message}`));
+}
 
 /** Reads a JSON or YAML document from a file, or from stdin if `path` is `-`. */
 export async function readDocument({ io }: CommandContext, path: string): Promise<ConfigTree> {
@@ -23,11 +38,11 @@ export async function readDocument({ io }: CommandContext, path: string): Promis
   // An empty input usually means that the command before the pipe failed.
   if (text.trim() === "") throw new CommandError(`failed to parse ${source}: it is empty`, exitStatus.invalidInput);
   return parseConfigDocument(text).catch((error: Error) => {
-    throw new CommandError(`failed to parse ${source}: ${error.message}`, exitStatus.invalidInput);
+    throw new CommandError(escapeControls(`failed to parse ${source}: ${error.message}`), exitStatus.invalidInput);
   });
 }
 
-const notFound = (name: string): CommandError =>
+export const notFound = (name: string): CommandError =>
   new CommandError(`${name} has no release: run quorate config list to see all names`);
 
 const list: Command = {
@@ -93,6 +108,7 @@ const diff = configCommand({
     flag.integer("from", "Version to compare with; by default the stable release"),
     flag.integer("to", "Version to compare, instead of a file"),
     secretFlag,
+    plainTextFlag,
     keysFlag,
   ],
   async run(context, name) {
@@ -101,7 +117,11 @@ const diff = configCommand({
     if ((path === undefined) === (to === undefined)) throw badArguments("config diff requires either a file or --to");
     const target = to ?? (await readDocument(context, path!));
     const releases = new ConfigReleases(await context.client(), name, { keys: await readKeys(context) });
-    const result = await releases.diff(target, { from, secrets: context.flags.list("secret"), ...context.callOptions });
+    const paths = { secrets: context.flags.list("secret"), plainText: context.flags.list("plain-text") };
+    const result = await releases.diff(target, { from, ...paths, ...context.callOptions });
+    if (result.baseVersion === 0 && from === undefined)
+      context.warn(`Warning: ${name} has no stable release; check the name`);
+    warnAbout(context, result.warnings);
     await print(context, result, () => diffText(result));
     if (to !== undefined || result.issues.length === 0) return;
     const issues = result.issues.map(({ path, message, source }) =>

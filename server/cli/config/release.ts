@@ -16,19 +16,25 @@ import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, keysVariable, readCount, readKeys, readLabels } from "./arguments.ts";
-import { readDocument, secretFlag } from "./inspect.ts";
+import { notFound, plainTextFlag, readDocument, secretFlag, warnAbout } from "./inspect.ts";
 import { resultText, suggestCommand } from "./output.ts";
 
 const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
 const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");
+/** Without --wait, a stalled instance must not block a script forever. */
+const defaultTimeoutMs = 120_000;
 const timeoutFlag = flag.duration(
   "timeout",
   "Time limit for the wait, after which a canary that has not passed is rolled back; 0s for none",
 );
-const waitFlags = [
-  flag.boolean("wait", "Wait until all instances have applied the release, and roll it back if one fails"),
-  timeoutFlag,
+const waitFlagsFor = (description: string) => [
+  flag.boolean("wait", `${description}; --wait=false returns at once`, "true"),
+  flag.duration(
+    "timeout",
+    "Time limit for the wait; 0s for none. Unless set: 2m plus the bake time, or none with --wait",
+  ),
 ];
+const waitFlags = waitFlagsFor("Wait until all instances have applied the release, and roll it back if one fails");
 
 const exitStatuses =
   "Exit status: 3 if the values are invalid, 7 after a conflict, 8 if the release was rolled back, and 9 if the " +
@@ -64,13 +70,19 @@ interface ChangeOptions {
   readonly isWaiting: boolean;
   /** Whether the user requested a rollback, which makes that outcome a success. */
   readonly isRollback?: boolean;
+  /** The time limit without --timeout; 0 for none. */
+  readonly timeoutMs: number;
+}
+
+function readWait({ flags }: CommandContext, isWaiting = flags.boolean("wait"), bakeTimeMs = 0): ChangeOptions {
+  return { isWaiting, timeoutMs: flags.isSet("wait") ? 0 : defaultTimeoutMs + bakeTimeMs };
 }
 
 /** Runs a call that changes releases, prints its result, and maps the outcome to an exit status. */
 async function change(
   context: CommandContext,
   name: string,
-  { isWaiting, isRollback = false }: ChangeOptions,
+  { isWaiting, isRollback = false, timeoutMs }: ChangeOptions,
   call: (options: FinishOptions) => Promise<PublishResult>,
 ): Promise<void> {
   const { flags, io } = context;
@@ -78,7 +90,8 @@ async function change(
   using stop = onStop();
   const bar = new ProgressBar("Instances", { stream: io.errors });
   const onProgress = progressReporter(bar, (io.errors as Partial<NodeJS.WriteStream>).isTTY === true);
-  const options = isWaiting ? { timeout: flags.durationMs("timeout") || undefined, onProgress } : context.callOptions;
+  const timeout = (flags.isSet("timeout") ? flags.durationMs("timeout") : timeoutMs) || undefined;
+  const options = isWaiting ? { timeout, onProgress } : context.callOptions;
   const result = await call({ ...options, signal: stop.signal })
     .catch((error: unknown) => {
       const isUnknown = error instanceof RecipeError && ["WAIT_TIMEOUT", "UNCONFIRMED"].includes(error.code);
@@ -88,6 +101,7 @@ async function change(
       throw new CommandError(`${reason}\n${advice}`, exitStatus.unfinished);
     })
     .finally(() => bar.clear());
+  warnAbout(context, result.warnings);
   const next = result.outcome === "canary" ? suggestCommand(context, "finish", name) : undefined;
   await print(context, { ...result, next }, () =>
     lines([resultText(name, result), ...(next === undefined ? [] : [`Finish the rollout with: ${next}`])]),
@@ -96,6 +110,7 @@ async function change(
     const reason = escapeControls(result.reason ?? "no reason was given");
     throw new CommandError(`version ${result.version} was rolled back: ${reason}`, exitStatus.rolledBack);
   }
+  if (result.rejection !== undefined) throw new CommandError(escapeControls(result.rejection));
 }
 
 function readCanary(context: CommandContext): CanarySelector | undefined {
@@ -118,13 +133,15 @@ const publish = configCommand({
   usage: "<name> <file>",
   summary: "Validates a file and publishes it as a new release",
   details:
-    "<file> is JSON or YAML and replaces all values; - reads stdin. With a canary and --wait, the release goes to all " +
-    `instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
+    "<file> is JSON or YAML and replaces all values; - reads stdin. The command waits until the instances have " +
+    "applied the release, and rolls it back if one rejects it. A canary then stays until you promote it; with an " +
+    `explicit --wait, it goes to all instances once the canaries have run it for --bake-time.\n\n${exitStatuses}\n\n` +
     "Example: quorate config publish releases/shop shop.yaml -m 'Raise the timeout' --canary-percent 10 --wait",
   maxArguments: 2,
   flags: [
     flag.string("message", "Description of the change", "", "m"),
     authorFlag,
+    flag.boolean("create", "Create the configuration if it does not exist"),
     baseVersionFlag,
     flag.list("canary-instances", "Release to the instances with these IDs first"),
     flag.list("canary-labels", "Release to the instances with all of these name=value labels first"),
@@ -132,6 +149,7 @@ const publish = configCommand({
     flag.duration("bake-time", "How long each instance must run the release; without a canary, 0s unless set", "15s"),
     ...waitFlags,
     secretFlag,
+    plainTextFlag,
     keysFlag,
     flag.boolean("force", "Skip validation against the applications' schemas and keys"),
     flag.integer("max-history", "Number of releases to keep from now on, from 2 to 1000; initially 100"),
@@ -144,14 +162,17 @@ const publish = configCommand({
       baseVersion: readCount(context, "base-version"),
       canary: readCanary(context),
       bakeTime: flags.isSet("bake-time") ? flags.durationMs("bake-time") : undefined,
-      wait: flags.boolean("wait"),
+      // Only an explicit flag promotes a canary.
+      wait: flags.isSet("wait") ? flags.boolean("wait") : ("verdicts" as const),
+      create: flags.boolean("create"),
       secrets: flags.list("secret"),
+      plainText: flags.list("plain-text"),
       force: flags.boolean("force"),
       maxHistory: readCount(context, "max-history"),
     };
     const values = await readDocument(context, args[1]);
     const releases = await openReleases(context, name);
-    await change(context, name, { isWaiting: options.wait }, (more) =>
+    await change(context, name, readWait(context, options.wait !== false, options.bakeTime), (more) =>
       releases.publish(values, { ...options, ...more }),
     );
   },
@@ -164,7 +185,7 @@ const promote = configCommand({
   details: exitStatuses,
   flags: [
     flag.integer("version", "Fail unless the canary has this version"),
-    flag.boolean("force", "Promote even if canaries have failed or have not applied it yet"),
+    flag.boolean("force", "Promote even if canaries have failed or have not applied it yet; implies --wait=false"),
     ...waitFlags,
     authorFlag,
     keysFlag,
@@ -174,10 +195,11 @@ const promote = configCommand({
     const options = {
       version: readCount(context, "version"),
       force: flags.boolean("force"),
-      wait: flags.boolean("wait"),
+      // The wait would roll the release back for the rejection that --force overrides.
+      wait: flags.isSet("wait") ? flags.boolean("wait") : !flags.boolean("force"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { isWaiting: options.wait }, (more) => releases.promote({ ...options, ...more }));
+    await change(context, name, readWait(context, options.wait), (more) => releases.promote({ ...options, ...more }));
   },
 });
 
@@ -192,8 +214,8 @@ const rollback = configCommand({
     authorFlag,
     baseVersionFlag,
     flag.boolean("force", "Skip validation, and allow a version that was rolled back"),
-    flag.boolean("wait", "Wait until all instances have reported on the restored values"),
-    flag.duration("timeout", "Time limit for the wait; 0s for none"),
+    ...waitFlagsFor("Wait until all instances have reported on the restored values, and fail if one rejects them"),
+    plainTextFlag,
     keysFlag,
   ],
   async run(context, name) {
@@ -201,12 +223,13 @@ const rollback = configCommand({
     const options = {
       to: readCount(context, "to"),
       message: flags.string("message") || undefined,
+      plainText: flags.list("plain-text"),
       baseVersion: readCount(context, "base-version"),
       force: flags.boolean("force"),
       wait: flags.boolean("wait"),
     };
     const releases = await openReleases(context, name);
-    await change(context, name, { isWaiting: options.wait, isRollback: true }, (more) =>
+    await change(context, name, { ...readWait(context), isRollback: true }, (more) =>
       releases.rollback({ ...options, ...more }),
     );
   },
@@ -216,11 +239,12 @@ const finish = configCommand({
   name: "config finish",
   usage: "<name>",
   summary: "Waits for an unfinished rollout, and promotes it or rolls it back",
-  details: `Continues where config publish --wait stopped. It is safe to run while the publisher still waits.\n\n${exitStatuses}`,
+  details: `Continues where config publish stopped. It is safe to run while the publisher still waits.\n\n${exitStatuses}`,
   flags: [timeoutFlag, authorFlag, keysFlag],
   async run(context, name) {
     const releases = await openReleases(context, name);
-    await change(context, name, { isWaiting: true }, (options) => releases.finish(options));
+    if ((await releases.history({ limit: 1, ...context.callOptions })).length === 0) throw notFound(name);
+    await change(context, name, { isWaiting: true, timeoutMs: 0 }, (options) => releases.finish(options));
   },
 });
 
@@ -254,7 +278,7 @@ const rotateKeys = configCommand({
     const stable = await releases.get({ secrets: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");
-    await change(context, name, { isWaiting: wait }, (more) =>
+    await change(context, name, readWait(context), (more) =>
       releases.publish(stable.values, { message: "Rotate keys", baseVersion: stable.version, wait, ...more }),
     );
   },

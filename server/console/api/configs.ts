@@ -1,6 +1,12 @@
 // API routes for configuration releases. The console has no encryption keys, so it never sees a stored secret.
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, listConfigs, parseConfigDocument } from "../../../recipes/index.ts";
+import {
+  ConfigReleases,
+  type ConfigTree,
+  listConfigs,
+  type PublishResult,
+  parseConfigDocument,
+} from "../../../recipes/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
@@ -10,6 +16,8 @@ import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { ConfigDetail, ConfigDiff, ConfigList, ReleaseValues } from "../shared/configs.ts";
 
 const timeout = "10s";
+/** For a change and the verdicts of the instances. The wait continues if the browser disconnects. */
+const rolloutTimeout = "1m";
 const maxHistoryRows = 100;
 
 const version = z.int().min(0);
@@ -18,8 +26,13 @@ const queryVersion = z
   .regex(/^\d{1,10}$/, "expected a version")
   .transform(Number);
 const named = z.object({ name: nonEmptyString });
-const previewSchema = named.extend({ text: z.string().max(1024 * 1024), baseVersion: version });
+const previewSchema = named.extend({
+  text: z.string().max(1024 * 1024),
+  baseVersion: version,
+  plainText: z.array(nonEmptyString).optional(),
+});
 const publishSchema = previewSchema.extend({
+  create: z.boolean().default(false),
   message: z.string(),
   canary: z
     .union([
@@ -73,8 +86,8 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/preview",
     // It changes nothing, but only a console that can publish needs to parse and validate documents.
     async write(context): Promise<ConfigDiff> {
-      const { name, text, baseVersion } = validate(previewSchema, context.body);
-      return open(context, name).diff(await parse(text), { from: baseVersion, timeout, signal: context.signal });
+      const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
+      return open(context, name).diff(await parse(text), { from, plainText, timeout, signal: context.signal });
     },
   },
   {
@@ -82,26 +95,38 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/publish",
     async write(context) {
       const { name, text, ...options } = validate(publishSchema, context.body);
-      return open(context, name).publish(await parse(text), { ...options, timeout });
+      const wait = { wait: "verdicts", timeout: rolloutTimeout } as const;
+      return unlessRolledBack(await open(context, name).publish(await parse(text), { ...options, ...wait }));
     },
   },
   {
     method: "POST",
     path: "/configs/promote",
-    write(context) {
+    async write(context) {
       const { name, ...options } = validate(named.extend({ version }), context.body);
-      return open(context, name).promote({ ...options, timeout });
+      return unlessRolledBack(await open(context, name).promote({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
   {
     method: "POST",
     path: "/configs/rollback",
-    write(context) {
+    async write(context) {
       const { name, message, baseVersion, target } = validate(rollbackSchema, context.body);
-      return open(context, name).rollback({ ...target, baseVersion, message: message || undefined, timeout });
+      const options = { ...target, baseVersion, message: message || undefined };
+      return unlessRejected(await open(context, name).rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
 ];
+
+function unlessRolledBack(result: PublishResult): PublishResult {
+  if (result.outcome !== "rolledBack") return unlessRejected(result);
+  throw new ApiError("CONFLICT", `version ${result.version} was rolled back: ${result.reason}`, result);
+}
+
+function unlessRejected(result: PublishResult): PublishResult {
+  if (result.rejection === undefined) return result;
+  throw new ApiError("CONFLICT", `version ${result.stableVersion} is stable, but ${result.rejection}`, result);
+}
 
 const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
   new ConfigReleases(client, name, { author: user ?? "console" });

@@ -57,7 +57,15 @@ export interface ConfigDiff {
   /** Secrets are masked. */
   readonly differences: readonly { readonly path: string; readonly before?: unknown; readonly after?: unknown }[];
   /** Why the values would be rejected. */
-  readonly issues: readonly { readonly path: string; readonly message: string; readonly source?: string | undefined }[];
+  readonly issues: readonly ConfigIssueRow[];
+  /** Keys that no registered schema describes. */
+  readonly warnings?: readonly ConfigIssueRow[] | undefined;
+}
+
+export interface ConfigIssueRow {
+  readonly path: string;
+  readonly message: string;
+  readonly source?: string | undefined;
 }
 
 export interface PreviewRequest {
@@ -66,6 +74,8 @@ export interface PreviewRequest {
   readonly text: string;
   /** The stable version that the user edited; 0 if there was none. */
   readonly baseVersion: number;
+  /** Paths to store unencrypted, although they are or look like known secrets. */
+  readonly plainText?: readonly string[] | undefined;
 }
 
 export type CanaryRequest =
@@ -74,6 +84,8 @@ export type CanaryRequest =
   | { readonly percent: number };
 
 export interface PublishRequest extends PreviewRequest {
+  /** Whether a configuration that does not exist is created. */
+  readonly create: boolean;
   readonly message: string;
   readonly canary?: CanaryRequest | undefined;
 }

@@ -66,7 +66,7 @@ export async function startConfigCluster(target: Target, names: readonly string[
     run,
     json,
     publish: (name: string, values: object, flags: readonly string[] = [], env: Options["env"] = {}) =>
-      run("deploy", ["publish", name, "-", ...flags], { input: JSON.stringify(values), env }),
+      run("deploy", ["publish", name, "-", "--create", ...flags], { input: JSON.stringify(values), env }),
     /** Starts `quorate config` as a process that is killed after the test. */
     start(t: TestContext, user: string, args: readonly string[], { input = "", env }: Options = {}): TestProcess {
       const child = launchNode([quorateProgram, ...argsOf(user, args)], {

@@ -155,7 +155,7 @@ for (const target of targets()) {
       await child.waitForOutput(() => child.stdout === "started stuck\nstarted stuck\n");
       child.signal("SIGHUP");
       await child.waitForOutput("HUP\n");
-      await publish(name, { mode: "two" });
+      await publish(name, { mode: "two" }, ["--wait=false"]);
       await child.waitForOutput("started two\n");
       child.signal("SIGTERM");
       assert.deepEqual(await child.closed, [42, null]);

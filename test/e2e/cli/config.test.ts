@@ -1,6 +1,6 @@
 // `quorate config`: publishing, inspecting and rolling back releases, with auth enabled.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
@@ -20,7 +20,7 @@ for (const target of targets()) {
   describe(target.name, () => {
     let cluster: ConfigCluster;
     before(async () => {
-      cluster = await startConfigCluster(target, ["canary", "killed", "manual"]);
+      cluster = await startConfigCluster(target, ["canary", "killed", "manual", "default", "fallback"]);
     });
     after(() => cluster.close());
 
@@ -32,7 +32,7 @@ for (const target of targets()) {
       const name = "config/basic";
       const file = join(tempDir(t), "values.yaml");
       writeFileSync(file, "http:\n  port: 8080\nhosts: [a, b]\n");
-      assert.deepEqual(await json(["publish", name, file, "-m", "first \u001b[2J"]), {
+      assert.deepEqual(await json(["publish", name, file, "--create", "-m", "first \u001b[2J"]), {
         outcome: "released",
         version: 1,
         stableVersion: 1,
@@ -64,25 +64,27 @@ for (const target of targets()) {
       const cases: readonly (readonly [args: readonly string[], input: string, status: number, message: RegExp])[] = [
         [[], "", 3, /stdin: it is empty/],
         [[], "a: [hunter2", 3, /^(?!.*hunter2).*failed to parse stdin/s],
+        [[], "pwd: 000415\nversion: 1.10\ncommit: 1234e56", 3, /pwd: .*quote it.*; version: .*; commit: [^\d]*$/],
+        [["--create=false"], "a: 1", 7, /it has no release.*--create/],
         [[], "[1]", 3, /failed to parse stdin/],
         [["--canary-instances="], "a: 1", 128, /--canary-instances: the value is empty/],
         [["--canary-percent=0"], "a: 1", 128, /above 0 and at most 100/],
         [["--canary-labels=eu"], "a: 1", 128, /expected name=value/],
         [["--canary-labels=a=b", "--canary-percent=1"], "a: 1", 128, /mutually exclusive/],
         [["--canary-percent=10"], "a: 1", 7, /instance/],
-        [["--timeout=1s"], "a: 1", 128, /--timeout requires --wait/],
+        [["--timeout=1s", "--wait=false"], "a: 1", 128, /--timeout requires --wait/],
         [["--secret=a"], "a: 1", 3, /key/],
         [["-w=fields"], "a: 1", 4, /fields not supported/],
       ];
       for (const [args, input, status, message] of cases) {
-        const result = await cluster.run("deploy", ["publish", name, "-", ...args], { input });
+        const result = await cluster.run("deploy", ["publish", name, "-", "--create", ...args], { input });
         assert.match(result.stderr, message);
         assert.equal(result.status, status, result.stderr);
       }
       const denied = await cluster.run("app", ["publish", name, "-"], { input: "a: 1" });
       assert.equal(denied.status, 1);
       assert.match(denied.stderr, /permission denied.*config\/never\//);
-      for (const command of ["get", "history", "status"]) {
+      for (const command of ["get", "history", "status", "finish"]) {
         const { status, stderr } = await cluster.run("deploy", [command, name]);
         assert.equal(status, 1);
         assert.match(stderr, /config\/never has no (stable )?release/);
@@ -145,6 +147,62 @@ for (const target of targets()) {
       assert.equal(passed.status, 0, passed.stderr);
       assert.match(passed.stderr, /Rolling out version 3 to the canaries\nInstances: \d+ % [01] of 1 applied/);
       assert.deepEqual(events, [{ limit: 2 }]);
+    });
+
+    test("by default, a name must exist, and a release that an instance rejects is rolled back", async () => {
+      const { json, publish, run } = cluster;
+      const name = "config/default";
+      await publish(name, { limit: 1 });
+      assert.equal((await run("deploy", ["publish", "config/defualt", "-"], { input: "limit: 2" })).status, 7);
+      await using a = await startInstance(name, "a");
+      for (const flags of [[], ["--canary-percent=100"]]) {
+        const { status, stderr } = await run("deploy", ["publish", name, "-", ...flags], { input: "limit: 13" });
+        assert.match(stderr, /was rolled back: a rejected it: limit: unlucky/);
+        assert.deepEqual([status, await json(["get", name])], [8, { limit: 1 }]);
+      }
+      const typo = await publish(name, { limit: 2, timeot: 1 });
+      assert.match(typo.stderr, /^Warning: timeot: no registered schema has this key/m);
+      assert.deepEqual([typo.status, a.current.limit], [0, 2]);
+
+      await using _b = await loadConfig({
+        schema: z.object({}),
+        sources: [releases(cluster.app, name, { instance: "b" })],
+      });
+      const canary = await publish(name, { limit: 13 }, ["--canary-instances=b", "--bake-time=0s"]);
+      assert.equal(JSON.parse(canary.stdout).outcome, "canary");
+      assert.equal((await run("deploy", ["promote", name])).status, 8);
+      const restored = await run("deploy", ["rollback", name, "--to=2", "--force"]);
+      assert.match(restored.stderr, /a rejected version 8: limit: unlucky/);
+      assert.equal(restored.status, 1);
+    });
+
+    test("an application's role suffices to start from an earlier release, and exec keeps the text", async (t) => {
+      const { publish, run, waitForInstances } = cluster;
+      const name = "config/fallback";
+      await publish(name, { limit: 1 });
+      for (const text of ["a\0", "b\0"]) await publish(name, { limit: 13, text });
+      await using a = await startInstance(name, "a");
+      assert.equal(a.current.limit, 1);
+      await waitForInstances(name, "a 1 rejected");
+      const file = join(tempDir(t), "output");
+      const exec = (...args: string[]) =>
+        run("app", ["exec", ...args, "--", "/bin/sh", "-c", `echo $APP_LIMIT >${file}`]);
+      assert.match((await exec(name)).stderr, /starting with version 1 .*NUL/);
+      assert.equal(readFileSync(file, "utf8"), "1\n");
+      await cluster.root.kv.put("plain/document", "limit: 000415");
+      await exec("plain/document", "--source=key");
+      assert.equal(readFileSync(file, "utf8"), "000415\n");
+    });
+
+    test("a known secret is published in plain text only with --plain-text", async () => {
+      const { json, publish } = cluster;
+      const [name, env] = ["config/moved", { QUORATE_CONFIG_KEYS: await keygen() }];
+      await publish(name, { password: "hunter2" }, ["--secret=password"], env);
+      const moved = await publish(name, { login: "hunter2" }, ["--force"], env);
+      assert.match(moved.stderr, /^(?!.*hunter2).*login: .*--secret.*--plain-text/s);
+      assert.equal(moved.status, 3);
+      await publish(name, { login: "hunter2" }, ["--plain-text=login"], env);
+      assert.deepEqual(await json(["get", name]), { login: "hunter2" });
     });
 
     test("an interrupted wait leaves the canary, which promote then releases", async (t) => {

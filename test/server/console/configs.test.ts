@@ -5,6 +5,7 @@ import { z } from "zod";
 import { ConfigReleases, generateConfigKey, loadConfig, releases } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import type { ConfigDetail, ConfigList } from "../../../server/console/shared/configs.ts";
+import { silent } from "../../recipes/releases-support.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { callApi } from "./api-client.ts";
@@ -60,7 +61,8 @@ for (const target of targets()) {
     assert.deepEqual([values, author], [{ token: "hunter2", limit: 2 }, "root"]);
 
     // Withdrawing a canary that another user has already withdrawn must not roll back the stable release.
-    await using _instance = await loadConfig({ schema: z.looseObject({}), sources: [releases(root, name, { keys })] });
+    const schema = z.looseObject({}).refine(({ limit }) => limit !== 13, "unlucky");
+    await using _instance = await loadConfig({ schema, logger: silent, sources: [releases(root, name, { keys })] });
     const detail = async () => (await asViewer<ConfigDetail>(`/detail?name=${name}`)).body;
     await waitFor("the instance has reported", async () => (await detail()).instances.length === 1);
     await shop.publish({ limit: 4 }, { canary: { percent: 100 } });
@@ -70,5 +72,19 @@ for (const target of targets()) {
       [200, 409],
     );
     assert.equal((await detail()).stable?.version, 2);
+
+    const next = { ...edit, baseVersion: 2 };
+    for (const text of ["login: hunter2", "token: '***'\npin: 000415"]) {
+      assert.equal((await asRoot("/publish", { ...next, text })).status, 400, text);
+      assert.doesNotMatch(JSON.stringify((await asRoot("/preview", { ...next, text })).body), /hunter2|415/);
+    }
+    const mistyped = { name: "config/shpo", text: "limit: 1", baseVersion: 0, message: "" };
+    assert.equal((await asRoot("/publish", mistyped)).status, 409);
+    assert.equal((await asRoot("/publish", { ...mistyped, create: true })).status, 200);
+    const rejected = await asRoot("/publish", { ...next, text: "limit: 13" });
+    assert.match(JSON.stringify(rejected.body), /version 4 was rolled back: .*unlucky/);
+    assert.deepEqual([rejected.status, (await detail()).stable?.restores], [409, 2]);
+    const allowed = { ...edit, baseVersion: 5, text: "login: public", plainText: ["login"] };
+    assert.equal((await asRoot("/publish", allowed)).status, 200);
   });
 }

@@ -59,11 +59,17 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await dialog.getByRole("alert").getByText("limit:").waitFor();
   assert(await dialog.getByRole("button", { name: "Publish" }).isDisabled());
   await confirm("Back");
-  await review('{ "limit": 13, "token": "***" }');
+  await review('{ "limit": 13, "token": "***", "timeot": 1 }');
+  await dialog.getByText("no registered schema has this key").waitFor();
   await confirm("By label");
   await dialog.getByLabel(/^Labels/).fill("id = a");
   await expectAccessible(page);
   await confirm("Publish");
+  await dialog.getByText(/version 3 was rolled back: a rejected it.*<b>unlucky<\/b>/).waitFor();
+  ignoreStatus(errors, 409);
+  await confirm("Close");
+
+  await shop.publish({ limit: 13, token: "***" }, { canary: { labels: { id: "a" } } });
   await page.getByRole("row", { name: /^a Canary.*Rejected.*<b>unlucky<\/b>/ }).waitFor();
   assert(await page.getByRole("button", { name: "Promote" }).isDisabled());
   await expectAccessible(page);
@@ -75,19 +81,19 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
     viewport: { width: 390, height: 800 },
   });
   await narrow.page.getByRole("link", { name }).click();
-  await narrow.page.getByRole("region", { name: "版本 3 正在灰度发布" }).getByText("13").waitFor();
+  await narrow.page.getByRole("region", { name: "版本 4 正在灰度发布" }).getByText("13").waitFor();
   assert.equal(await narrow.page.getByRole("button", { name: /发布|回滚|恢复/ }).count(), 0);
   assert(await narrow.page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
   await expectAccessible(narrow.page);
 
   await click("Roll back");
   await dialog.getByLabel("Reason").fill("too unlucky");
-  const withdrawn = page.getByRole("row", { name: /^3 Rolled back.*too unlucky/ });
+  const withdrawn = page.getByRole("row", { name: /^4 Rolled back.*too unlucky/ });
   await confirm("Roll back");
   await withdrawn.waitFor();
 
   await shop.publish({ limit: 4, token: "hunter3" }, { canary: { instances: ["a"] }, bakeTime: 0 });
-  await page.getByRole("row", { name: /^a Canary.* 4 Applied/ }).waitFor();
+  await page.getByRole("row", { name: /^a Canary.* 5 Applied/ }).waitFor();
   await click("Promote");
   await dialog.getByRole("row", { name: 'token "***" "***"' }).waitFor();
   assert(!(await page.content()).includes("hunter"));
@@ -95,8 +101,8 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await waitFor("the promoted release arrives", () => b.current.limit === 4);
 
   // Values and diffs move the buttons below them when they load, which can make a click miss.
-  await page.getByRole("region", { name: "Values of version 4" }).getByText("***").waitFor();
-  await click("Changes in version 4");
+  await page.getByRole("region", { name: "Values of version 5" }).getByText("***").waitFor();
+  await click("Changes in version 5");
   await dialog.getByRole("row", { name: "limit 1 4" }).waitFor();
   await dialog.getByLabel("Compare with").selectOption("3");
   await dialog.getByRole("row", { name: "limit 13 4" }).waitFor();

@@ -88,7 +88,7 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
         <EmptyState
           title={t.none}
           hint={t.noneHint}
-          command={`quorate config publish ${shellQuotePositional(name)} config.yaml`}
+          command={`quorate config publish ${shellQuotePositional(name)} config.yaml --create`}
         />
       )}
       {value?.rollout !== undefined && (

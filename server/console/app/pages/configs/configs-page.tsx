@@ -93,7 +93,11 @@ function Overview(): JSX.Element {
     <Page title={t.title} actions={actions}>
       {(value === undefined || error !== undefined) && <Progress error={error} loadedAtMs={0} />}
       {value?.configs.length === 0 && prefix === "" ? (
-        <EmptyState title={t.none} hint={t.noneHint} command="quorate config publish releases/shop shop.yaml" />
+        <EmptyState
+          title={t.none}
+          hint={t.noneHint}
+          command="quorate config publish releases/shop shop.yaml --create"
+        />
       ) : (
         value !== undefined &&
         (rows.length === 0 ? <EmptyState title={t.noMatch} /> : <ConfigTable rows={rows.slice(0, maxRows)} />)

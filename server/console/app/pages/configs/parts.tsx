@@ -1,6 +1,6 @@
 // Components and URLs that the configuration pages share.
 import type { JSX } from "preact";
-import type { ConfigDiff, ReleaseValues } from "../../../shared/configs.ts";
+import type { ConfigDiff, ConfigIssueRow, ReleaseValues } from "../../../shared/configs.ts";
 import { language, texts } from "../../lib/language.ts";
 import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
@@ -19,6 +19,7 @@ const text = texts({
     after: "After",
     more: (n: string) => `${n} more changes are not shown.`,
     rejected: "These values would be rejected:",
+    ignored: "The applications may ignore these values:",
   },
   zh: {
     ago: (age) => `${age}前`,
@@ -29,6 +30,7 @@ const text = texts({
     after: "变更后",
     more: (n) => `另有 ${n} 项变更未显示。`,
     rejected: "这些值会被拒绝：",
+    ignored: "应用可能会忽略这些值：",
   },
 });
 
@@ -86,11 +88,26 @@ function Value({ value, level }: { readonly value: unknown; readonly level: "pro
   );
 }
 
-export function Issues({ diff: { issues } }: { readonly diff: ConfigDiff }): JSX.Element | null {
+export function Issues({ diff: { issues, warnings = [] } }: { readonly diff: ConfigDiff }): JSX.Element {
+  return (
+    <>
+      <IssueList level="problem" title={text().rejected} issues={issues} />
+      <IssueList level="warning" title={text().ignored} issues={warnings} />
+    </>
+  );
+}
+
+interface IssueListProps {
+  readonly level: "problem" | "warning";
+  readonly title: string;
+  readonly issues: readonly ConfigIssueRow[];
+}
+
+function IssueList({ level, title, issues }: IssueListProps): JSX.Element | null {
   if (issues.length === 0) return null;
   return (
-    <Notice level="problem">
-      {text().rejected}
+    <Notice level={level}>
+      {title}
       <ul>
         {issues.slice(0, maxRows).map(({ path, message, source }, index) => (
           <li key={index}>

@@ -18,6 +18,9 @@ const text = texts({
     name: "Name",
     values: "Values",
     valuesHint: "JSON or YAML. *** keeps a stored secret. To add or change a secret, run quorate config publish.",
+    plainText: "Paths that are not secret",
+    plainTextHint:
+      "Optional, separated by commas. They are stored in plain text, even if they are or look like secrets.",
     review: "Review changes",
     message: "Message",
     audience: "Release to",
@@ -36,6 +39,8 @@ const text = texts({
     name: "名称",
     values: "值",
     valuesHint: "JSON 或 YAML。*** 表示保留已存储的机密。如需新增或修改机密，请运行 quorate config publish。",
+    plainText: "非机密路径",
+    plainTextHint: "可选，以逗号分隔。即使这些路径是机密或看起来像机密，也会以明文存储。",
     review: "查看变更",
     message: "说明",
     audience: "发布范围",
@@ -56,10 +61,12 @@ const selectorPatterns = {
   labels: "[^=,]+=[^,]*(,[^=,]+=[^,]*)*",
 };
 
+const splitList = (list: string): string[] => list.split(",").flatMap((part) => part.trim() || []);
+
 function toCanary(audience: Audience, selector: string): CanaryRequest | undefined {
   if (audience === "all") return undefined;
   if (audience === "percent") return { percent: Number(selector) };
-  const parts = selector.split(",").flatMap((part) => part.trim() || []);
+  const parts = splitList(selector);
   if (audience === "instances") return { instances: parts };
   return { labels: Object.fromEntries(parts.map((part) => part.split(/\s*=\s*(.*)/, 2))) };
 }
@@ -77,6 +84,7 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const [name, setName] = useState(fixedName ?? "");
   const base = useValues(name, baseVersion);
   const [edited, setEdited] = useState<string>();
+  const [plainText, setPlainText] = useState("");
   const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: ConfigDiff }>();
   const [error, setError] = useState<RequestError>();
   const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
@@ -84,7 +92,7 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const review = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
     setError(undefined);
-    const request: PreviewRequest = { name, text: values ?? "", baseVersion };
+    const request: PreviewRequest = { name, text: values ?? "", baseVersion, plainText: splitList(plainText) };
     try {
       setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request) });
     } catch (reason) {
@@ -96,7 +104,12 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
       {values === undefined ? (
         <Progress error={base.error} loadedAtMs={0} />
       ) : reviewed !== undefined ? (
-        <Review {...reviewed} onBack={() => setReviewed(undefined)} onPublished={onPublished} />
+        <Review
+          {...reviewed}
+          create={fixedName === undefined}
+          onBack={() => setReviewed(undefined)}
+          onPublished={onPublished}
+        />
       ) : (
         <form class="stack" onSubmit={(event) => void review(event)}>
           {fixedName === undefined && (
@@ -119,6 +132,15 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
               onInput={({ currentTarget }) => setEdited(currentTarget.value)}
             />
           </Field>
+          {fixedName !== undefined && (
+            <Field label={t.plainText} hint={t.plainTextHint}>
+              <input
+                spellcheck={false}
+                value={plainText}
+                onInput={({ currentTarget }) => setPlainText(currentTarget.value)}
+              />
+            </Field>
+          )}
           <ErrorNotice error={error} loadedAtMs={0} />
           <div class="actions">
             <button type="submit" class="primary">
@@ -134,11 +156,12 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
 interface ReviewProps {
   readonly request: PreviewRequest;
   readonly diff: ConfigDiff;
+  readonly create: boolean;
   onBack(): void;
   onPublished(name: string): void;
 }
 
-function Review({ request, diff, onBack, onPublished }: ReviewProps): JSX.Element {
+function Review({ request, diff, create, onBack, onPublished }: ReviewProps): JSX.Element {
   const [message, setMessage] = useState("");
   const [audience, setAudience] = useState<Audience>("all");
   const [selector, setSelector] = useState("");
@@ -147,7 +170,7 @@ function Review({ request, diff, onBack, onPublished }: ReviewProps): JSX.Elemen
   const t = text();
   const publish = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
-    const body: PublishRequest = { ...request, message, canary: toCanary(audience, selector) };
+    const body: PublishRequest = { ...request, create, message, canary: toCanary(audience, selector) };
     if (!(await send("/configs/publish", body))) return;
     toast(t.done);
     onPublished(request.name);

@@ -1,0 +1,142 @@
+// Tests that a known secret never becomes plain text by accident, and that all clients agree on its ciphertext.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { z } from "zod";
+import { ConfigReleases, type ConfigTree, generateConfigKey } from "../../recipes/index.ts";
+import { tempDir } from "../support/temp-dir.ts";
+import { assertFails, startInstance, startWith, waitForStatus } from "./releases-support.ts";
+import { eachTarget } from "./support.ts";
+
+const anything = z.looseObject({});
+const secrets = ["db.password"];
+const db = { password: "hunter2/first" };
+
+eachTarget((world) => {
+  async function setUp() {
+    const [client, keys, name] = [await world.connect(), generateConfigKey(), `${world.prefix()}shop`];
+    const assertHidden = async (prefix = `${name}/`): Promise<void> =>
+      assert.doesNotMatch((await client.kv.list({ prefix })).items.map(({ value }) => value).join(), /hunter2/);
+    const [shop, keyless] = [new ConfigReleases(client, name, { keys }), new ConfigReleases(client, name)];
+    return { client, keys, name, shop, keyless, assertHidden };
+  }
+
+  test("a secret path outlives a withdrawn canary, its removal and the history", async () => {
+    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
+    await using _a = await startInstance(client, name, "a", { keys });
+    await shop.publish({ n: 1 }, { maxHistory: 2 });
+    const canary = { canary: { percent: 100 }, wait: true, secrets: [...secrets, "peers.*.token"] };
+    assert.equal((await shop.publish({ db, peers: [{ token: "t" }], breaks: "a" }, canary)).outcome, "rolledBack");
+    for (const n of [2, 3, 4]) await shop.publish({ n });
+    assert.equal(await shop.get({ version: 2 }), undefined);
+    const corrected = { db: { password: "hunter2/second" }, peers: { east: { token: "hunter2/third" } } };
+    await assertFails(keyless.publish(corrected, { force: true }), "CONFIG_INVALID", /db.password: failed to encrypt/);
+    assert.doesNotMatch(JSON.stringify(await keyless.diff(corrected)), /hunter2/);
+    await assertFails(shop.publish({ login: db.password }), "CONFIG_INVALID", /login: .* the secret db.password/);
+    await shop.publish(corrected);
+    assert.deepEqual((await shop.get())?.secrets, ["db.password", "peers.east.token"]);
+    await assertHidden();
+  });
+
+  test("a secret that is moved, renamed or embedded is rejected, even by force, and masked", async () => {
+    const { shop, keyless, assertHidden } = await setUp();
+    const kept = { db: { password: "***" }, peers: [{ token: "***" }] };
+    await shop.publish({ db, peers: [{ token: "token-a" }] }, { secrets: [...secrets, "peers.0.token"] });
+    const cases: readonly (readonly [ConfigReleases, ConfigTree, string])[] = [
+      [shop, { ...kept, copy: db.password }, "copy"],
+      [shop, { ...kept, url: `postgres://shop:${encodeURIComponent(db.password)}@db` }, "url"],
+      [shop, { ...kept, db: {}, database: { password: "hunter2/changed" } }, "database.password"],
+      [shop, { ...kept, db: { pass: "hunter2/changed" } }, "db.pass"],
+      [keyless, { ...kept, db: {}, sql: { login: db.password } }, "sql.login"],
+      [keyless, { ...kept, DB_PASSWORD: db.password }, "DB_PASSWORD"],
+      [keyless, { ...kept, peers: [...kept.peers, { token: "hunter2/other" }] }, "peers.1.token"],
+    ];
+    for (const [publisher, values, path] of cases) {
+      const expected = new RegExp(`shop: ${path}: the value may be, or contain, the secret[^;]*;[^;]*$`);
+      const error = await assertFails(publisher.publish(values, { force: true }), "CONFIG_INVALID", expected);
+      assert.doesNotMatch(inspect([error, await publisher.diff(values)], { depth: null }), /hunter2/);
+    }
+    await keyless.publish({ ...kept, region: "eu" });
+    await shop.publish({ sql: { login: db.password, user: "shop" } }, { secrets: ["sql.login"] });
+    await assertHidden();
+  });
+
+  test("plainText stores a secret unencrypted and forgets it, or fails if it cannot take effect", async () => {
+    const { shop, keyless } = await setUp();
+    await shop.publish({ db }, { secrets });
+    const plainText = secrets;
+    await assertFails(keyless.publish({ db: { password: "***" } }, { plainText }), "CONFIG_INVALID", /stays encrypted/);
+    await assertFails(shop.publish({ db }, { plainText, secrets }), "CONFIG_INVALID", /stays encrypted/);
+    await assertFails(shop.publish({ db }, { plainText: ["db.pasword"] }), "CONFIG_INVALID", /matches no value/);
+    await keyless.publish({ db }, { plainText });
+    await keyless.publish({ db, n: 1 });
+    assert.deepEqual((await keyless.get())?.values, { db, n: 1 });
+  });
+
+  test("a rollback encrypts what has become a secret since, also under its old path", async () => {
+    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
+    const old = { db, login: "hunter2/second" };
+    await shop.publish(old);
+    await using config = await startWith(anything, client, name, { keys });
+    await shop.publish({ db, token: old.login }, { secrets: [...secrets, "token"] });
+    await assertHidden(`${name}/current`);
+    assert.doesNotMatch(JSON.stringify([await shop.diff(1), await shop.diff(2, { from: 1 })]), /hunter2/);
+    await assertFails(keyless.rollback({ force: true }), "CONFIG_INVALID", /db.password: failed to encrypt.*plainText/);
+    await shop.rollback({ wait: true });
+    assert.deepEqual([(await shop.get())?.secrets, config.current], [["db.password", "login"], old]);
+    await assertHidden(`${name}/current`);
+    await keyless.rollback({ to: 1, plainText: ["db", "login"] });
+    assert.deepEqual((await keyless.get())?.values, old);
+  });
+
+  test("an automatic rollback encrypts too, and without keys reports what it returns to plain text", async () => {
+    for (const hasKeys of [true, false]) {
+      const { client, keys, name, shop, keyless } = await setUp();
+      await shop.publish({ db });
+      await using _a = await startInstance(client, name, "a", { keys });
+      await using _b = await startInstance(client, name, "b", { keys });
+      await shop.publish({ db, breaks: "b" }, { secrets, canary: { instances: ["a"] }, bakeTime: 0 });
+      const { outcome, reason = "" } = await (hasKeys ? shop : keyless).finish();
+      assert.deepEqual([outcome, (await shop.get())?.secrets], ["rolledBack", hasKeys ? secrets : []]);
+      assert.equal(reason.endsWith("failed to encrypt db.password, which version 1 has in plain text"), !hasKeys);
+      await shop.publish({ db, n: 1 });
+      assert.deepEqual((await shop.get())?.secrets, secrets);
+    }
+  });
+
+  test("a secret stays masked when the schema moves it or a message escapes it", async () => {
+    const { client, keys, name, shop } = await setUp();
+    const password = 'hunter2"\\/';
+    await shop.publish({ db: { password } }, { secrets });
+    const schema = z
+      .object({ db: z.object({ password: z.string() }), isBad: z.boolean().optional() })
+      .transform((values) => ({ url: `db://${encodeURIComponent(values.db.password)}`, isBad: values.isBad }));
+    const apply = (next: z.infer<typeof schema>): void => assert(!next.isBad, JSON.stringify([password, next.url]));
+    await using config = await startWith(schema, client, name, { keys }, { apply });
+    const { reason } = await shop.publish({ db: { password }, isBad: true }, { wait: true });
+    assert.match(reason ?? "", /rejected it: \["\*\*\*","\*\*\*"\]/);
+    assert.equal(JSON.stringify(config), '{"url":"***"}');
+  });
+
+  test("a secret is bound to the absolute name, whichever client has the namespace", async (t) => {
+    const { client, keys, name, shop } = await setUp();
+    const [inside, other] = [name.slice(0, -"shop".length), world.prefix()];
+    const [app, otherApp] = [await world.connect({ namespace: inside }), await world.connect({ namespace: other })];
+    const lastGood = join(tempDir(t), "cache");
+    await shop.publish({ db }, { secrets });
+    await using config = await startWith(anything, app, "shop", { keys }, { lastGood });
+    assert.deepEqual(config.current, { db });
+    const changed = { db: { password: "hunter2/second" } };
+    await new ConfigReleases(app, "shop", { keys }).publish(changed);
+    await waitForStatus(shop, ({ instances }) => instances[0]?.version === 2);
+    assert.deepEqual((await shop.get({ secrets: "decrypted" }))?.values, changed);
+    assert.equal((await shop.publish(changed)).outcome, "unchanged");
+    assert.doesNotMatch(readFileSync(lastGood, "utf8"), /hunter2/);
+
+    await client.kv.put(`${other}shop/current`, (await client.kv.get(`${name}/current`))!.value);
+    const copied = startWith(anything, otherApp, "shop", { keys }, { lastGood });
+    await assertFails(copied, "CONFIG_INVALID", /^releases shop: db.password: .* another path or configuration [^;]*$/);
+  });
+});
