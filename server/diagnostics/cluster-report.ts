@@ -130,7 +130,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
   const { listed, probes: all } = await probeAll(client, endpoints, prober, known);
   signal?.throwIfAborted();
   const clusterId = listed.clusterId ?? all.find(({ status }) => status !== undefined)?.status?.header.clusterId;
-  const probes = all.map((found) => withoutForeignStatus(found, clusterId));
+  const probes = all.map((found) => withoutForeignStatus(found, clusterId, listed.lineageId));
   const members = listed.members.length > 0 ? listed.members : withKnownMembers(membersFromProbes(probes), known);
   const statuses = probes.flatMap(({ status }) => (status === undefined ? [] : [status]));
   const leaderId = mostKnownLeader(statuses);
@@ -164,6 +164,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
 
 interface Listed {
   readonly clusterId?: bigint;
+  readonly lineageId?: number | undefined;
   readonly members: readonly Member[];
   readonly failure: Failure | undefined;
 }
@@ -207,7 +208,7 @@ async function listMembers(
     const timeout = Math.min(timeoutMs, serializable ? maxRememberedMs : maxLinearizableMs);
     try {
       const { header, members } = await client.cluster.list({ serializable, signal, timeout });
-      return { clusterId: header.clusterId, members, failure: undefined };
+      return { clusterId: header.clusterId, lineageId: client.lineageId, members, failure: undefined };
     } catch (error) {
       signal?.throwIfAborted();
       failure = failureOf(error);
@@ -231,9 +232,11 @@ function alarmsOf(statuses: readonly MemberStatus[]): readonly AlarmReport[] {
   return [...alarms.values()];
 }
 
-/** A wiped member that bootstrapped again can have its old member ID in a new cluster. */
-const withoutForeignStatus = (found: Probe, clusterId: bigint | undefined): Probe =>
-  found.status === undefined || found.status.header.clusterId === clusterId
+/** A wiped member that bootstrapped again can have its old member ID, and even its old cluster ID, in a new cluster. */
+const withoutForeignStatus = (found: Probe, clusterId: bigint | undefined, lineageId: number | undefined): Probe =>
+  found.status === undefined ||
+  (found.status.header.clusterId === clusterId &&
+    (lineageId === undefined || (found.lineageId ?? lineageId) === lineageId))
     ? found
     : { url: found.url, failure: { code: "OTHER_CLUSTER", reason: "the URL belongs to another cluster" } };
 

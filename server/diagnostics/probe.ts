@@ -21,6 +21,7 @@ export interface Probe {
   readonly url: string;
   readonly failure?: Failure | undefined;
   readonly status?: MemberStatus & { readonly tookMs: number };
+  readonly lineageId?: number | undefined;
   readonly version?: string | undefined;
   readonly metrics?: MemberMetrics | undefined;
   readonly clock?: ClockReport | undefined;
@@ -86,14 +87,14 @@ export async function withClientOf<T>(url: string, prober: Prober, work: (client
   }
 }
 
-function readStatus(url: string, prober: Prober): Promise<Pick<Probe, "status" | "failure">> {
+function readStatus(url: string, prober: Prober): Promise<Pick<Probe, "status" | "lineageId" | "failure">> {
   const call = { signal: prober.signal, timeout: prober.timeoutMs };
   return withClientOf(url, prober, async (client) => {
     // The first call may include a login, so only the second one is timed.
     await client.maintenance.status(call);
     const startMs = performance.now();
     const status = await client.maintenance.status(call);
-    return { status: { ...status, tookMs: performance.now() - startMs } };
+    return { status: { ...status, tookMs: performance.now() - startMs }, lineageId: client.lineageId };
   }).catch((error: unknown) => ({ failure: failureOf(error) }));
 }
 

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
+import { reportCluster } from "../../../server/diagnostics/cluster-report.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
@@ -35,6 +36,15 @@ test("the SDK does not write to another cluster with the same ID and a higher re
   production.client.setEndpoints([staging.url]);
   await assert.rejects(production.client.kv.put("k", "wrong"), { code: "CLUSTER_MISMATCH", outcome: "notApplied" });
   assert.equal((await staging.client.kv.get("k"))?.value, "new");
+});
+
+test("a cluster report does not take the status of another cluster with the same ID for a member's", async (t) => {
+  await using production = await start(t);
+  await using staging = await start(t);
+  const clientOf = async () => staging.client;
+  const { members, deadEndpoints } = await reportCluster(production.client, { timeoutMs: 60_000, clientOf });
+  assert.equal(members[0]?.status, undefined);
+  assert.equal(deadEndpoints.find(({ url }) => url === production.url)?.failure?.code, "OTHER_CLUSTER");
 });
 
 test("make-mirror copies to another cluster with the same ID, but not onto its source", async (t) => {
