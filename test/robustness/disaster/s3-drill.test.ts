@@ -101,10 +101,13 @@ test("services survive the loss of all three members and a restore from S3", { s
     },
     async restore(flags) {
       const identity = [`--name=${first.name}`, `--initial-advertise-peer-urls=${first.peerUrl}`];
+      // Once a restored cluster has saved backups too, the file has to be named.
+      const backups = await location.list(signal);
+      const isOneCluster = new Set(backups.map((backup) => backup.identity)).size === 1;
       const text = await quorate(
         "snapshot",
         "restore",
-        s3.url("drill"),
+        isOneCluster ? s3.url("drill") : backups.at(-1)!.url,
         `--data-dir=${first.dataDir}`,
         ...identity,
         ...flags,
