@@ -17,6 +17,7 @@ const rules: readonly Rule[] = [
   // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
+  { prefix: "server/lib/foreign-requests.ts", may: ["node:net"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/raft/", may: ["server/lib/"] },
   { prefix: "server/storage/lmdb-", may: ["server/storage/", "server/lib/", "node:", "package:lmdb"] },
@@ -148,6 +149,7 @@ const rules: readonly Rule[] = [
       "server/services/auth/rpc-path.ts",
       "server/services/grpc/request-stream.ts",
       "server/services/grpc/response-stream.ts",
+      "server/services/http/http-access.ts",
       "server/transport/",
       "server/lib/",
       "sdk/index.ts",

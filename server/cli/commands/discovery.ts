@@ -209,7 +209,7 @@ function readHttp(flags: FlagValues): HttpOptions | undefined {
   return {
     address: parseHostPort(flags.string("http-addr"), "--http-addr"),
     tls: readListenerTls(flags),
-    allowedSites: readAllowedSites(flags),
+    allowedSites: readAllowedSites(flags, "http-addr"),
   };
 }
 

@@ -6,7 +6,7 @@ import { systemClock } from "../../lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "../../lib/system-descriptors.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
-import { allowedHostsFlag } from "../client/allowed-sites.ts";
+import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -58,7 +58,7 @@ async function run(context: CommandContext): Promise<void> {
     const gateway = await TcpGateway.start({
       listen,
       endpoints,
-      allowedHosts: flags.list("allowed-hosts"),
+      allowedHosts: readAllowedHosts(flags, "listen-addr"),
       retryDelayMs,
       connectTimeoutMs,
       // Each proxied connection uses two file descriptors.

@@ -120,7 +120,7 @@ async function run(context: CommandContext): Promise<void> {
         listenUrl: `${tls === undefined ? "http" : "https"}://${flags.string("listen-addr")}`,
         tls,
         metricsUrl: metricsUrl === "" ? undefined : metricsUrl,
-        allowedSites: readAllowedSites(flags),
+        allowedSites: readAllowedSites(flags, "listen-addr", "metrics-addr", "advertise-client-url"),
         advertiseAddress: flags.string("advertise-client-url"),
         resolver: prefix === "" ? undefined : { prefix, ttlSeconds },
         namespace: toBytes(flags.string("namespace")),

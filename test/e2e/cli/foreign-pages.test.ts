@@ -40,7 +40,12 @@ async function startAll(t: TestContext, flags: { readonly [program in "member" |
   processes.push(member);
   await member.waitForOutput("ready to serve client requests");
   const upstream = `--endpoints=${client}`;
-  const proxyFlags = [`--listen-addr=${proxy}`, `--metrics-addr=http://${proxyMetrics}`, ...flags.proxy];
+  const proxyFlags = [
+    `--listen-addr=${proxy}`,
+    "--advertise-client-url=http://own.example:2",
+    `--metrics-addr=http://${proxyMetrics}`,
+    ...flags.proxy,
+  ];
   processes.push(start("grpc-proxy", "start", upstream, ...proxyFlags));
   processes.push(start("gateway", "start", upstream, `--listen-addr=${gateway}`, ...flags.gateway));
   const urls = [
@@ -77,7 +82,8 @@ test("with default flags, listeners reject foreign web pages and serve other cli
       assert.equal(await statusOf(url, headers), status, `${url} ${JSON.stringify(headers)}`);
     }
   }
-  assert.equal(await statusOf(`http://${client}/health`, { host: "own.example" }), 200);
+  for (const address of [client, proxy])
+    assert.equal(await statusOf(`http://${address}/health`, { host: "own.example" }), 200);
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }), 421, "the gateway's own check");
   assert.equal(await statusOf(`http://${console}/ui/`, { host }), 421);
   assert.equal(await statusOf(`http://${console}/ui/api/session`, { origin, "quorate-console": "1" }), 403);
