@@ -180,7 +180,9 @@ export class ServiceZone implements Zone {
   ): Selection | undefined {
     const found = this.#services.get(name.join("."));
     if (found === undefined) return undefined;
-    const services = [...found];
+    // `User/admin` and `admin.user` have the DNS name of `user/admin`, but their roles must not add instances to it.
+    const exact = name.toReversed().join("/");
+    const services = found.has(exact) ? [exact] : [...found];
     const instances = services.flatMap((service) =>
       this.#view.instances(service).flatMap((instance) => {
         const port = choose(instance);

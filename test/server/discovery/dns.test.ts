@@ -35,6 +35,18 @@ testEachStore("resolves go-zero's registrations, and omits unhealthy instances",
   assert.deepEqual(await resolver.resolve4("order.rpc.service.quorate"), ["10.0.0.7"]);
 });
 
+testEachStore("a service does not share its records with others that have the same DNS name", async (member) => {
+  await using client = await connect(member.endpoint);
+  for (const [index, service] of ["user/admin", "User/admin", "admin.user"].entries()) {
+    await client.kv.put(`${service}/10.0.0.${index}:80`, JSON.stringify({ Addr: `10.0.0.${index}:80` }));
+  }
+  await using dns = await startDns(client);
+  await waitFor("the registry is known", () => dns.view.isReady);
+  const resolver = new Resolver();
+  resolver.setServers([`127.0.0.1:${dns.port}`]);
+  assert.deepEqual(await resolver.resolve4("admin.user.service.quorate"), ["10.0.0.0"]);
+});
+
 testEachStore("resolves a service by name, tag and port name, with address, SRV and TXT records", async (member) => {
   await using client = await connect(member.endpoint);
   const registry = new Registry(client);
