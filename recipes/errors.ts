@@ -117,7 +117,10 @@ export class OwnershipLostError extends RecipeError {
     reason: OwnershipLostReason,
     details: RecipeErrorDetails = {},
   ) {
-    const text = `${owned[kind]} ${subject} (token ${token}) ${endings[reason]}`;
+    const { cause } = details;
+    const why =
+      reason === "session" && cause instanceof Error ? `: ${cause.message.replace(/^session lost: /, "")}` : "";
+    const text = `${owned[kind]} ${subject} (token ${token}) ${endings[reason]}${why}`;
     super(kind === "election" ? "LEADERSHIP_LOST" : "LOCK_LOST", text, details);
     this.subject = subject;
     this.token = token;

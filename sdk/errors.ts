@@ -293,8 +293,16 @@ export class LeaseLostError extends ClientError {
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
   readonly reason: LeaseLostReason;
-  constructor(leaseId: bigint, reason: LeaseLostReason, message: string, details: ClientErrorDetails = {}) {
+  /** For how many milliseconds, at least, the event loop was stalled, if that contributed to the loss; otherwise 0. */
+  readonly stalledMs: number;
+  constructor(
+    leaseId: bigint,
+    reason: LeaseLostReason,
+    message: string,
+    details: ClientErrorDetails & { readonly stalledMs?: number } = {},
+  ) {
     super("LEASE_LOST", message, details);
+    this.stalledMs = details.stalledMs ?? 0;
     this.leaseId = leaseId;
     this.reason = reason;
   }

@@ -25,8 +25,8 @@ export abstract class Lockable {
   protected abstract claim(): Claim;
 
   /**
-   * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process.
-   * Retries while the cluster is unavailable.
+   * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process,
+   * and emits a process warning if that takes 5 s. Retries while the cluster is unavailable.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both

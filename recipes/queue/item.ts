@@ -293,7 +293,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       if (error instanceof ClientError && error.outcome === "unknown") this.#unconfirmed.add(kind);
       if (session.lost === undefined) return;
       if (this.#unconfirmed.size === 0) throw this.#lostError(session.lost);
-      const text = `failed to confirm ${kind}() of ${this.#subject}: session lost; the item is redelivered unless the write was applied`;
+      const text = `failed to confirm ${kind}() of ${this.#subject}: ${session.lost.message}; the item is redelivered unless the write was applied`;
       throw new UnconfirmedError(text, { cause: session.lost });
     };
     const limit = anySignal(session.signal, deadline.signal);

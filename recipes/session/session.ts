@@ -13,6 +13,7 @@ import {
   type LeaseLostReason,
   type LeaseState,
 } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -36,7 +37,10 @@ export interface SessionEvents {
 
 /** Options of {@link openSession}. */
 export interface SessionOptions {
-  /** Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. Default: `"15s"`. */
+  /**
+   * Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. An event loop
+   * stall of 40% of it can lose the session. Default: `"15s"`.
+   */
   readonly ttl?: DurationString | undefined;
   /**
    * How long before the earliest possible expiry on the server the client treats the session as lost. Default and
@@ -47,6 +51,16 @@ export interface SessionOptions {
 
 export const ttlDefault: DurationString = "15s";
 const maxRevokePauseMs = 5000;
+/** One stall can end thousands of sessions. */
+const stallWarningIntervalMs = 1000;
+let lastStallWarningMs = Number.NEGATIVE_INFINITY;
+
+/** Registrations, schedules and consumers continue under a new session, so their users would never see the error. */
+function warnOfStall({ message }: SessionLostError): void {
+  if (monotonicMs() - lastStallWarningMs < stallWarningIntervalMs) return;
+  lastStallWarningMs = monotonicMs();
+  process.emitWarning(message, "QuorateSessionWarning");
+}
 
 /**
  * A lease that is kept alive, created by {@link openSession} or implicitly by a recipe.
@@ -188,6 +202,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     this.#deadlineSignal.abort(lost);
     this.#report("lost");
     safeEmit(() => this.emit("lost", lost));
+    if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(lost);
     if (reason === "deadline") void this.#leaveNothing();
   }
 

@@ -113,7 +113,7 @@ export class IdempotentWriter {
       receipts.unanswered = "known";
       return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "notApplied" };
     } catch (error) {
-      const reason = error instanceof SessionLostError ? "session lost" : "no response from the cluster";
+      const reason = error instanceof SessionLostError ? error.message : "no response from the cluster";
       throw new UnconfirmedError(`failed to determine the outcome of a write to ${this.#name}: ${reason}`, { cause });
     }
   }

@@ -52,6 +52,7 @@ const reopenBackoff = { initialMs: 50, maxMs: 500 };
 const reachTimeoutMs = 1000;
 /** A timer that is this late indicates an event loop stall. */
 const stallMs = 100;
+const maxRememberedStalls = 64;
 /** All leases are checked when the wall clock moves this far relative to the monotonic clock. */
 const jumpMs = 500;
 
@@ -72,6 +73,8 @@ export class KeepAlive {
   /** The time that the timer is set for, and the time it should fire, which is later if that was already overdue. */
   #plannedMs = Number.POSITIVE_INFINITY;
   #expectedMs = Number.POSITIVE_INFINITY;
+  /** The latest stalls, oldest first. */
+  readonly #stalls: { readonly endMs: number; readonly ms: number }[] = [];
   #wallOffsetMs = Date.now() - monotonicMs();
 
   constructor(invoker: UnaryInvoker, logger: Logger) {
@@ -115,6 +118,13 @@ export class KeepAlive {
     this.#arm();
   }
 
+  /** Sums the stalls since `sinceMs`. Only the part of a stall after a timer was due can be seen. */
+  stalledMsSince(sinceMs: number): number {
+    // Other code can find a lease lost before the overdue timer runs.
+    this.#detectStall(monotonicMs());
+    return this.#stalls.reduce((sum, { endMs, ms }) => sum + Math.max(0, Math.min(ms, endMs - sinceMs)), 0);
+  }
+
   close(): void {
     this.#closing.abort();
     clearTimeout(this.#timer);
@@ -154,9 +164,10 @@ export class KeepAlive {
     if (this.#plannedMs === nextMs || this.#closing.signal.aborted) return;
     clearTimeout(this.#timer);
     this.#plannedMs = nextMs;
-    if (nextMs === Infinity) return;
     const now = monotonicMs();
+    this.#detectStall(now);
     this.#expectedMs = Math.max(now, nextMs);
+    if (nextMs === Infinity) return;
     this.#timer = setTimeout(() => this.#onTimer(), Math.min(maxTimerMs, Math.ceil(this.#expectedMs - now)));
     this.#timer.unref();
   }
@@ -165,6 +176,7 @@ export class KeepAlive {
     const now = monotonicMs();
     this.#detectStall(now);
     this.#plannedMs = Infinity;
+    this.#expectedMs = Infinity;
     this.#detectClockJump(now);
     const due = this.#timers.take(now);
     // Check the deadlines before anything else.
@@ -203,6 +215,8 @@ export class KeepAlive {
   #detectStall(now: number): void {
     const lateMs = now - this.#expectedMs;
     if (lateMs < stallMs) return;
+    this.#expectedMs = now;
+    if (this.#stalls.push({ endMs: now, ms: lateMs }) > maxRememberedStalls) this.#stalls.shift();
     if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "stall", leaseId: undefined, ms: lateMs });
     this.#logger.warn({ ms: Math.round(lateMs) }, "event loop stalled; long stalls can cause leases to expire");
   }

@@ -25,11 +25,15 @@ export interface LeaseKeeper {
   remove(lease: LeaseHandle): void;
   /** Schedules an immediate keepalive. */
   renewSoon(lease: LeaseHandle): void;
+  /** Returns a lower bound of the time for which the event loop has stalled since `sinceMs`. */
+  stalledMsSince(sinceMs: number): number;
   revoke(id: bigint, options: CallOptions): Promise<void>;
 }
 
 /** The minimum margin, as a fraction of the TTL. */
 const marginShare = 0.25;
+/** Shorter stalls, as a fraction of the time without a keepalive, are not named as the cause of a loss. */
+const minStallShare = 0.1;
 
 /**
  * A lease that this client keeps alive. Pass its `signal` to any work that must stop when the lease is lost.
@@ -142,8 +146,7 @@ export class LeaseHandle implements AsyncDisposable {
   check(now: number = monotonicMs()): void {
     if (this.#lost !== undefined) return;
     if (now >= this.deadlineMs) {
-      const overdueMs = Math.round(now - this.#times.sentMs);
-      this.markLost("deadline", `no keepalive sent in the last ${overdueMs} ms was acknowledged`);
+      this.#markOverdue(Math.round(now - this.#times.sentMs));
       return;
     }
     // The monotonic clock stops while the machine is suspended, but the wall clock does not. A jump may also be a clock
@@ -177,14 +180,25 @@ export class LeaseHandle implements AsyncDisposable {
   }
 
   /** @internal Marks the lease as permanently lost. The signal aborts before any state listener runs. */
-  markLost(reason: LeaseLostReason, message: string, cause?: unknown): void {
+  markLost(reason: LeaseLostReason, message: string, cause?: unknown, stalledMs = 0): void {
     if (this.#lost !== undefined) return;
     const text = `lease ${formatLeaseId(this.id)} is lost: ${message}`;
-    this.#lost = new LeaseLostError(this.id, reason, text, { cause });
+    this.#lost = new LeaseLostError(this.id, reason, text, { cause, stalledMs });
     this.#held.abort(this.#lost);
     this.#keeper.remove(this);
     if (leaseChannel.hasSubscribers) leaseChannel.publish({ event: "lost", leaseId: this.id, ms: 0, reason });
     this.#report();
+  }
+
+  #markOverdue(overdueMs: number): void {
+    const text = `no keepalive sent in the last ${overdueMs} ms was acknowledged`;
+    const stalledMs = Math.round(this.#keeper.stalledMsSince(this.#times.sentMs));
+    if (stalledMs < overdueMs * minStallShare) this.markLost("deadline", text);
+    else {
+      const cause = `the event loop stalled or the process was paused for at least ${stalledMs} ms`;
+      const remedy = `move blocking work to a worker thread, or raise the TTL of ${this.ttlMs / 1000} s`;
+      this.markLost("deadline", `${cause}, and ${text}; ${remedy}`, undefined, stalledMs);
+    }
   }
 
   #report(): void {

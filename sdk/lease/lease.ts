@@ -86,6 +86,7 @@ export class Leases {
     this.#isClosing = options.isClosing;
     this.#keeper = {
       remove: (lease) => this.#keepAlive.remove(lease),
+      stalledMsSince: (sinceMs) => this.#keepAlive.stalledMsSince(sinceMs),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
       revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };

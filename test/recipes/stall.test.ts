@@ -23,7 +23,8 @@ eachTarget(
       assert.throws(() => session.signal.throwIfAborted(), SessionLostError);
     });
 
-    test("after a stall, the lock's signal is aborted and guarded calls throw", async () => {
+    test("after a stall, the lock's signal is aborted and guarded calls throw, and the error names the stall", async (t) => {
+      const warn = t.mock.method(process, "emitWarning", () => undefined);
       const client = await world.connect();
       const prefix = world.prefix();
       const lock = await new Mutex(client, `${prefix}lock`, { session: { ttl: "6s" } }).acquire();
@@ -36,6 +37,11 @@ eachTarget(
       stall(lock.remainingMs() + 200);
       await waitFor("the timer has run", () => seen.length > 0);
       assert.deepEqual(seen, [true, "lost", 0, "session"]);
+      const cause = /the event loop stalled or the process was paused for at least \d{4,} ms.*raise the TTL of 6 s/;
+      assert.match(lock.lost!.message, cause);
+      // Recipes that continue under a new session throw no error.
+      const warning = warn.mock.calls.find(({ arguments: [, type] }) => String(type) === "QuorateSessionWarning");
+      assert.match(String(warning?.arguments[0]), cause);
     });
   },
   { isAlone: true },

@@ -7,6 +7,7 @@ import type { OwnershipKind } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { anySignal, keepProcessAlive, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
+import { explainSelfWait } from "./local-holders.ts";
 import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";
 import type { WaiterSpec } from "./waiter-spec.ts";
@@ -42,11 +43,13 @@ export function acquire(claim: Claim, options: WaitOptions): Promise<Acquired> {
 
 async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   const startMs = monotonicMs();
-  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options);
+  let explain: (() => Error | undefined) | undefined;
+  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options, () => explain?.());
   let entry: QueueEntry | undefined;
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
+    explain = explainSelfWait(session.client, claim.name, claim.seats?.count ?? 1);
     const scope = anySignal(session.signal, deadline.signal);
     const place = claim.place(session.id);
     const turn = await acquireLocalLock(session, place.key, scope.signal, claim.seats).finally(() => scope.stop());

@@ -25,6 +25,7 @@ import {
 } from "../../errors.ts";
 import type { Session, SessionState } from "../../session/session.ts";
 import { cleanupTimeoutMs, retryDelayMs, timeoutSignal, type WaitOptions, waitForCompletion } from "../waiting.ts";
+import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
 
@@ -65,6 +66,7 @@ export abstract class Ownership implements AsyncDisposable {
   readonly #sinceMs = monotonicMs();
   readonly #onSessionLost = (): void => this.#check();
   #watching: AbortController | undefined;
+  readonly #removeLocalHolder: () => void;
   readonly #watchTimer: NodeJS.Timeout;
   #lost: OwnershipLostError | undefined;
   #releasing: Promise<ReleaseResult> | undefined;
@@ -77,6 +79,7 @@ export abstract class Ownership implements AsyncDisposable {
     this.key = entry.key;
     this.token = entry.token;
     this.session = entry.session;
+    this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
     this.#watchTimer = setTimeout(() => void this.#watchKey(revision), watchDelayMs);
     this.#watchTimer.unref();
     this.session.signal.addEventListener("abort", this.#onSessionLost, { once: true });
@@ -177,6 +180,7 @@ export abstract class Ownership implements AsyncDisposable {
     if (this.#lost !== undefined) return this.#lost;
     const lost = this.#lostError(reason, cause);
     this.#lost = lost;
+    this.#removeLocalHolder();
     this.session.signal.removeEventListener("abort", this.#onSessionLost);
     this.#deadlineSignal.abort(lost);
     clearTimeout(this.#watchTimer);
