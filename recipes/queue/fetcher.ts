@@ -110,6 +110,7 @@ export class Fetcher {
     this.#serving = undefined;
     this.#watches?.stop();
     this.#watches = undefined;
+    this.#finder.forgetDelayed();
     this.#notify();
   }
 
@@ -150,7 +151,11 @@ export class Fetcher {
       const onWork = (changed: readonly ChangedKey[] | undefined): void => {
         if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
       };
-      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: this.#notify });
+      const onDelayed = (changed: readonly ChangedKey[] | undefined): void => {
+        this.#finder.onDelayed(layout, changed);
+        this.#notify();
+      };
+      void follow(this.#client, { prefix: layout.delayed }, { signal, only: "put", onChange: onDelayed });
       void follow(this.#client, { prefix: layout.work }, { signal, only: "delete", onChange: onWork });
     }
   }

@@ -2,28 +2,18 @@
 // reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
 import { bytes, type Client, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
+import type { ChangedKey } from "../internal/watch-changes.ts";
+import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
 import type { ItemRecord, QueueLayout } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
 
 /** An item that can be claimed. */
-export interface Candidate {
+export interface Candidate extends Omit<Entry, "key"> {
   readonly kv: KeyValue<Uint8Array>;
-  readonly record: ItemRecord;
-  /** The layout in which the item was found. */
-  readonly layout: QueueLayout;
 }
 
-/** A {@link Candidate} whose value has not been read yet. */
-interface Entry extends Omit<Candidate, "kv"> {
-  readonly key: string;
-}
-
-export interface Search {
+export interface Search extends DueSearch {
   readonly layouts: Layouts;
-  /** Maximum number of candidates. */
-  readonly count: number;
-  readonly includeSuspects: boolean;
-  readonly deadline: WaitDeadline;
 }
 
 export interface SearchResult {
@@ -33,15 +23,17 @@ export interface SearchResult {
   readonly sleepMs: number;
 }
 
-/** Size of the windows. Priorities apply among this many due items. */
+/** Size of the window. */
 const pageSize = 500;
 /** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
 const maxSleepMs = 10_000;
 
 export class Finder {
   readonly #client: Client;
-  /** The end of the window in each range that has a backlog, by the start of the range. */
-  readonly #windows = new Map<string, string>();
+  /** The end of the window, while there is a backlog of ready items. */
+  #windowEnd: string | undefined;
+  /** By the prefix of the delayed items. */
+  readonly #dueIndexes = new Map<string, DueIndex>();
   /** Items to ignore, as `key@modRevision`. */
   readonly #skipped = new Set<string>();
 
@@ -54,36 +46,45 @@ export class Finder {
     this.#skipped.add(`${key}@${modRevision}`);
   }
 
+  /** Receives the events of the watch on the delayed items of `layout`. */
+  onDelayed(layout: QueueLayout, changed: readonly ChangedKey[] | undefined): void {
+    this.#dueIndexOf(layout).onChange(changed);
+  }
+
+  /** Drops what is known about the delayed items, because they are no longer watched. */
+  forgetDelayed(): void {
+    this.#dueIndexes.clear();
+  }
+
   async find(search: Search): Promise<SearchResult> {
     const { layouts, count, deadline } = search;
     const { own, all } = layouts;
-    const horizonMs = Date.now() + maxSleepMs;
-    const windowOf = (from: string, to: string) => ({ from, to: this.#windows.get(from) ?? to });
+    const startMs = Date.now();
+    const horizonMs = startMs + maxSleepMs;
+    const indexes = all.map((layout) => this.#dueIndexOf(layout));
+    const tails = indexes.map((index) => index.begin(horizonMs));
     const read = this.#client
       .txn()
       .then(
-        op.list(windowOf(own.ready.from, own.ready.to), { limit: count, codec: bytes }),
-        ...all.map((layout) => op.keys(windowOf(layout.delayed, layout.delayedStart(horizonMs)), { limit: pageSize })),
+        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytes }),
+        ...tails.map((range) => op.keys(range, { limit: segmentSize })),
       );
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
     const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
-    const nowMs = Date.now();
     const ready = this.#toCandidates(head.items, own);
-    const due = all.map((layout, index) => this.#dueEntries(pages[index] ?? [], layout, nowMs, search));
 
     // A window that is exhausted may hide further items.
-    const exhausted = [
-      ...(ready.length < count ? [own.ready.from] : []),
-      ...all.filter((_, index) => due[index]!.length < count).map(({ delayed }) => delayed),
-    ];
-    if (exhausted.filter((from) => this.#windows.delete(from)).length > 0) return this.find(search);
+    if (ready.length < count && this.#windowEnd !== undefined) {
+      this.#windowEnd = undefined;
+      return this.find(search);
+    }
     const last = ready[count - 1];
     if (last !== undefined && head.count > 2 * pageSize) {
-      const end = own.numberOf(last.kv.key) + BigInt(pageSize);
-      this.#windows.set(own.ready.from, own.readyStart(last.record.priority, end));
+      this.#windowEnd = own.readyStart(last.record.priority, own.numberOf(last.kv.key) + BigInt(pageSize));
     }
-    for (const [index, { delayed }] of all.entries()) {
-      if (due[index]!.length === pageSize) this.#windows.set(delayed, `${due[index]!.at(-1)!.key}\0`);
+    const due = [];
+    for (const [at, index] of indexes.entries()) {
+      due.push(await index.find({ keys: pages[at] ?? [], to: tails[at]!.to, startMs }, search));
     }
 
     if (ready.length < count && head.more) {
@@ -92,13 +93,12 @@ export class Finder {
     // Sorting is stable: within a priority, due items come first, then ready items, each in key order.
     const first = <T extends Omit<Candidate, "kv">>(items: T[]): T[] =>
       items.sort((a, b) => a.record.priority - b.record.priority).slice(0, count);
-    const urgent = first(due.flat());
+    const urgent = first(due.flatMap(({ entries }) => entries));
     const candidates = first([...(await this.#withValues(urgent, deadline)), ...ready]);
-    const dueTimes = all.flatMap((layout, index) => (pages[index] ?? []).map(({ key }) => layout.dueMsOf(key)));
-    const nextMs = Math.min(horizonMs, ...dueTimes.filter((dueMs) => dueMs > nowMs));
+    const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && urgent.length > 0) return this.find(search);
-    return { candidates, sleepMs: Math.max(0, nextMs - nowMs) + 1 };
+    return { candidates, sleepMs: Math.max(0, nextMs - Date.now()) + 1 };
   }
 
   #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
@@ -108,9 +108,12 @@ export class Finder {
     });
   }
 
-  #dueEntries(page: readonly KeyInfo[], layout: QueueLayout, nowMs: number, search: Search): readonly Entry[] {
-    const due = page.filter(({ key }) => layout.dueMsOf(key) <= nowMs);
-    return this.#toEntries(due, layout).filter(({ record }) => search.includeSuspects || !record.isSuspect);
+  #dueIndexOf(layout: QueueLayout): DueIndex {
+    const index =
+      this.#dueIndexes.get(layout.delayed) ??
+      new DueIndex(this.#client, layout, (info) => this.#recordOf(info, layout));
+    this.#dueIndexes.set(layout.delayed, index);
+    return index;
   }
 
   #toEntries(keys: readonly KeyInfo[], layout: QueueLayout): Entry[] {
