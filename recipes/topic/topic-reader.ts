@@ -1,5 +1,6 @@
 // Reads a topic in order, without gaps within the retention period: lists the messages after its position, then
 // watches, and lists again whenever the watch may have missed events.
+// It counts the messages that it has passed. Those that were published but are neither passed nor retained have expired.
 // It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
 
 import {
@@ -51,6 +52,12 @@ export interface ReadOptions {
   readonly timeout?: Duration | undefined;
   /** Called for messages that the codec cannot decode, which are skipped. Default: a process warning. */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
+  /**
+   * Called with the number of messages that expired before this reader got them, for example to rebuild a cache. The
+   * next message waits for it. If it throws, `next` rejects, and calls it again when it is retried. Default: a process
+   * warning.
+   */
+  readonly onMissed?: (count: number) => unknown;
 }
 
 /** A message read from a {@link Topic}. */
@@ -60,7 +67,25 @@ export interface TopicMessage<T = string> {
   readonly value: T;
 }
 
-export const messagesPrefix = (name: string): string => `${name}/messages/`;
+const messagesPrefix = (name: string): string => `${name}/messages/`;
+/** The messages that {@link publishedKey} counts. */
+export const countedPrefix = (name: string): string => `${messagesPrefix(name)}n-`;
+export const publishedKey = (name: string): string => `${name}/published/count`;
+
+/** How far a reader has come. */
+interface Cursor {
+  /** Position of the last message. */
+  readonly position: bigint;
+  /** Number of counted messages that were delivered, reported as missed, or published before the reader started. */
+  readonly count: number;
+}
+
+/** A message, or a run of missed ones, and the cursor after it. */
+interface Step {
+  readonly cursor: Cursor;
+  readonly kv?: KeyValue<Uint8Array>;
+  readonly missed?: number;
+}
 
 /** Keys per list request. The server sorts all retained messages for each one, so a backlog needs large pages. */
 const maxListedKeys = 20_000;
@@ -83,7 +108,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   /** Aborts once the reader no longer tries to save its position. */
   readonly #closed = new AbortController();
   /** Messages that were received but not returned yet. */
-  readonly #waiting: KeyValue<Uint8Array>[] = [];
+  readonly #waiting: Step[] = [];
   /** Messages that were listed but not read yet. They precede the events of the watch. */
   #listed: KeyInfo[] = [];
   /** The result of `next()`, which is kept for the next call if the caller stops waiting. */
@@ -92,15 +117,15 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    * The start position. Requested in the constructor, so that messages published before the first `next()` are
    * included.
    */
-  readonly #beginning: Promise<bigint>;
+  readonly #beginning: Promise<Cursor>;
   #watch: Watch<Uint8Array> | undefined;
-  /** Position of the last message returned, or the start position. */
-  #position: bigint | undefined;
-  /** Position of the last acknowledged message. */
-  #read = 0n;
-  /** Position of the last message received from the server. */
-  #received = 0n;
-  #saved = 0n;
+  /** After the last message returned, or at the start. */
+  #returned: Cursor | undefined;
+  /** After the last acknowledged message. */
+  #read: Cursor | undefined;
+  /** After the last message received from the server. */
+  #received: Cursor = { position: 0n, count: 0 };
+  #saved: Cursor | undefined;
   #hasSaveFailed = false;
   #saving: Promise<void> | undefined;
 
@@ -189,23 +214,37 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   }
 
   async #next(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
-    this.#position ??= await this.#beginning;
-    this.#read = this.#position;
-    this.#saveSoon();
+    this.#returned ??= await this.#beginning;
     for (;;) {
       this.#ending.signal.throwIfAborted();
-      const kv = this.#waiting.shift();
-      if (kv === undefined) {
+      this.#read = this.#returned;
+      this.#saveSoon();
+      const [step] = this.#waiting;
+      if (step === undefined) {
         await this.#receive();
         continue;
       }
-      this.#position = kv.createRevision;
+      const { cursor, kv, missed = 0 } = step;
+      if (missed > 0) await this.#reportMissed(missed);
+      this.#waiting.shift();
+      this.#returned = cursor;
+      if (kv === undefined) continue;
       try {
         return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
       } catch (error) {
         this.#reportInvalid(error, kv.createRevision);
       }
     }
+  }
+
+  async #reportMissed(count: number): Promise<void> {
+    const { onMissed, name } = this.#options;
+    if (onMissed !== undefined) return void (await onMissed(count));
+    const reader = name === undefined ? "a reader" : `reader ${name}`;
+    process.emitWarning(
+      `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,
+      "QuorateTopicWarning",
+    );
   }
 
   #reportInvalid(error: unknown, position: bigint): void {
@@ -218,28 +257,50 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       );
   }
 
-  get #readerKey(): string | undefined {
-    const { name } = this.#options;
-    return name === undefined ? undefined : `${this.#name}/readers/${name}`;
+  #keyOf(kind: "readers" | "counts"): string {
+    return `${this.#name}/${kind}/${this.#options.name ?? ""}`;
   }
 
-  async #begin(deadline: WaitDeadline): Promise<bigint> {
-    const key = this.#readerKey;
-    const read = this.#client.txn().then(op.get(key ?? `${this.#name}/readers/`, { codec: lenientText }));
+  async #begin(deadline: WaitDeadline): Promise<Cursor> {
+    const { name, from } = this.#options;
+    const read = this.#client
+      .txn()
+      .then(
+        op.get(this.#keyOf("readers"), { codec: lenientText }),
+        op.get(this.#keyOf("counts"), { codec: lenientText }),
+        op.get(publishedKey(this.#name), { codec: bytes }),
+        op.count({ prefix: countedPrefix(this.#name) }),
+      );
     const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
-    const stored = key === undefined ? undefined : responses[0]?.value;
-    const isResuming = stored !== undefined && /^\d+$/.test(stored);
-    const start = this.#options.from === "oldest" ? 0n : revision;
-    const position = isResuming ? BigInt(stored) : start;
-    // Otherwise a reader that is restarted before its first message would skip those published in between. This also
-    // rejects a role that cannot save positions.
-    if (key !== undefined && !isResuming) {
-      const put = (signal: AbortSignal) => this.#client.kv.put(key, String(position), { signal });
-      await retry(deadline, put, { limit: deadline.signal });
+    const [stored, storedCount, published, retained = 0] = responses;
+    const total = Number(published?.version ?? 0);
+    let cursor: Cursor;
+    if (name !== undefined && stored !== undefined && /^\d+$/.test(stored.value)) {
+      const [, position, count] = /^(\d+) (\d+)$/.exec(storedCount?.value ?? "") ?? [];
+      cursor = {
+        position: BigInt(stored.value),
+        count: position === stored.value ? Number(count) : maxCountAt(BigInt(stored.value), published),
+      };
+    } else {
+      cursor =
+        from === "oldest"
+          ? { position: 0n, count: Math.max(0, total - retained) }
+          : { position: revision, count: total };
+      // Otherwise a reader that is restarted before its first message would skip those published in between. This also
+      // rejects a role that cannot save positions.
+      if (name !== undefined)
+        await retry(deadline, (signal) => this.#store(cursor, signal), { limit: deadline.signal });
     }
-    this.#received = position;
-    this.#saved = position;
-    return position;
+    this.#received = cursor;
+    this.#saved = cursor;
+    return cursor;
+  }
+
+  #store({ position, count }: Cursor, signal: AbortSignal): Promise<unknown> {
+    return this.#client
+      .txn()
+      .then(op.put(this.#keyOf("readers"), String(position)), op.put(this.#keyOf("counts"), `${position} ${count}`))
+      .commit({ signal });
   }
 
   /** Receives the next page or watch batch. After a retryable watch error, the next call lists again. */
@@ -249,7 +310,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     try {
       const { done, value: batch } = await this.#watch.next();
       if (done !== true) {
-        for (const event of batch.events) if (event.type === "put" && event.isCreate) this.#take(event.kv);
+        for (const event of batch.events) if (event.type === "put" && event.isCreate) this.#take(event.kv, event.kv);
         return;
       }
       this.#ending.abort();
@@ -261,27 +322,58 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#watch = undefined;
   }
 
-  #take(kv: KeyValue<Uint8Array>): void {
-    if (kv.createRevision <= this.#received) return;
-    this.#received = kv.createRevision;
-    if (isChildKey(messagesPrefix(this.#name), kv.key)) this.#waiting.push(kv);
+  #isCounted({ key }: Pick<KeyInfo, "key">): boolean {
+    return key.startsWith(countedPrefix(this.#name)) && isChildKey(messagesPrefix(this.#name), key);
+  }
+
+  /** Queues a message. Without `kv`, it has expired since it was listed. */
+  #take(info: Pick<KeyInfo, "key" | "createRevision">, kv: KeyValue<Uint8Array> | undefined): void {
+    const { position, count } = this.#received;
+    if (info.createRevision <= position) return;
+    const cursor = { position: info.createRevision, count: count + Number(this.#isCounted(info)) };
+    this.#received = cursor;
+    if (!isChildKey(messagesPrefix(this.#name), info.key)) return;
+    if (kv !== undefined) this.#waiting.push({ cursor, kv });
+    else this.#queueMissed(1);
+  }
+
+  #queueMissed(count: number): void {
+    const earlier = this.#waiting.at(-1)?.missed === undefined ? 0 : this.#waiting.pop()!.missed!;
+    this.#waiting.push({ cursor: this.#received, missed: earlier + count });
   }
 
   /** Lists a page of the keys after the last message received. After the last page, starts watching. */
   async #list(): Promise<void> {
     const range = { prefix: messagesPrefix(this.#name) };
-    const filter = { createRevision: { min: this.#received + 1n }, sort: { by: "createRevision" } } as const;
-    const list = this.#client.txn().then(op.keys(range, { ...filter, limit: maxListedKeys }));
+    const { position, count } = this.#received;
+    const filter = { createRevision: { min: position + 1n }, sort: { by: "createRevision" } } as const;
+    const list = this.#client
+      .txn()
+      .then(
+        op.keys(range, { ...filter, limit: maxListedKeys }),
+        op.get(publishedKey(this.#name), { codec: bytes }),
+        op.count({ prefix: countedPrefix(this.#name) }),
+      );
     const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
-    if (revision < this.#received) {
+    if (revision < position) {
       throw new RecipeError(
         "CONFLICT",
-        `failed to read topic ${this.#name}: position ${this.#received} is ahead of store revision ${revision}, ` +
+        `failed to read topic ${this.#name}: position ${position} is ahead of store revision ${revision}, ` +
           "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
       );
     }
-    this.#listed = [...(responses[0] ?? [])];
-    if (this.#listed.length === maxListedKeys) return;
+    const [keys = [], published, retained = 0] = responses;
+    this.#listed = [...keys];
+    const isLastPage = keys.length < maxListedKeys;
+    // Before the last page, `retained` may include messages that were already read, so further losses can follow.
+    const ahead = isLastPage ? keys.filter((info) => this.#isCounted(info)).length : retained;
+    const missed = Number(published?.version ?? 0) - count - ahead;
+    // A negative result corrects an estimated count, or follows a deletion of the counter.
+    if (missed > 0 || (missed < 0 && isLastPage)) {
+      this.#received = { position, count: count + missed };
+      this.#queueMissed(Math.max(0, missed));
+    }
+    if (!isLastPage) return;
     const watching = { startRevision: revision + 1n, only: "put", resync: "error", codec: bytes, ref: false } as const;
     this.#watch = this.#client.watch(range, { ...watching, signal: this.#ending.signal });
   }
@@ -290,25 +382,26 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytes }));
     const read = this.#client.txn().then(...gets);
     const { responses } = await retryRead(this.#deadline, (signal) => read.commit({ signal }));
-    this.#listed.splice(0, gets.length);
-    // A missing message has expired in the meantime.
-    for (const kv of responses) if (kv !== undefined) this.#take(kv);
+    for (const [index, info] of this.#listed.splice(0, gets.length).entries()) this.#take(info, responses[index]);
   }
 
   /** Saves the position in the background, one write at a time, until it is up to date. */
   #saveSoon(): void {
-    const key = this.#readerKey;
-    if (key === undefined || this.#read <= this.#saved || this.#closed.signal.aborted) return;
-    this.#saving ??= this.#save(key);
+    if (this.#options.name === undefined || this.#isSaved || this.#closed.signal.aborted) return;
+    this.#saving ??= this.#save();
   }
 
-  async #save(key: string): Promise<void> {
+  get #isSaved(): boolean {
+    return this.#read === undefined || this.#read === this.#saved;
+  }
+
+  async #save(): Promise<void> {
     const { signal } = this.#closed;
-    for (let attempt = 1; this.#read > this.#saved && !signal.aborted; ) {
-      const position = this.#read;
+    for (let attempt = 1; !this.#isSaved && !signal.aborted; ) {
+      const cursor = this.#read!;
       try {
-        await this.#client.kv.put(key, String(position), { signal });
-        this.#saved = position;
+        await this.#store(cursor, signal);
+        this.#saved = cursor;
         this.#hasSaveFailed = false;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) break;
@@ -330,4 +423,10 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const text = `failed to save the position of reader ${this.#options.name} of topic ${this.#name}: ${reasonOf(error)}`;
     process.emitWarning(`${text}; messages will be redelivered after a restart`, "QuorateTopicWarning");
   }
+}
+
+/** Estimates the count at a position that was saved without one. It is never too low, which would report a false loss. */
+function maxCountAt(position: bigint, published: KeyValue<unknown> | undefined): number {
+  if (published === undefined || published.createRevision > position) return 0;
+  return Number(published.version) - Number(published.modRevision > position);
 }

@@ -1,6 +1,9 @@
 // Publish/subscribe. Each message is a key that is retained for a while, so that disconnected readers can catch up.
-//   <name>/messages/<lease>-<random>   a message, leased for the retention period; its create revision is its position
-//   <name>/readers/<reader>            the position of a named reader, as a decimal string
+//   <name>/messages/n-<lease>-<random>  a message, leased for the retention period; its create revision is its position
+//   <name>/published/count              written with every message, so that its version is the number of messages
+//   <name>/readers/<reader>             the position of a named reader, as a decimal string
+//   <name>/counts/<reader>              "<position> <count>": how many messages the reader had passed at that position
+// Version 0.3 does not count: it omits `n-`, and writes neither `published/` nor `counts/`.
 
 import {
   bytes,
@@ -17,7 +20,7 @@ import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
 import { noResponseError, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
-import { messagesPrefix, type ReadOptions, TopicReader } from "./topic-reader.ts";
+import { countedPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
 /** Options of {@link Topic}. */
 export interface TopicOptions<T> {
@@ -78,7 +81,7 @@ export class Topic<T = string> {
 
   /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */
   read(options: ReadOptions = {}): TopicReader<T> {
-    checkOptions(options, ["name", "from", "signal", "timeout", "onInvalid"], "read");
+    checkOptions(options, ["name", "from", "signal", "timeout", "onInvalid", "onMissed"], "read");
     checkChoice(options.from, ["now", "oldest"], "from");
     if (options.name !== undefined) checkedName(options.name);
     return new TopicReader(this.#client, this.name, this.#codec, options);
@@ -87,12 +90,12 @@ export class Topic<T = string> {
   async #publish(value: Uint8Array, deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
       const leaseId = await this.#leases.current(deadline);
-      const key = messagesPrefix(this.name) + uniquePart(leaseId);
+      const key = countedPrefix(this.name) + uniquePart(leaseId);
       // The key is unique to this call, so a retry cannot publish a duplicate.
       const publishing = this.#client
         .txn()
         .if(compare(key).missing())
-        .then(op.put(key, value, { codec: bytes, leaseId }))
+        .then(op.put(key, value, { codec: bytes, leaseId }), op.put(publishedKey(this.name), ""))
         .else(op.keys(key));
       try {
         const result = await retry(deadline, (signal) => publishing.commit({ signal }));

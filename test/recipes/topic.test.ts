@@ -158,4 +158,72 @@ eachTarget((world) => {
     await topic.publish("a");
     assert.deepEqual(await take(reader, 1), ["a"]);
   });
+
+  /** Returns a topic, and a function that expires its oldest messages. */
+  async function expiringTopic() {
+    const client = await world.connect();
+    const topic = new Topic(client, `${world.prefix()}prices`);
+    const expire = async (count: number): Promise<void> => {
+      const range = { prefix: `${topic.name}/messages/` };
+      const keys = await client.kv.keys(range, { sort: { by: "createRevision" }, limit: count });
+      await Promise.all(keys.map(({ key }) => client.kv.delete(key)));
+    };
+    const publish = async (...values: string[]): Promise<void> => {
+      for (const value of values) await topic.publish(value);
+    };
+    return { topic, expire, publish };
+  }
+
+  test("a named reader is told once how many messages expired while it was offline", async () => {
+    const { topic, expire, publish } = await expiringTopic();
+    await publish("expired before the start");
+    await expire(1);
+    const missed: number[] = [];
+    const options = { name: "index", from: "oldest", onMissed: (count: number) => missed.push(count) } as const;
+    await publish("a", "b", "c", "d");
+    const first = topic.read(options);
+    assert.deepEqual([await take(first, 2), missed], [["a", "b"], []]);
+    await first.close();
+    // Only "a" was acknowledged.
+    await expire(3);
+    const second = topic.read(options);
+    assert.deepEqual([await take(second, 1), missed], [["d"], [2]]);
+    await second.close();
+    await expire(1);
+    const third = topic.read(options);
+    const waiting = third.next();
+    await waitFor("the loss is reported although no message follows", () => missed.length === 2);
+    await third.close();
+    await waiting;
+    await publish("e");
+    await using fourth = topic.read(options);
+    assert.deepEqual([await take(fourth, 1), missed], [["e"], [2, 1]]);
+  });
+
+  test("a slow reader warns of messages that expire after it has listed them", async (t) => {
+    const { topic, expire, publish } = await expiringTopic();
+    const warn = t.mock.method(process, "emitWarning", () => undefined);
+    await Promise.all(Array.from({ length: 103 }, () => publish("old")));
+    await publish("last");
+    await using reader = topic.read({ from: "oldest" });
+    await take(reader, 100);
+    await expire(103);
+    assert.deepEqual(await take(reader, 1), ["last"]);
+    const warnings = warn.mock.calls.map(({ arguments: [text] }) => String(text));
+    assert.match(
+      warnings.filter((text) => text.includes(topic.name)).join(),
+      /^a reader of topic \S+ missed 3 expired [^,]*, or[^,]*$/,
+    );
+  });
+
+  test("an error of onMissed rejects next(), and the loss is reported again", async () => {
+    const { topic, expire, publish } = await expiringTopic();
+    let calls = 0;
+    await using reader = topic.read({ onMissed: async () => assert(++calls > 1, "not rebuilt") });
+    await reader.ready;
+    await publish("a", "b");
+    await expire(1);
+    await assert.rejects(reader.next(), /not rebuilt/);
+    assert.deepEqual([await take(reader, 1), calls], [["b"], 2]);
+  });
 });

@@ -15,7 +15,7 @@ const forms: readonly (readonly [KeyUse, string])[] = [
   ["readWriteLock", "(.+)/(?:read|write)/(?:read|write)-LEASE-.+"],
   ["semaphore", "(.+)/holders/LEASE-.+"],
   ["barrier", "(.+)/waiters/LEASE-.+"],
-  ["message", "(.+)/messages/LEASE-.+"],
+  ["message", "(.+)/messages/(?:n-)?LEASE-.+"],
   ["item", "(?:__)?(.+)//claims/.+"],
   ["receipt", "_*([^_].*?)(?://writers)?/LEASE-.+"],
 ];
