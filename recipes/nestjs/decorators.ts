@@ -24,9 +24,22 @@ export type DecoratorOf<Method> = (
   descriptor: Pick<TypedPropertyDescriptor<Method>, "value">,
 ) => void;
 
+/** Returns the decorated method. NestJS manages only instances, and finds only methods with a string name. */
+function instanceMethod<Method>(
+  decorator: string,
+  prototype: object,
+  key: string | symbol,
+  descriptor: { readonly value?: Method | undefined } | undefined,
+): Method & object {
+  const method = descriptor?.value;
+  const isFindable = typeof key === "string" || decorator === "@WithLock";
+  if (typeof prototype !== "function" && typeof method === "function" && isFindable) return method;
+  throw new InvalidArgumentError(`failed to apply ${decorator} to ${String(key)}: expected a named instance method`);
+}
+
 /** The arguments of {@link ClusterCron}. */
 export interface CronJob {
-  readonly name: string;
+  readonly name: string | ((instance: never) => string);
   readonly pattern: string;
   readonly options: ScheduleOptions;
 }
@@ -41,18 +54,21 @@ export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMet
  * `schedule`. The method receives a {@link ScheduleContext}. The job starts when the application has
  * bootstrapped, and stops before any `onModuleDestroy` hook runs. Failures go to the NestJS logger.
  *
- * The class must have the default scope, and no two methods may share a name; otherwise the application fails to start.
+ * The class must have the default scope, and no two methods or providers may share a name; otherwise the application
+ * fails to start.
  *
- * @param name The job's name, under which its keys are stored.
+ * @param name The job's name, under which its keys are stored. For a method that several providers inherit, a function
+ *   that derives the name from the provider.
  * @param pattern Five cron fields, or six with leading seconds.
  */
-export function ClusterCron(
-  name: string,
+export function ClusterCron<Provider>(
+  name: string | ((provider: Provider) => string),
   pattern: string,
   options: ScheduleOptions = {},
 ): DecoratorOf<(context: ScheduleContext) => unknown> {
-  return (_prototype, _key, { value }) => {
-    Reflect.defineMetadata(cronJobsKey, [...cronJobsOf(value!), { name, pattern, options }], value!);
+  return (prototype, key, descriptor) => {
+    const value = instanceMethod("@ClusterCron", prototype, key, descriptor);
+    Reflect.defineMetadata(cronJobsKey, [...cronJobsOf(value), { name, pattern, options }], value);
   };
 }
 
@@ -71,7 +87,7 @@ export function WithLock<Args extends unknown[]>(
   options: Pick<WaitOptions, "timeout"> = {},
 ): DecoratorOf<(...args: never[]) => Promise<unknown>> {
   return (prototype, key, descriptor) => {
-    const method = descriptor.value!;
+    const method = instanceMethod("@WithLock", prototype, key, descriptor);
     // Property injection gives each instance the service of its own application, in any scope.
     Inject(QuorateService)(prototype, serviceKey);
     async function locked(this: { readonly [serviceKey]?: QuorateService }, ...args: unknown[]): Promise<unknown> {

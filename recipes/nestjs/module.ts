@@ -1,5 +1,6 @@
 // The NestJS module: providers for injection, and hooks that drive the lifecycle of the service.
 
+import { Server } from "node:net";
 import {
   type DynamicModule,
   type FactoryProvider,
@@ -22,9 +23,10 @@ import {
   Registry,
   type ScheduleContext,
   type ServiceOptions,
+  type Stoppable,
   schedule,
 } from "../everything.ts";
-import { cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
+import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
 
 /** Options of {@link QuorateModule.forRootAsync}. */
 export interface QuorateModuleAsyncOptions<T = unknown> {
@@ -37,6 +39,8 @@ export interface QuorateModuleAsyncOptions<T = unknown> {
 }
 
 const optionsToken = Symbol("quorate:options");
+/** Makes each result of `forRoot` unique. NestJS can be set to merge modules whose metadata looks the same. */
+let forRootCalls = 0;
 const nestLogger = new NestLogger("Quorate");
 const withFields = (fields: object, message: string): string => {
   const { reason } = fields as { readonly reason?: unknown };
@@ -52,26 +56,89 @@ const logger: Logger = {
   error: (fields, message) => nestLogger.error(withFields(fields, message)),
 };
 
+/** The server of a microservice, with the methods of NestJS's `CustomTransportStrategy` and `Server`. */
+interface Transport {
+  listen(callback: (error?: unknown, ...results: unknown[]) => void): unknown;
+  close(): unknown;
+  unwrap?(): unknown;
+}
+
+/** Returns the Node.js server of the TCP transport. The others have none, and gRPC's `unwrap` throws. */
+function netServerOf(transport: Transport): Server | undefined {
+  try {
+    const server = transport.unwrap?.();
+    return server instanceof Server ? server : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+interface FoundJob extends Omit<CronJob, "name"> {
+  readonly run: (context: ScheduleContext) => unknown;
+  readonly instance: object;
+  readonly key: string;
+  readonly token: unknown;
+}
+
 /** Starts the registration and the cron jobs, and drains before the application's own shutdown hooks. */
 class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
+  readonly #modules: ModulesContainer;
   readonly #service: QuorateService;
-  readonly #signals: readonly NodeJS.Signals[];
+  readonly #options: ServiceOptions;
   readonly #host: HttpAdapterHost;
   readonly #discovery: DiscoveryService;
   #removeSignalHandlers: (() => void) | undefined;
 
-  constructor(service: QuorateService, options: ServiceOptions, host: HttpAdapterHost, discovery: DiscoveryService) {
+  constructor(
+    modules: ModulesContainer,
+    service: QuorateService,
+    options: ServiceOptions,
+    host: HttpAdapterHost,
+    discovery: DiscoveryService,
+  ) {
+    this.#modules = modules;
     this.#service = service;
-    this.#signals = options.signals ?? ["SIGTERM", "SIGINT"];
+    this.#options = options;
     this.#host = host;
     this.#discovery = discovery;
   }
 
-  onApplicationBootstrap(): void {
-    this.#startCronJobs();
+  async onApplicationBootstrap(): Promise<void> {
+    try {
+      this.#start();
+    } catch (error) {
+      // A standalone application that fails to start is never returned to the caller, who could close it.
+      await this.#service.close();
+      throw error;
+    }
+  }
+
+  #start(): void {
+    const jobs = this.#findCronJobs();
+    let transport: Transport | undefined;
+    // The registry replays its entries. It was added in the course of NestJS 11.
+    this.#modules
+      .getRpcTargetRegistry?.<Transport>()
+      .subscribe((target) => (transport ??= target))
+      .unsubscribe();
+    // A hybrid application registers its HTTP server.
+    if (this.#host.httpAdapter) this.#attachToHttpServer();
+    else if (transport !== undefined) this.#attachToMicroservice(transport);
+    else this.#attachToContext(jobs.size > 0);
+    for (const [name, { pattern, run, options }] of jobs) {
+      const job = schedule(this.#service.client, name, pattern, run, { session: this.#options.session, ...options });
+      job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
+      this.#service.addWorker(job);
+    }
+  }
+
+  async onModuleDestroy(): Promise<void> {
+    this.#removeSignalHandlers?.();
+    await this.#service.drain();
+  }
+
+  #attachToHttpServer(): void {
     const adapter = this.#host.httpAdapter;
-    // A standalone application or microservice has no HTTP server.
-    if (!adapter) return;
     // From `beforeClose` on, the option `return503OnClosing` rejects requests, so the drain must precede it.
     const beforeClose = adapter.beforeClose?.bind(adapter);
     adapter.beforeClose = async () => {
@@ -80,59 +147,99 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     };
     // Not the server's `listening` event, which test clients such as supertest also cause.
     this.#host.listen$.subscribe(() => {
-      this.#handleUnclaimedSignals();
+      this.#handleUnclaimedSignals(adapter);
       this.#service.registerInBackground(adapter.getHttpServer());
     });
   }
 
-  async onModuleDestroy(): Promise<void> {
-    this.#removeSignalHandlers?.();
-    await this.#service.drain();
+  /** A microservice has no hook after it listens, and closes its transport before any shutdown hook. */
+  #attachToMicroservice(transport: Transport): void {
+    const { name } = this.#options;
+    const server = netServerOf(transport);
+    if (name !== undefined && server === undefined && !this.#service.hasCompleteAddress) {
+      throw new InvalidArgumentError(
+        `failed to register ${name}: only the TCP transport reports its port; set the option address to host:port`,
+      );
+    }
+    const [listen, close] = [transport.listen.bind(transport), transport.close.bind(transport)];
+    transport.close = () => this.onModuleDestroy().then(close);
+    transport.listen = (callback) =>
+      listen((error, ...results) => {
+        if (!error) {
+          transport.listen = listen;
+          this.#handleUnclaimedSignals(() => close());
+          // NestJS only logs the errors of its server.
+          this.#service.registerInBackground(server, (failure) => {
+            throw failure;
+          });
+        }
+        callback(error, ...results);
+      });
+  }
+
+  #attachToContext(hasJobs: boolean): void {
+    const { name, signals, gracePeriod } = this.#options;
+    if (name !== undefined) {
+      throw new InvalidArgumentError(
+        `failed to register ${name}: the application has no server; omit the option name in a standalone application`,
+      );
+    }
+    // A script that is interrupted must not exit with 0.
+    if (hasJobs || signals !== undefined || gracePeriod !== undefined) this.#handleUnclaimedSignals(() => undefined);
   }
 
   /**
    * A module cannot close its application, so `enableShutdownHooks` or `gracefulShutdown` should handle the signals. If
    * neither does, the process still drains and finishes its requests, without the application's hooks.
    */
-  #handleUnclaimedSignals(): void {
+  #handleUnclaimedSignals(server: Stoppable): void {
+    const { signals = ["SIGTERM", "SIGINT"] } = this.#options;
     const onSignal = (signal: NodeJS.Signals): void => {
-      if (process.listenerCount(signal) > 0) return;
       this.#removeSignalHandlers?.();
-      void this.#service.handleSignals(this.#host.httpAdapter).shutdown();
+      if (process.listenerCount(signal) > 0) this.#service.limitShutdown();
+      else void this.#service.handleSignals(server).shutdown();
     };
     // First in line, so that other one-time listeners are still there to be counted.
-    for (const signal of this.#signals) process.prependOnceListener(signal, onSignal);
+    for (const signal of signals) process.prependOnceListener(signal, onSignal);
     this.#removeSignalHandlers = () => {
-      for (const signal of this.#signals) process.off(signal, onSignal);
+      for (const signal of signals) process.off(signal, onSignal);
     };
   }
 
-  #startCronJobs(): void {
+  /** Returns the jobs by name. */
+  #findCronJobs(): ReadonlyMap<string, FoundJob> {
     const scanner = new MetadataScanner();
-    const methods = new Map<string, unknown>();
+    const jobs = new Map<string, FoundJob>();
     for (const wrapper of [...this.#discovery.getProviders(), ...this.#discovery.getControllers()]) {
-      const { instance } = wrapper;
+      const { instance, token } = wrapper;
       if (typeof instance !== "object" || instance === null) continue;
       for (const key of scanner.getAllMethodNames(Object.getPrototypeOf(instance))) {
         const method = instance[key];
-        for (const { name, pattern, options } of typeof method === "function" ? cronJobsOf(method) : []) {
+        for (const { name: given, pattern, options } of typeof method === "function" ? cronJobsOf(method) : []) {
           const reject = (cause: string): never => {
             throw new InvalidArgumentError(`failed to schedule ${instance.constructor.name}.${key}: ${cause}`);
           };
           if (!wrapper.isDependencyTreeStatic() || wrapper.isTransient) {
             reject("@ClusterCron requires the default scope, also of the providers that the class depends on");
           }
-          // An alias, or a class that several modules provide.
-          if (methods.get(name) === method) continue;
-          if (methods.has(name)) reject(`another method already has the job name ${name}`);
-          methods.set(name, method);
-          const run = (context: ScheduleContext): unknown => instance[key](context);
-          const job = schedule(this.#service.client, name, pattern, run, options);
-          job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
-          this.#service.addWorker(job);
+          const name = typeof given === "string" ? given : given(instance as never);
+          const other = jobs.get(name);
+          if (other !== undefined) {
+            // An alias, or a class that several modules provide.
+            const isSameProvider =
+              other.instance === instance ||
+              (other.token === token && other.instance.constructor === instance.constructor);
+            if (isSameProvider && other.key === key && other.options === options && other.pattern === pattern) continue;
+            const owner = `${other.instance.constructor.name}.${other.key}`;
+            reject(
+              `another method already has the job name ${name} (${owner}); for an inherited method, pass a function that derives the name from the provider`,
+            );
+          }
+          jobs.set(name, { pattern, options, instance, key, token, run: (context) => instance[key](context) });
         }
       }
     }
+    return jobs;
   }
 }
 
@@ -144,7 +251,8 @@ Module({
     {
       provide: Lifecycle,
       inject: [ModulesContainer, QuorateService, optionsToken, HttpAdapterHost, DiscoveryService],
-      useFactory(modules: ModulesContainer, ...dependencies: ConstructorParameters<typeof Lifecycle>) {
+      useFactory(...dependencies: ConstructorParameters<typeof Lifecycle>) {
+        const [modules] = dependencies;
         // NestJS orders hooks by a module's distance from the root. Nearer than the root means last at startup and
         // first at shutdown, so jobs and requests never see a provider that is not initialized or already destroyed.
         for (const module of modules.values()) if (module.metatype === QuorateLifecycleModule) module.distance = -1;
@@ -164,13 +272,13 @@ const fromService = (provide: FactoryProvider["provide"], pick: (service: Quorat
  * The global module for NestJS 11 and 12. It provides {@link QuorateService}, {@link Client}, {@link Registry},
  * {@link Locks}, {@link QUORATE_FETCH} and, with the `config` option, {@link Config}.
  *
- * It registers the instance once the application listens. `app.close()` deregisters, drains and stops the cron jobs
+ * It registers the instance once the application or microservice listens. `app.close()` deregisters, drains and stops the cron jobs
  * before any other shutdown hook runs, and closes the client after the server has stopped. If the registration fails
  * permanently, the HTTP server emits `error`, which ends the process unless it is handled.
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: NestJS modules are classes
 export class QuorateModule {
-  /** Configures the module. Import it once, in the root module. */
+  /** Configures the module. Import it once, in the root module; a second import prevents the start. */
   static forRoot<T>(options: ServiceOptions<T> = {}): DynamicModule {
     return QuorateModule.forRootAsync({ useFactory: () => options });
   }
@@ -181,8 +289,16 @@ export class QuorateModule {
       { provide: optionsToken, inject, useFactory: useFactory as FactoryProvider["useFactory"] },
       {
         provide: QuorateService,
-        inject: [optionsToken],
-        useFactory: (options: ServiceOptions) => connectService({ logger, ...options }),
+        inject: [optionsToken, ModulesContainer],
+        useFactory(options: ServiceOptions, modules: ModulesContainer) {
+          // Providers would get either service, and only one of them would be started.
+          if ([...modules.values()].filter((module) => module.hasProvider(optionsToken)).length > 1) {
+            throw new InvalidArgumentError(
+              "failed to configure QuorateModule: forRoot() is imported more than once; the module is global, so keep it only in the root module",
+            );
+          }
+          return connectService({ ...options, logger: options.logger ?? logger });
+        },
       },
       {
         provide: Config,
@@ -202,7 +318,7 @@ export class QuorateModule {
       module: QuorateModule,
       global: true,
       imports: [...imports, QuorateLifecycleModule],
-      providers: [...providers, closer],
+      providers: [...providers, closer, { provide: "quorate:call", useValue: ++forRootCalls }],
       exports: providers.map(({ provide }) => provide),
     };
   }

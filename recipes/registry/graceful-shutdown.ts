@@ -3,12 +3,17 @@
 
 import { setImmediate } from "node:timers/promises";
 import { Client, type Duration, toMs } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
+import { cleanupTimeoutMs } from "../internal/waiting.ts";
+import { pm2KillTimeoutMs, pm2SendsMessage, withinPm2Limit } from "./pm2.ts";
 import type { Registration } from "./registration.ts";
 import { pendingSteps, ShutdownStep, type Stoppable, tracked, warnOfShutdown } from "./stoppable.ts";
 
-export const defaultDrainDelay = "2s";
+const defaultDrainDelayMs = 2000;
+/** npm forwards a signal that its child has also received from a terminal or a process manager. */
+const repeatedSignalMs = 500;
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
 
@@ -19,7 +24,10 @@ const shutdowns = { running: 0, exitCode: 0 };
 export interface ShutdownOptions {
   /** Registrations to drain first. */
   readonly registrations?: readonly Registration[];
-  /** Delay between deregistration and stopping the servers, so that clients can notice. Default: `"2s"`. */
+  /**
+   * Delay between deregistration and stopping the servers, so that clients can notice. Default: `"2s"`; under PM2, at
+   * most a quarter of its `kill_timeout`.
+   */
   readonly drainDelay?: Duration;
   /**
    * Servers and workers to stop concurrently after the delay: HTTP and gRPC servers, NestJS and Fastify apps, queue
@@ -51,7 +59,8 @@ export interface ShutdownHandle extends Disposable {
 }
 
 /**
- * Shuts the process down gracefully on SIGTERM or SIGINT. A second signal exits immediately.
+ * Shuts the process down gracefully on SIGTERM or SIGINT. A second signal exits immediately, unless it follows
+ * within 500 ms.
  *
  * A failed step is reported as a process warning and sets the exit code to 1. An unreachable cluster causes a warning,
  * but does not interrupt requests or change the exit code.
@@ -71,7 +80,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     "gracefulShutdown",
   );
   const { signals = ["SIGTERM", "SIGINT"], exit = (code) => process.exit(code) } = options;
-  const drainDelayMs = toMs(options.drainDelay ?? defaultDrainDelay, "drainDelay");
+  const drainDelayMs = toDrainDelayMs(options.drainDelay);
   const gracePeriodMs = toMs(options.gracePeriod ?? "25s", "gracePeriod");
   const servers = (options.servers ?? []).map((server, index) => new ShutdownStep(server, `servers[${index}]`));
   const resources = (options.resources ?? [])
@@ -81,7 +90,9 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     .map(({ step }) => step);
   const started = new AbortController();
   let result: Promise<number> | undefined;
+  let startMs = 0;
   const run = async (): Promise<number> => {
+    startMs = monotonicMs();
     if (shutdowns.running++ === 0) shutdowns.exitCode = 0;
     started.abort();
     const finished = new AbortController();
@@ -100,16 +111,34 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     return code;
   };
   const shutdown = (): Promise<number> => (result ??= run());
-  // A second signal forces an immediate exit.
-  const onSignal = (): void => (result === undefined ? void shutdown() : exit(1));
+  const onSignal = (): void => {
+    if (result === undefined) void shutdown();
+    else if (monotonicMs() - startMs > repeatedSignalMs) exit(1);
+  };
+  const onMessage = (message: unknown): void => void (message === "shutdown" && shutdown());
   for (const name of signals) process.on(name, onSignal);
+  if (signals.length > 0 && pm2SendsMessage()) process.on("message", onMessage);
   return {
     signal: started.signal,
     shutdown,
     [Symbol.dispose]: () => {
       for (const name of signals) process.off(name, onSignal);
+      process.off("message", onMessage);
     },
   };
+}
+
+const pm2Advice = (killTimeoutMs: number): string =>
+  `PM2 kills the process ${killTimeoutMs} ms after its stop signal; raise its kill_timeout`;
+
+/** Resolves the option `drainDelay`. Warns if the process would be killed during the delay. */
+export function toDrainDelayMs(drainDelay: Duration | undefined): number {
+  if (drainDelay === undefined) return withinPm2Limit(defaultDrainDelayMs);
+  const [delayMs, killTimeoutMs] = [toMs(drainDelay, "drainDelay"), pm2KillTimeoutMs()];
+  if (killTimeoutMs !== undefined && delayMs >= killTimeoutMs) {
+    warnOfShutdown(`a shutdown cannot finish with a drain delay of ${delayMs} ms: ${pm2Advice(killTimeoutMs)}`);
+  }
+  return delayMs;
 }
 
 async function runSteps(
@@ -128,16 +157,20 @@ async function runSteps(
 /** Deregisters an instance, and gives its callers `drainDelayMs` to notice. Warns if that is not confirmed. */
 export async function deregister(registration: Registration, drainDelayMs: number): Promise<void> {
   // Unlike a drain, closing cannot be undone by a resume request that arrives during the shutdown.
-  const removal = await tracked(`the deregistration of ${registration.service}`, registration.close());
+  const closing = registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
+  const removal = await tracked(`the deregistration of ${registration.service}`, closing);
   if (!removal.removed) warnOfShutdown(removal.error.message);
   await tracked(`the drain delay of ${drainDelayMs} ms`, sleep(drainDelayMs));
 }
 
 /** Resolves with exit code 1 when the grace period ends, or when `finished` aborts. */
-async function enforceGracePeriod(gracePeriodMs: number, finished: AbortSignal): Promise<number> {
+export async function enforceGracePeriod(gracePeriodMs: number, finished: AbortSignal): Promise<number> {
   const waiting = (): string => `still waiting for ${pendingSteps().join(", ")}`;
-  void sleep(progressAfterMs, finished).then(() => {
-    if (!finished.aborted) warnOfShutdown(`shutdown is ${waiting()}`);
+  const killTimeoutMs = pm2KillTimeoutMs();
+  const isKilledFirst = killTimeoutMs !== undefined && killTimeoutMs < gracePeriodMs;
+  void sleep(isKilledFirst ? Math.min(progressAfterMs, killTimeoutMs * 0.8) : progressAfterMs, finished).then(() => {
+    if (!finished.aborted)
+      warnOfShutdown(`shutdown is ${waiting()}${isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : ""}`);
   });
   await sleep(gracePeriodMs, finished);
   if (!finished.aborted)

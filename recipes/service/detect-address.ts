@@ -10,6 +10,14 @@ export const defaultRouteProbe = "192.0.2.1";
 
 export const isLoopback = (host: string): boolean => /^(127\.|::1$|::ffff:127\.|localhost$)/.test(host);
 
+/** Returns the user's choice of address: the option, or else the environment variable. */
+export const configuredAddress = (option: string | undefined): string | undefined =>
+  option ?? (process.env["QUORATE_ADVERTISE_ADDRESS"] || undefined);
+
+/** Whether an address needs no port from a server. */
+export const isComplete = (address: string): boolean =>
+  address.startsWith("unix:") || splitAddress(address).port !== undefined;
+
 /** Returns the hosts of the cluster's endpoint URLs that are on other machines. */
 export const remoteHosts = (urls: readonly string[]): readonly string[] =>
   urls
@@ -32,8 +40,7 @@ export async function detectAddress(
   if (typeof bound === "string") return { address: configured ?? `unix:${bound}` };
   const { address, port } = bound;
   if (configured !== undefined) {
-    const isComplete = configured.startsWith("unix:") || splitAddress(configured).port !== undefined;
-    return isComplete ? { address: configured } : { address: configured, port };
+    return isComplete(configured) ? { address: configured } : { address: configured, port };
   }
   if (address !== "0.0.0.0" && address !== "::") return { address, port };
   // A server on `::` also accepts IPv4 connections.

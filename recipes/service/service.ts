@@ -14,6 +14,7 @@ import {
   toMs,
 } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Config } from "../config/config.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -22,24 +23,28 @@ import { Locks } from "../lock/locks.ts";
 import { splitAddress } from "../registry/address.ts";
 import { checkedService } from "../registry/endpoint-record.ts";
 import {
-  defaultDrainDelay,
   deregister,
+  enforceGracePeriod,
   gracefulShutdown,
   type ShutdownHandle,
   type ShutdownOptions,
+  toDrainDelayMs,
 } from "../registry/graceful-shutdown.ts";
 import type { RegisterOptions, Registration } from "../registry/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import type { FetchOptions, ServiceFetch } from "../registry/service-fetch.ts";
 import { Connections, ShutdownStep, type Stoppable } from "../registry/stoppable.ts";
-import { detectAddress, isLoopback, remoteHosts } from "./detect-address.ts";
+import { configuredAddress, detectAddress, isComplete, isLoopback, remoteHosts } from "./detect-address.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>
   extends Omit<RegisterOptions, "service" | "address" | "port">,
     RegistryOptions,
     Pick<ShutdownOptions, "drainDelay" | "gracePeriod"> {
-  /** The service name to register. Default: none; the process uses the cluster but is not registered. */
+  /**
+   * The service name to register. Default: none; the process uses the cluster but is not registered, and the
+   * options that describe the instance are rejected.
+   */
   readonly name?: string | undefined;
   /**
    * The address to advertise: `host`, `host:port` or `unix:PATH`. The port defaults to the server's.
@@ -56,12 +61,15 @@ export interface ServiceOptions<T = unknown>
   readonly fetch?: FetchOptions;
   /**
    * Signals that start a graceful shutdown once the server listens. With `[]`, the application handles them and closes
-   * the service or its framework. Default: `SIGTERM` and `SIGINT`.
+   * the service or its framework, and `gracePeriod` is rejected. Default: `SIGTERM` and `SIGINT`.
    */
   readonly signals?: readonly NodeJS.Signals[];
   /** Receives the messages of the registration and the client. Default: the framework's logger, or process warnings. */
   readonly logger?: Logger;
 }
+
+/** How long a service may have a name but no server before it warns. */
+const reminderDelayMs = 10_000;
 
 const optionNames = Object.keys({
   ...{ name: true, address: true, connection: true, config: true, fetch: true, signals: true, logger: true },
@@ -91,10 +99,13 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   readonly #workers: ShutdownStep[] = [];
   readonly #resources: ShutdownStep[] = [];
   readonly #stopping = new AbortController();
+  readonly #finished = new AbortController();
   #settle!: () => void;
   /** Resolves when the registration has been stored, has failed or was abandoned. */
   readonly #settled = new Promise<void>((resolve) => (this.#settle = resolve));
   #failure: unknown;
+  readonly #reminder: NodeJS.Timeout | undefined;
+  #hasServer = false;
   #connections: Connections | undefined;
   #registering: Promise<unknown> | undefined;
   #registration: Registration | undefined;
@@ -111,7 +122,11 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     this.fetch = this.registry.createFetch(options.fetch);
     this.#options = options;
     this.#config = config;
-    this.#drainDelayMs = toMs(options.drainDelay ?? defaultDrainDelay, "drainDelay");
+    this.#drainDelayMs = toDrainDelayMs(options.drainDelay);
+    const { name } = options;
+    if (name === undefined) return;
+    const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
+    this.#reminder = setTimeout(() => process.emitWarning(text, "QuorateServiceWarning"), reminderDelayMs).unref();
   }
 
   /**
@@ -209,10 +224,29 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   /**
    * @internal Registers a listening server for a framework that cannot fail its `listen` call any more. A failure
    * becomes an `error` event of the server, which ends the process unless it is handled: an instance that no caller can
-   * find must not look healthy.
+   * find must not look healthy. Without `server`, the option `address` must include the port.
    */
-  registerInBackground(server: Server): void {
-    this.#register(server).catch((error: unknown) => safeEmit(() => server.emit("error", error)));
+  registerInBackground(
+    server: Server | undefined,
+    onError = (error: unknown): unknown => server!.emit("error", error),
+  ): void {
+    this.#register(server).catch((error: unknown) => safeEmit(() => onError(error)));
+  }
+
+  /** @internal Whether an address is configured that can be registered without a server. */
+  get hasCompleteAddress(): boolean {
+    const address = configuredAddress(this.#options.address);
+    return address !== undefined && isComplete(address);
+  }
+
+  /** @internal Applies an explicit `gracePeriod` to a shutdown that another signal handler has started. */
+  limitShutdown(): void {
+    const { gracePeriod } = this.#options;
+    if (gracePeriod === undefined) return;
+    void enforceGracePeriod(toMs(gracePeriod, "gracePeriod"), this.#finished.signal).then(() => {
+      // Node.js prints the warning on a later tick.
+      if (!this.#finished.signal.aborted) setImmediate(() => process.exit(1));
+    });
   }
 
   /** @internal Installs the signal handlers. `server` is stopped after the drain. */
@@ -240,12 +274,16 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
 
   async #drain(): Promise<readonly boolean[]> {
     this.#stopping.abort();
+    clearTimeout(this.#reminder);
     this.#connections?.disableKeepAlive();
     this.#connections?.closeWhenIdle();
     for (const worker of this.#workers) worker.prepare();
     await this.#registering;
     this.#settle();
     if (this.#registration !== undefined) await deregister(this.#registration, this.#drainDelayMs);
+    // Callers may find an unregistered server in another way, such as through a load balancer.
+    else if (this.#options.name === undefined && this.#options.drainDelay !== undefined)
+      await sleep(this.#drainDelayMs);
     return Promise.all(this.#workers.map((worker) => worker.run()));
   }
 
@@ -255,6 +293,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     await this.fetch.close();
     await this.#config?.close();
     await this.client.close();
+    this.#finished.abort();
     // During a shutdown by signal, the handlers must stay to let a second signal force the exit.
     if (!this.#signalHandlers?.signal.aborted) this.#signalHandlers?.[Symbol.dispose]();
     if (results.includes(false)) {
@@ -262,11 +301,13 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     }
   }
 
-  async #register(server: Server): Promise<void> {
-    if (this.#connections !== undefined) {
+  async #register(server: Server | undefined): Promise<void> {
+    if (this.#hasServer) {
       throw new InvalidArgumentError("failed to register a second server: pass it to addWorker() instead");
     }
-    this.#connections = new Connections(server);
+    this.#hasServer = true;
+    clearTimeout(this.#reminder);
+    this.#connections = server && new Connections(server);
     const { name } = this.#options;
     if (name === undefined || this.signal.aborted) return;
     this.#registering = this.#store(name, server).catch((error: unknown) => {
@@ -277,13 +318,15 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async #store(service: string, server: Server): Promise<void> {
+  async #store(service: string, server: Server | undefined): Promise<void> {
     const { metadata, zone, weight, id, check, logger } = this.#options;
-    const configured = this.#options.address ?? (process.env["QUORATE_ADVERTISE_ADDRESS"] || undefined);
+    const configured = configuredAddress(this.#options.address);
     const clusterHosts = remoteHosts(this.client.inspect().endpoints.map(({ url }) => url));
     const registration = await this.registry.register({
       service,
-      ...(await detectAddress(server.address()!, configured, clusterHosts)),
+      ...(server === undefined
+        ? { address: configured! }
+        : await detectAddress(server.address()!, configured, clusterHosts)),
       ...{ metadata, zone },
       ...(weight === undefined ? {} : { weight }),
       ...(id === undefined ? {} : { id }),
@@ -326,7 +369,18 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
 export async function connectService<T = unknown>(options: ServiceOptions<T> = {}): Promise<QuorateService<T>> {
   checkOptions(options, optionNames, "service");
   if (options.name !== undefined) checkedService(options.name);
+  const unused = (["address", "metadata", "zone", "weight", "id", "check"] as const).find(
+    (key) => options[key] !== undefined,
+  );
+  if (options.name === undefined && unused !== undefined) {
+    throw new InvalidArgumentError(
+      `invalid ${unused}: the instance is not registered without a name; set the option name`,
+    );
+  }
   toMs(options.gracePeriod ?? 0, "gracePeriod");
+  if (options.gracePeriod !== undefined && options.signals?.length === 0) {
+    throw new InvalidArgumentError("invalid gracePeriod: it limits a shutdown by signal, but signals is empty");
+  }
   const { logger, connection } = options;
   const client = await connect(clientOptionsFromEnv({ ...(logger === undefined ? {} : { logger }), ...connection }));
   let config: Config<T> | undefined;

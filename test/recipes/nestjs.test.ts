@@ -1,17 +1,32 @@
 // Tests of the NestJS providers and decorators. frameworks.test.ts covers registration and signals.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { Controller, Get, HttpCode, Injectable, Module, type ModuleMetadata, Param, Scope } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { z } from "zod";
-import { Config, cluster, Locks, loadConfig, QuorateService, type ScheduleContext } from "../../recipes/index.ts";
+import {
+  Config,
+  cluster,
+  Locks,
+  loadConfig,
+  QuorateService,
+  Registry,
+  type ScheduleContext,
+} from "../../recipes/index.ts";
 import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } from "../../recipes/nestjs/index.ts";
 import { Client } from "../../sdk/index.ts";
+import { freePorts } from "../support/free-ports.ts";
+import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
-import { eachTarget } from "./support.ts";
+import { eachTarget, isRefused } from "./support.ts";
 
 const quiet = { logger: false, abortOnError: false } as const;
+
+/** Values of `Transport` in `@nestjs/microservices`, which `createMicroservice` loads. */
+const transports = { tcp: 0, grpc: 4 } as const;
 
 function moduleOf(metadata: ModuleMetadata): new () => object {
   @Module(metadata)
@@ -20,8 +35,9 @@ function moduleOf(metadata: ModuleMetadata): new () => object {
 }
 
 eachTarget((world) => {
+  // The tests run concurrently, and NestJS loads its transports synchronously, which could fail a timed connect.
   const quorate = (options: object = {}) =>
-    QuorateModule.forRoot({ connection: { endpoints: world.server.endpoint }, drainDelay: 0, ...options });
+    QuorateModule.forRoot({ connection: { endpoints: world.server.endpoint, lazy: true }, drainDelay: 0, ...options });
 
   test("forRootAsync provides the client, a live configuration and a fetch that finds services", async (t) => {
     const prefix = world.prefix();
@@ -44,7 +60,7 @@ eachTarget((world) => {
       imports: [settings],
       inject: ["URL"],
       useFactory: async (endpoints: string) => ({
-        ...{ name: `${prefix}greeter`, connection: { endpoints }, fetch: { prefix }, drainDelay: 0 },
+        ...{ name: `${prefix}greeter`, connection: { endpoints, lazy: true }, fetch: { prefix }, drainDelay: 0 },
         config: (client) =>
           loadConfig({
             schema: z.object({ greeting: z.string() }),
@@ -144,5 +160,82 @@ eachTarget((world) => {
       const app = await NestFactory.create(moduleOf({ imports: [quorate()], providers: [provider] }), quiet);
       await assert.rejects(app.init(), error).finally(() => app.close());
     }
+  });
+
+  for (const kind of ["tcp", "grpc"] as const) {
+    test(`a ${kind} microservice registers once it listens, and deregisters before its transport closes`, async (t) => {
+      const name = `${world.prefix()}micro`;
+      const [port] = (await freePorts(1)) as [number];
+      const address = `127.0.0.1:${port}`;
+      const protoPath = join(tempDir(t), "empty.proto");
+      writeFileSync(protoPath, 'syntax = "proto3"; package shop; message Empty {}');
+      const options = kind === "tcp" ? { host: "127.0.0.1", port } : { url: address, package: "shop", protoPath };
+      const create = (more: object) =>
+        NestFactory.createMicroservice<object>(moduleOf({ imports: [quorate({ name, ...more })] }), {
+          ...{ ...quiet, transport: transports[kind], options },
+        });
+      if (kind === "grpc") {
+        const unknownPort = await create({});
+        await assert
+          .rejects(unknownPort.listen(), /set the option address to host:port/)
+          .finally(() => unknownPort.close());
+      }
+      const app = await create(kind === "grpc" ? { address } : {});
+      t.after(() => app.close());
+      await app.listen();
+      const service = app.get(QuorateService);
+      assert.equal((await service.waitForRegistration({ timeout: "30s" })).address, address);
+      const registry = new Registry(await world.connect());
+      let seen: unknown;
+      service.addWorker(async () => (seen = [await registry.inspect(name), await isRefused(port)]));
+      await app.close();
+      assert.deepEqual([seen, await isRefused(port)], [[[], false], true]);
+    });
+  }
+
+  test("settings that cannot take effect prevent the start", async () => {
+    const name = `${world.prefix()}unused`;
+    const start = (imports: NonNullable<ModuleMetadata["imports"]>, options: object = {}) =>
+      NestFactory.createApplicationContext(moduleOf({ imports }), { ...quiet, ...options });
+    const feature = moduleOf({ imports: [quorate()] });
+    await assert.rejects(start([quorate({ name }), feature]), /forRoot\(\) is imported more than once/);
+    await assert.rejects(start([quorate(), quorate({ name })], { snapshot: true }), /imported more than once/);
+    await assert.rejects(start([quorate({ name })]), /failed to register .*: the application has no server/);
+    await assert.rejects(
+      start([quorate({ zone: "a" })]),
+      /invalid zone: the instance is not registered without a name/,
+    );
+    await assert.rejects(start([quorate({ signals: [], gracePeriod: "1s" })]), /invalid gracePeriod/);
+    assert.throws(() => {
+      class Static {
+        @ClusterCron(name, "0 3 * * *") static run(): void {}
+        instanceMethod(): void {}
+      }
+      return Static;
+    }, /failed to apply @ClusterCron to run: expected a named instance method/);
+  });
+
+  test("an inherited @ClusterCron runs for each provider under its own name and the module's session", async (t) => {
+    const prefix = world.prefix();
+    const start = (name: string | ((provider: object) => string), ran = new Set<string>()) => {
+      class Base {
+        @ClusterCron(name, "* * * * * *") run(): void {
+          ran.add(this.constructor.name);
+        }
+      }
+      const providers = [class Mails extends Base {}, class Bills extends Base {}];
+      return NestFactory.createApplicationContext(
+        moduleOf({ imports: [quorate({ session: { ttl: "40s" } })], providers }),
+        quiet,
+      );
+    };
+    await assert.rejects(start(`${prefix}job`), /failed to schedule Bills.run: .* job name .*\(Mails.run\)/);
+    const ran = new Set<string>();
+    const app = await start((provider) => prefix + provider.constructor.name, ran);
+    t.after(() => app.close());
+    await waitFor("both providers run", () => ran.size === 2);
+    const client = app.get(Client);
+    const { leaseId } = (await client.kv.list({ prefix })).items.find((kv) => kv.leaseId !== 0n)!;
+    assert.equal((await client.lease.timeToLive(leaseId))?.grantedTtlMs, 40_000);
   });
 });

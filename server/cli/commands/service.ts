@@ -3,6 +3,7 @@
 
 import { type RegisterOptions, type Registration, Registry, type WaitOptions } from "../../../recipes/index.ts";
 import { checkedService } from "../../../recipes/registry/endpoint-record.ts";
+import { toDrainDelayMs } from "../../../recipes/registry/graceful-shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -131,7 +132,7 @@ const run: Command = {
       );
     }
     const options = readRegistration(context, "run");
-    const drainMs = flags.durationMs("drain-delay");
+    const drainMs = toDrainDelayMs(flags.isSet("drain-delay") ? flags.durationMs("drain-delay") : undefined);
     // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
     const client = await context.connect(await context.endpoints(), { lazy: true });
     using signals = new SignalForwarder();
