@@ -4,7 +4,8 @@ import { type ChildProcess, type StdioOptions, spawn } from "node:child_process"
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { constants } from "node:os";
-import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { SystemTimer } from "../../lib/system-timer.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { aborted } from "../client/until-signal.ts";
@@ -68,7 +69,7 @@ export class Program {
   readonly #tree: ProcessTree;
   readonly #witness: SignalWitness | undefined;
   readonly #killing = new AbortController();
-  readonly #timers: NodeJS.Timeout[] = [];
+  readonly #timers: SystemTimer[] = [];
   /** The last termination signal that the program received. */
   #stopSignal: NodeJS.Signals | undefined;
   #hasExited = false;
@@ -164,7 +165,7 @@ export class Program {
       this.#killing.abort();
       this.#tree.signal("SIGKILL");
     };
-    this.#timers.push(setTimeout(kill, Math.min(timeoutMs, maxTimerMs)));
+    this.#timers.push(new SystemTimer(timeoutMs, kill, { keepsProcessAlive: true }));
   }
 
   async #supervise(): Promise<number> {
@@ -183,7 +184,7 @@ export class Program {
       await this.#tree.waitUntilEmpty(this.#killing.signal);
     }
     this.#hasEnded = true;
-    for (const timer of this.#timers) clearTimeout(timer);
+    for (const timer of this.#timers) timer.cancel();
     undoSuspend?.();
     this.#witness?.close();
     watchdog.programs.delete(this.#guarded);
