@@ -1,6 +1,8 @@
 // `config render|exec`: delivers a configuration to a program that does not use the SDK, as a file or as variables.
+import { isDeepStrictEqual } from "node:util";
 import {
   type Config,
+  ConfigError,
   type ConfigSource,
   type ConfigTree,
   cluster,
@@ -199,7 +201,7 @@ const exec = configCommand({
     flag.boolean("restart", "Restart the program when its variables change"),
     flag.duration(
       "start-period",
-      "A restarted program that exits within this time rejects the values; failed health checks are ignored during it",
+      "With --restart, a program that fails within this time rejects the values; failed health checks are ignored during it",
       "5s",
     ),
     stopTimeoutFlag,
@@ -216,44 +218,86 @@ const exec = configCommand({
     }
     const prefix = flags.string("env-prefix");
     if (!/^\w*$/.test(prefix)) throw badArguments(`invalid --env-prefix: expected letters, digits or _, got ${prefix}`);
-    // The program gets the secrets of this configuration, but not the keys, which may decrypt others too.
-    const inherited = programEnvironment(context);
-    const supervisor = new Supervisor({
-      command: args.slice(1),
-      startPeriodMs: flags.durationMs("start-period"),
-      stopTimeoutMs: flags.durationMs("stop-timeout"),
-      warn: (message) => context.warn(message),
-    });
-    const check = readCheck(context);
-    using signals = new SignalForwarder();
-    signals.forwardOthersTo(supervisor);
-    const { config, client } = await subscribe(context, name, {
-      watchFlag: "restart",
-      check: check && { ...check, run: (options) => supervisor.isStarting || check.run(options) },
-      cacheFile: flags.string("cache-file"),
-      signal: signals.stop,
-      async apply(values) {
-        if (supervisor.hasStarted && !flags.boolean("restart")) return;
-        await supervisor.apply({ ...inherited, ...toVariables(values, prefix) });
-      },
-    }).catch(async (error: unknown) => {
-      if (!signals.stop.aborted) throw error;
-      if (!supervisor.hasStarted) throw new CommandError("interrupted");
-      // The program starts before the instance has registered.
-      signals.forwardAllTo(supervisor);
-      throw new SilentExit(await supervisor.ended);
-    });
-    // Leave the rollout at once, so that a restart that the signal interrupts is not held against the release.
-    let closing: Promise<void> | undefined;
-    const close = (): Promise<void> => (closing ??= config.close());
-    supervisor.stopping.addEventListener("abort", () => void close());
-    signals.forwardAllTo(supervisor);
-    if (!flags.boolean("restart")) await close().then(() => client.close());
-    const status = await supervisor.ended;
-    // After a crash, the report is left to expire: a canary that disappears fails the rollout, and one that leaves does not.
-    if (status === 0 || supervisor.stopping.aborted) await close();
-    if (status !== 0) throw new SilentExit(status);
+    const crashes: Crash[] = [];
+    for (;;) {
+      const crash = await runProgram(context, name, crashes).catch((error: unknown) => {
+        // No release is left to try, so the program's own failure is the result.
+        throw error instanceof ConfigError && crashes.length > 0 ? new SilentExit(crashes[0]!.status) : error;
+      });
+      if (crash === undefined) return;
+      crashes.push(crash);
+    }
   },
 });
+
+/** A first run of the program that failed within the start period. */
+interface Crash {
+  readonly variables: Record<string, string>;
+  readonly status: number;
+}
+
+/**
+ * Runs the program to its end, starting with the last release whose variables are not in `crashes`. Returns a crash
+ * that rejects its release. Waiting for the start period in `apply` instead would delay every registration.
+ */
+async function runProgram(
+  context: CommandContext,
+  name: string,
+  crashes: readonly Crash[],
+): Promise<Crash | undefined> {
+  const { args, flags } = context;
+  let first: Crash["variables"] | undefined;
+  // The program gets the secrets of this configuration, but not the keys, which may decrypt others too.
+  const inherited = programEnvironment(context);
+  const supervisor = new Supervisor({
+    command: args.slice(1),
+    startPeriodMs: flags.durationMs("start-period"),
+    stopTimeoutMs: flags.durationMs("stop-timeout"),
+    warn: (message) => context.warn(message),
+  });
+  const check = readCheck(context);
+  using signals = new SignalForwarder();
+  signals.forwardOthersTo(supervisor);
+  const { config, client } = await subscribe(context, name, {
+    watchFlag: "restart",
+    check: check && { ...check, run: (options) => supervisor.isStarting || check.run(options) },
+    cacheFile: flags.string("cache-file"),
+    signal: signals.stop,
+    async apply(values) {
+      if (supervisor.hasStarted && !flags.boolean("restart")) return;
+      const variables = toVariables(values, flags.string("env-prefix"));
+      const crash = crashes.find((other) => isDeepStrictEqual(other.variables, variables));
+      if (crash !== undefined && !supervisor.hasStarted) {
+        throw new Error(`the program exited with status ${crash.status} within the start period`);
+      }
+      // Only the variables of a run that no release has followed are kept.
+      first = supervisor.hasStarted ? undefined : variables;
+      await supervisor.apply({ ...inherited, ...variables });
+    },
+  }).catch(async (error: unknown) => {
+    if (!signals.stop.aborted) throw error;
+    if (!supervisor.hasStarted) throw new CommandError("interrupted");
+    // The program starts before the instance has registered.
+    signals.forwardAllTo(supervisor);
+    throw new SilentExit(await supervisor.ended);
+  });
+  // Leave the rollout at once, so that a restart that the signal interrupts is not held against the release.
+  let closing: Promise<void> | undefined;
+  const close = (): Promise<void> => (closing ??= config.close());
+  supervisor.stopping.addEventListener("abort", () => void close());
+  signals.forwardAllTo(supervisor);
+  if (!flags.boolean("restart")) await close().then(() => client.close());
+  const status = await supervisor.ended;
+  const isFailure = status !== 0 && !supervisor.stopping.aborted;
+  const hasReleases = flags.boolean("restart") && flags.string("source") === "release";
+  if (isFailure && hasReleases && supervisor.isStarting && first !== undefined) {
+    await close().then(() => client.close());
+    return { variables: first, status };
+  }
+  // After a crash, the report is left to expire: a canary that disappears fails the rollout, and one that leaves does not.
+  if (!isFailure) await close();
+  if (status !== 0) throw new SilentExit(status);
+  return undefined;
+}
 
 export const deliveryCommands: readonly Command[] = [render, exec];

@@ -20,7 +20,7 @@ for (const target of targets()) {
   describe(target.name, () => {
     let cluster: ConfigCluster;
     before(async () => {
-      cluster = await startConfigCluster(target, ["canary", "killed", "manual", "default", "fallback"]);
+      cluster = await startConfigCluster(target, ["canary", "killed", "manual", "default", "fallback", "crashing"]);
     });
     after(() => cluster.close());
 
@@ -192,6 +192,23 @@ for (const target of targets()) {
       await cluster.root.kv.put("plain/document", "limit: 000415");
       await exec("plain/document", "--source=key");
       assert.equal(readFileSync(file, "utf8"), "000415\n");
+    });
+
+    test("exec --restart starts from an earlier release if the program fails with the stable one", async (t) => {
+      const { publish, start, waitForInstances } = cluster;
+      const name = "config/crashing";
+      const flags = ["--restart", "--instance=a", "--start-period=1h"];
+      const script = "echo $APP_STATUS; [ $APP_STATUS = 0 ] && exec sleep 1000; exit $APP_STATUS";
+      const exec = () => start(t, "app", ["exec", name, ...flags, "--", "/bin/sh", "-c", script]);
+      await publish(name, { status: 4 });
+      const failed = exec();
+      assert.deepEqual([await failed.closed, failed.stdout], [[4, null], "4\n"]);
+      for (const status of [0, 5, 6]) await publish(name, { status });
+      const child = exec();
+      await child.waitForOutput(() => child.stdout === "6\n5\n0\n");
+      await waitForInstances(name, "a 2 rejected");
+      await child.waitForOutput(() => /starting with version 2 .*status 6 within the start period/.test(child.stderr));
+      await child.stop();
     });
 
     test("a known secret is published in plain text only with --plain-text", async () => {
