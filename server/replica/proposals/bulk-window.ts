@@ -4,13 +4,26 @@
 import type { Clock } from "../../lib/clock.ts";
 
 /** The limit after an idle period. While the link keeps up, it doubles with every round trip. */
-const minWindowBytes = 4 * 1024 * 1024;
+const minWindowBytes = 512 * 1024;
+/** A proposal that has not been applied after this long is taken as lost. */
+const maxInFlightMs = 60_000;
+
+interface Sample {
+  readonly atMs: number;
+  readonly sizeBytes: number;
+}
 
 export class BulkWindow {
   readonly #clock: Pick<Clock, "nowMs">;
   readonly #delayMs: number;
+  /**
+   * By sequence number, oldest first. A proposal stays here after its request has timed out, because it still occupies
+   * the link. Otherwise an overloaded link would be given proposals faster than it delivers them.
+   */
+  readonly #inFlight = new Map<number, Sample>();
+  #inFlightBytes = 0;
   /** The proposals that were applied within `#delayMs`, oldest first. */
-  readonly #applied: { readonly atMs: number; readonly sizeBytes: number }[] = [];
+  readonly #applied: Sample[] = [];
   #appliedBytes = 0;
 
   /** @param delayMs How long a full window may delay other writes. Must be longer than a write takes on an idle link. */
@@ -19,19 +32,44 @@ export class BulkWindow {
     this.#delayMs = delayMs;
   }
 
-  get maxBytes(): number {
+  /** Whether another proposal, of any size, may be sent. */
+  get isOpen(): boolean {
     this.#expire();
-    return Math.max(minWindowBytes, this.#appliedBytes);
+    return this.#inFlightBytes < Math.max(minWindowBytes, this.#appliedBytes);
   }
 
-  onApplied(sizeBytes: number): void {
+  onSent(sequence: number, sizeBytes: number): void {
+    this.forget(sequence);
+    this.#inFlight.set(sequence, { atMs: this.#clock.nowMs(), sizeBytes });
+    this.#inFlightBytes += sizeBytes;
+  }
+
+  /** Call for a proposal that is no longer in flight. */
+  forget(sequence: number): void {
+    this.#inFlightBytes -= this.#inFlight.get(sequence)?.sizeBytes ?? 0;
+    this.#inFlight.delete(sequence);
+  }
+
+  /** Call when the proposals in flight may have been lost, or applied unnoticed. */
+  forgetAll(): void {
+    this.#inFlight.clear();
+    this.#inFlightBytes = 0;
+  }
+
+  onApplied(sequence: number, sizeBytes: number): void {
+    this.forget(sequence);
     this.#expire();
     this.#applied.push({ atMs: this.#clock.nowMs(), sizeBytes });
     this.#appliedBytes += sizeBytes;
   }
 
   #expire(): void {
-    const oldestMs = this.#clock.nowMs() - this.#delayMs;
+    const nowMs = this.#clock.nowMs();
+    for (const [sequence, { atMs }] of this.#inFlight) {
+      if (nowMs - atMs < maxInFlightMs) break;
+      this.forget(sequence);
+    }
+    const oldestMs = nowMs - this.#delayMs;
     while ((this.#applied[0]?.atMs ?? oldestMs) < oldestMs) this.#appliedBytes -= this.#applied.shift()?.sizeBytes ?? 0;
   }
 }

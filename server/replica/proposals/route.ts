@@ -96,7 +96,7 @@ export class ProposalRoute {
       this.wait(id, command, this.#options.node.propose(data), waiter);
       return;
     }
-    const outcome = this.#tryToPropose(data);
+    const outcome = this.#tryToPropose(id, data);
     const untilMs = outcome.kind === "rejected" ? this.#holdUntilMs(outcome.reason, data.length) : undefined;
     if (outcome.kind !== "rejected" || untilMs === undefined) {
       this.wait(id, command, outcome, waiter, data);
@@ -106,17 +106,16 @@ export class ProposalRoute {
     this.#hold({ id, data, untilMs }, outcome.reason);
   }
 
-  #tryToPropose(data: Uint8Array): ProposeOutcome {
+  #tryToPropose(id: ProposalId, data: Uint8Array): ProposeOutcome {
     const inFlightBytes = this.#inFlightBytes;
     const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
-    const hasTurn = data.length <= smallBytes || (!this.#isFull && inFlightBytes < this.#maxBulkBytes);
-    if (hasRoom && hasTurn) return this.#options.node.propose(data);
-    return { kind: "rejected", reason: "uncommitted-full" };
-  }
-
-  /** A lone voter commits without waiting for any link. */
-  get #maxBulkBytes(): number {
-    return this.#options.isLoneVoter() ? Number.POSITIVE_INFINITY : this.#bulkWindow.maxBytes;
+    const isSmall = data.length <= smallBytes;
+    // A lone voter commits without waiting for any link.
+    const hasTurn = isSmall || (!this.#isFull && (this.#options.isLoneVoter() || this.#bulkWindow.isOpen));
+    if (!hasRoom || !hasTurn) return { kind: "rejected", reason: "uncommitted-full" };
+    const outcome = this.#options.node.propose(data);
+    if (!isSmall && outcome.kind !== "rejected") this.#bulkWindow.onSent(id.sequence, data.length);
+    return outcome;
   }
 
   /** Size of the proposals that were accepted or forwarded and have no outcome yet. */
@@ -194,7 +193,7 @@ export class ProposalRoute {
     this.#held = [];
     this.#isFull = false;
     for (const waiting of held) {
-      const outcome = table.isWaiting(waiting.id) ? this.#tryToPropose(waiting.data) : undefined;
+      const outcome = table.isWaiting(waiting.id) ? this.#tryToPropose(waiting.id, waiting.data) : undefined;
       this.#heldBytes -= waiting.data.length;
       if (outcome === undefined) continue;
       if (outcome.kind !== "rejected") this.#follow(waiting.id, outcome);
@@ -230,6 +229,7 @@ export class ProposalRoute {
   onConnected(id: bigint): void {
     const way = this.#way;
     if (this.#isClosed || way?.to !== id) return;
+    this.#bulkWindow.forgetAll();
     const messages: ProposeMessage[] = [];
     for (const [sequence, proposal] of this.#forwarded.sentIn(way.term)) {
       const data = this.#options.table.dataOf(proposal);
@@ -242,6 +242,7 @@ export class ProposalRoute {
     const { table } = this.#options;
     for (const { sequence, count, reason } of rejections) {
       for (const id of this.#forwarded.onRefused(sequence, count)) {
+        this.#bulkWindow.forget(id.sequence);
         const data = table.dataOf(id);
         const untilMs = data === undefined ? undefined : this.#holdUntilMs(reason, data.length);
         if (data === undefined || untilMs === undefined) table.reject(id, rejectionError(reason));
@@ -252,6 +253,7 @@ export class ProposalRoute {
 
   onRoleState({ role, leader }: RoleState): void {
     this.#isLeader = role === "leader";
+    this.#bulkWindow.forgetAll();
     if (leader !== undefined) this.#releaseSoon();
     else if (this.#hasLeader) this.#leaderlessMs = this.#options.clock.nowMs();
     this.#hasLeader = leader !== undefined;
@@ -260,8 +262,8 @@ export class ProposalRoute {
   /** Call for every applied entry, whichever member proposed it. */
   onEntry({ index, term, data }: Entry, id: ProposalId | undefined): void {
     if (data.length > smallBytes && id !== undefined && this.#options.table.isOwn(id))
-      this.#bulkWindow.onApplied(data.length);
-    if (this.#heldBytes > 0 && this.#inFlightBytes < Math.min(maxForwardedBytes / 2, this.#maxBulkBytes))
+      this.#bulkWindow.onApplied(id.sequence, data.length);
+    if (this.#heldBytes > 0 && this.#inFlightBytes < maxForwardedBytes / 2 && this.#bulkWindow.isOpen)
       this.#releaseSoon();
     if (this.#accepted.size > 0) {
       // A different entry was committed at the proposal's index, so the proposal can never be committed.
@@ -274,6 +276,7 @@ export class ProposalRoute {
 
   /** Call when a snapshot has replaced all entries up to `last`. The outcome of the proposals among them is unknown. */
   onSnapshot(last: { readonly index: number; readonly term: number }): void {
+    this.#bulkWindow.forgetAll();
     this.#accepted.forgetTo(last.index);
     this.#forwarded.forgetTo(last.term);
   }

@@ -221,6 +221,20 @@ test("large proposals in flight are limited to what the link has recently carrie
   route.close();
 });
 
+test("a large proposal occupies the window after its request has timed out, until the leader changes", async () => {
+  const { clock, sequences, propose, outcomes, route } = setUpFollower();
+  propose(command, 4 * mebibyte);
+  await clock.advance(8000);
+  assert.deepEqual(outcomes, ["1 timed-out"]);
+  propose(command, 4 * mebibyte);
+  await clock.advance(1000);
+  assert.deepEqual(sequences(), [1]);
+  route.onRoleState(follower(3n));
+  await clock.advance(0);
+  assert.deepEqual(sequences(), [1, 2]);
+  route.close();
+});
+
 test("a proposal larger than the in-flight limit is sent on its own", async () => {
   const { sequences, propose, carryOut, route } = setUpFollower();
   const first = propose(command, mebibyte);

@@ -54,7 +54,8 @@ export interface Status {
 }
 
 const token = "etcd-cluster";
-const startTimeoutMs = 30_000;
+/** A start over slow links takes about twenty round trips and an election. */
+const startTimeoutMs = 90_000;
 /** The entry point of a member with failpoints. */
 export const failpointMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
 
