@@ -22,7 +22,7 @@ export class BulkWindow {
    */
   readonly #inFlight = new Map<number, Sample>();
   #inFlightBytes = 0;
-  /** The proposals that were applied within `#delayMs`, oldest first. */
+  /** The proposals that were applied in time within the last `#delayMs`, oldest first. */
   readonly #applied: Sample[] = [];
   #appliedBytes = 0;
 
@@ -56,9 +56,13 @@ export class BulkWindow {
     this.#inFlightBytes = 0;
   }
 
-  onApplied(sequence: number, sizeBytes: number): void {
+  /** A late proposal does not widen the window: the link is shared, and other members' proposals have filled it. */
+  onApplied(sequence: number): void {
+    const sent = this.#inFlight.get(sequence);
     this.forget(sequence);
     this.#expire();
+    if (sent === undefined || this.#clock.nowMs() - sent.atMs > this.#delayMs) return;
+    const { sizeBytes } = sent;
     this.#applied.push({ atMs: this.#clock.nowMs(), sizeBytes });
     this.#appliedBytes += sizeBytes;
   }

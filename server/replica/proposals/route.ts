@@ -262,7 +262,7 @@ export class ProposalRoute {
   /** Call for every applied entry, whichever member proposed it. */
   onEntry({ index, term, data }: Entry, id: ProposalId | undefined): void {
     if (data.length > smallBytes && id !== undefined && this.#options.table.isOwn(id))
-      this.#bulkWindow.onApplied(id.sequence, data.length);
+      this.#bulkWindow.onApplied(id.sequence);
     if (this.#heldBytes > 0 && this.#inFlightBytes < maxForwardedBytes / 2 && this.#bulkWindow.isOpen)
       this.#releaseSoon();
     if (this.#accepted.size > 0) {

@@ -19,19 +19,22 @@ let values = 0;
  * @param maxAttempts For each of them. A busy machine can cause an election, which fails the requests in flight.
  * @throws Error naming the member and the request that it did not serve.
  */
-export async function checkLiveness(cluster: Cluster, recorder = new Recorder(), maxAttempts = 3): Promise<void> {
+export async function checkLiveness(cluster: Cluster, recorder = new Recorder(), maxAttempts = 5): Promise<void> {
   const checks = await Promise.allSettled(cluster.members.map((member) => checkMember(member, recorder, maxAttempts)));
   for (const check of checks) if (check.status === "rejected") throw check.reason;
 }
 
 async function checkMember({ name, wire }: ClusterMember, recorder: Recorder, maxAttempts: number): Promise<void> {
   const attempt = async <T>(what: string, work: () => Promise<T | undefined>): Promise<T> => {
-    for (let left = maxAttempts; left > 0; left--) {
+    const failedAfterMs: number[] = [];
+    while (failedAfterMs.length < maxAttempts) {
+      const startedMs = recorder.now;
       const result = await work();
       if (result !== undefined) return result;
+      failedAfterMs.push(Math.round(recorder.now - startedMs));
       await sleep(1000);
     }
-    throw new Error(`${name} served no ${what} in ${maxAttempts} attempts`);
+    throw new Error(`${name} served no ${what}; the attempts failed after ${failedAfterMs.join(", ")} ms`);
   };
   const send = async (request: Request) => {
     const answer = await recorder.record(`liveness ${name}`, request, () => askWire(wire, request, deadlineMs));

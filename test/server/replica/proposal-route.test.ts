@@ -192,17 +192,17 @@ function setUpFollower() {
 test("proposals beyond the in-flight limit are held, and only small ones overtake them", async () => {
   const { sequences, propose, carryOut, route } = setUpFollower();
   // The link has just carried this much, so the bulk window is not the limit.
-  route.onEntry({ ...entry(0, 1), data: new Uint8Array(64 * mebibyte) }, { proposer: 1, sequence: 0 });
+  await carryOut(propose(command, 64 * mebibyte));
   const first = propose(command, 10 * mebibyte);
   const second = propose(command, 42 * mebibyte);
   propose(command, 20 * mebibyte);
   propose(command, mebibyte);
   propose(command, 1000);
-  assert.deepEqual(sequences(), [1, 2, 5]);
+  assert.deepEqual(sequences(), [1, 2, 3, 6]);
   await carryOut(first);
-  assert.deepEqual(sequences(), [1, 2, 5], "less than half must be on its way before the rest follows");
+  assert.deepEqual(sequences(), [1, 2, 3, 6], "less than half must be on its way before the rest follows");
   await carryOut(second);
-  assert.deepEqual(sequences(), [1, 2, 5, 3, 4]);
+  assert.deepEqual(sequences(), [1, 2, 3, 6, 4, 5]);
   route.close();
 });
 
@@ -216,8 +216,8 @@ test("large proposals in flight are limited to what the link has recently carrie
   for (const id of ids.slice(0, 2)) await carryOut(id);
   assert.deepEqual(sequences(), [1, 9, 2, 3, 4], "the window grows while the link keeps up");
   await clock.advance(2 * electionTimeoutMs);
-  await carryOut(ids[2] as ProposalId);
-  assert.deepEqual(sequences(), [1, 9, 2, 3, 4], "the window shrinks when the link slows down");
+  for (const id of ids.slice(2, 4)) await carryOut(id);
+  assert.deepEqual(sequences(), [1, 9, 2, 3, 4, 5], "the window shrinks when the link slows down");
   route.close();
 });
 

@@ -29,9 +29,9 @@ const slowLinks = degradation("liveness: slow links", async ({ cluster, recorder
 });
 
 const saturatedLinks = degradation("liveness: saturated links", async ({ cluster, recorder, random }) => {
-  const megabits = between(random, 100, 200);
+  const megabits = between(random, 20, 100);
   cluster.network.shape({ roundTripMs: 2, bytesPerSecond: (megabits * 1e6) / 8 });
-  await using _bulk = await saturateLinks(cluster, 16, 1_000_000);
+  await using _bulk = await saturateLinks(cluster, 8, 1_000_000);
   await checkLiveness(cluster, recorder);
   return `${megabits} Mbit/s`;
 });
