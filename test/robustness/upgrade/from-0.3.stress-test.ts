@@ -25,7 +25,9 @@ describe("from 0.3", { concurrency: true }, () => {
   test("rolling upgrade, rollback of every member, and a final upgrade, under writes and backups", (t) => {
     const location = tempDir(t);
     const args = [`--backup-location=${location}`, "--backup-interval=2s", "--max-backups=2"];
-    const [previous, held, current] = [{ program, args }, { args: [...args, "--max-feature-version=3"] }, { args }];
+    const current = { args, startTimeoutMs: timeoutMs };
+    const previous = { ...current, program };
+    const held = { ...current, args: [...args, "--max-feature-version=3"] };
     return RollingCluster.run(t, previous, async (cluster) => {
       const run = async (index: number, ...words: string[]): Promise<string> => {
         const endpoints = `--endpoints=${cluster.specs[index]!.clientUrl}`;
@@ -83,7 +85,7 @@ describe("from 0.3", { concurrency: true }, () => {
         "--backup-interval=1s",
         `--max-backups=${build.program ? 100 : 1}`,
       ];
-      await using member = createMember(specs[name], { ...build, args });
+      await using member = createMember(specs[name], { ...build, args, startTimeoutMs: timeoutMs });
       await member.start();
       await waitFor(`${name} has saved its backups`, () => isDone(member.log), timeoutMs);
       await member.stop();
