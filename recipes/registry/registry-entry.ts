@@ -76,7 +76,7 @@ export function toEntry(kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
 
 /** The keys of topic messages, of ready queue items, and of queue items in any other state. */
 const payloadKey =
-  /\/messages\/[0-9a-f]+-[0-9a-f]{16}$|\/\d{5}\/\d{16}(?:[-=][^/]+)?$|\/\/(?:delayed|claimed|poison|reasons)\//;
+  /\/messages\/(?:n-)?[0-9a-f]+-[0-9a-f]{16}$|\/\d{5}\/\d{16}(?:[-=][^/]+)?$|\/\/(?:delayed|claimed|poison|reasons)\//;
 
 const goFields = ["Op", "Addr", "Metadata", "Instance"];
 

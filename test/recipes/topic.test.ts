@@ -211,7 +211,7 @@ eachTarget((world) => {
     assert.deepEqual(await take(reader, 1), ["last"]);
     const warnings = warn.mock.calls.map(({ arguments: [text] }) => String(text));
     assert.match(
-      warnings.filter((text) => text.includes(topic.name)).join(),
+      warnings.filter((text) => text.startsWith(`a reader of topic ${topic.name} `)).join(),
       /^a reader of topic \S+ missed 3 expired [^,]*, or[^,]*$/,
     );
   });
