@@ -411,6 +411,7 @@ async function buildMember(
     isStarting,
     ...clientTls,
   });
+  memory.trackConnections(() => clientDoor.connectionCount, clientTls.tls !== undefined);
   const metricsDoor = new ConnectionMux({
     grpc: createGrpc(connections.metrics),
     http: guardMemberHttp(config, createHttpRoutes({ ...pageOptions, apiVersion: undefined })),

@@ -2,19 +2,32 @@
 // across the hierarchy: a failed one changes nothing.
 import { assert } from "./assert.ts";
 
+interface EvictionOffer {
+  readonly holder: MemoryBudget;
+  readonly evict: () => void;
+}
+
 export class MemoryBudget {
   readonly maxBytes: number;
   readonly #parent: MemoryBudget | undefined;
   readonly #guaranteedBytes: number;
+  readonly #minBytes: number;
   readonly #tracked: (() => number)[] = [];
   #usedBytes = 0;
   #pressureListeners: (() => void)[] = [];
+  /** Memory of child budgets that {@link tryReserve} may take back, oldest first. */
+  #evictable: Set<EvictionOffer> | undefined;
+  /** Set by a consumer for as long as it waits for memory of this budget. */
+  isAwaited = false;
 
   /**
    * @param guaranteedBytes This much (at most 1/16 of the parent's limit) can be reserved even while `parent` is full,
    *   until the parent reaches twice its limit. This keeps small clients working while others exhaust the budget.
+   * @param minBytes This much is available to this budget and its children however full `parent` is. This keeps one
+   *   kind of load from stopping all others.
    */
-  constructor(maxBytes: number, parent?: MemoryBudget, guaranteedBytes = 0) {
+  constructor(maxBytes: number, parent?: MemoryBudget, guaranteedBytes = 0, minBytes = 0) {
+    this.#minBytes = minBytes;
     this.#guaranteedBytes = guaranteedBytes;
     this.maxBytes = maxBytes;
     this.#parent = parent;
@@ -28,7 +41,9 @@ export class MemoryBudget {
   get availableBytes(): number {
     let available = this.maxBytes - this.#usedBytes;
     for (const usedBytes of this.#tracked) available -= usedBytes();
-    return this.#parent === undefined ? available : Math.min(available, this.#parent.availableBytes);
+    if (this.#parent === undefined) return available;
+    const inherited = this.#parent.availableBytes;
+    return Math.min(available, this.#minBytes > 0 ? Math.max(inherited, this.#minBytes - this.#usedBytes) : inherited);
   }
 
   /**
@@ -52,6 +67,28 @@ export class MemoryBudget {
     return this.#usedBytes * 2 >= this.maxBytes;
   }
 
+  /** Whether memory is in use, and none is left or a consumer waits for it. */
+  get isContended(): boolean {
+    return this.#usedBytes > 0 && (this.isAwaited || this.#pressureListeners.length > 0 || this.availableBytes <= 0);
+  }
+
+  /**
+   * Lets sibling budgets that use less than this one take memory back when the parent is full.
+   * @param evict Must release the memory synchronously.
+   * @returns A function that withdraws the offer.
+   */
+  offerForEviction(evict: () => void): () => void {
+    const parent = this.#parent;
+    assert(parent !== undefined, "memory budget: only a child budget can be evicted");
+    return parent.#addOffer({ holder: this, evict });
+  }
+
+  #addOffer(offer: EvictionOffer): () => void {
+    this.#evictable ??= new Set();
+    this.#evictable.add(offer);
+    return () => void this.#evictable?.delete(offer);
+  }
+
   /** Calls `callback` once, at the next release that leaves less than half of the budget in use. */
   onPressureRelieved(callback: () => void): void {
     this.#pressureListeners.push(callback);
@@ -59,9 +96,23 @@ export class MemoryBudget {
 
   /** Reserves `bytes` if they fit, and returns whether they did. */
   tryReserve(bytes: number): boolean {
-    if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes) return false;
+    if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes && !this.#evictFor(bytes)) return false;
     this.reserve(bytes);
     return true;
+  }
+
+  /** Evicts memory of siblings until `bytes` fit, and returns whether they do. */
+  #evictFor(bytes: number): boolean {
+    const offers = this.#parent === undefined ? undefined : this.#parent.#evictable;
+    const wantedBytes = this.#usedBytes + bytes;
+    if (offers === undefined || wantedBytes > this.maxBytes) return false;
+    for (const offer of offers) {
+      if (offer.holder.#usedBytes <= wantedBytes) continue;
+      offers.delete(offer);
+      offer.evict();
+      if (bytes <= this.availableBytes) return true;
+    }
+    return false;
   }
 
   #isGuaranteed(bytes: number): boolean {

@@ -66,6 +66,7 @@ export function createClientHttpHandler({
     completeLimits(memory.transportLimits),
     memory.transportPools.sendQuota,
     options.access,
+    clock,
   );
   const bodyPool = memory.transportPools.receive;
   const accounts = new BasicAuth(calls, clock);

@@ -181,6 +181,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes + machine.mvcc.pageCounts.bytes);
   memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);
+  memory?.track("watch_replays", () => hub.replayBytes);
   const watchDriver = new WatchDriver(
     () => hub,
     clock,

@@ -1,7 +1,8 @@
 // Divides a member's memory budget among its buffers, caches and responses. See docs/operations/memory.md.
 //
 // Every pool has its own limit and also draws from one shared total. The limits add up to more than the total, so that
-// one kind of load can use what the others leave free.
+// one kind of load can use what the others leave free. The pools that every request needs keep a minimum, which comes
+// out of the reserve when the others have taken the total.
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { ReplicaMemory } from "../replica/options.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
@@ -14,8 +15,8 @@ const mebibyte = 1024 * 1024;
 /** With a smaller budget, the runtime's overhead leaves too little memory for requests. */
 export const minMemoryBudgetBytes = 128 * mebibyte;
 
-/** Approximate memory of an idle TLS connection. */
-const connectionBytes = 32 * 1024;
+/** Approximate memory of a connection with one watch or keepalive stream, without buffered messages. */
+const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
 
 /**
  * The budget of a member without `--memory-budget-bytes`. The rest is left for the page cache, which holds the store.
@@ -46,25 +47,34 @@ export class MemberMemory {
     const totalBytes = Math.floor(budgetBytes * (7 / 8)) - 64 * mebibyte;
     const share = (fraction: number, maxBytes: number, minBytes = 0): number =>
       Math.max(minBytes, Math.min(maxBytes, Math.floor(totalBytes * fraction)));
-    const pool = (name: string, maxBytes: number): MemoryBudget => {
-      const budget = new MemoryBudget(maxBytes, this.total);
+    const pool = (name: string, maxBytes: number, minBytes = 0): MemoryBudget => {
+      const budget = new MemoryBudget(maxBytes, this.total, 0, minBytes);
       this.#usage.set(name, () => budget.usedBytes);
       return budget;
     };
     this.budgetBytes = budgetBytes;
     this.total = new MemoryBudget(totalBytes);
-    const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte));
+    const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte), share(1 / 12, 256 * mebibyte));
     this.transportPools = {
-      receive: pool("receive_buffers", share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * maxMessageBytes)),
-      requests: pool("requests", share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes)),
+      receive: pool(
+        "receive_buffers",
+        share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * maxMessageBytes),
+        2 * maxMessageBytes,
+      ),
+      requests: pool(
+        "requests",
+        share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes),
+        2 * maxMessageBytes,
+      ),
       headers: pool("streams", share(1 / 8, defaultLimits.maxServerHeadersHeldBytes)),
       sendQuota: new ServerSendQuota(
-        pool("small_responses", share(1 / 4, defaultLimits.maxServerSendBufferBytes)),
+        pool("small_responses", share(1 / 4, defaultLimits.maxServerSendBufferBytes), share(1 / 32, 32 * mebibyte)),
         largeResponses,
       ),
+      sockets: pool("socket_buffers", share(1 / 8, defaultLimits.maxServerSendBufferBytes)),
     };
     this.transportLimits = {
-      maxConnections: Math.floor(totalBytes / connectionBytes),
+      maxConnections: Math.floor(totalBytes / connectionBytes.tls),
       maxReceiveBufferBytes: share(
         1 / 12,
         Math.max(defaultLimits.maxReceiveBufferBytes, 4 * maxMessageBytes),
@@ -97,6 +107,12 @@ export class MemberMemory {
   track(name: string, usedBytes: () => number): void {
     this.total.track(usedBytes);
     this.#usage.set(name, usedBytes);
+  }
+
+  /** Counts the memory of client connections. `count` is called often and must be cheap. */
+  trackConnections(count: () => number, isTls: boolean): void {
+    const bytesEach = isTls ? connectionBytes.tls : connectionBytes.plain;
+    this.track("connections", () => count() * bytesEach);
   }
 
   /** Bytes in use, by pool name. */

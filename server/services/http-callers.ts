@@ -1,8 +1,10 @@
 // Derives the credentials and send quota for local calls made on behalf of an HTTP request.
 import { Metadata, ServerError } from "nice-grpc-common";
+import type { Clock } from "../lib/clock.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
 import type { TransportLimits } from "../transport/limits.ts";
+import { SendPacer } from "../transport/send-pacer.ts";
 import { SendQuota, type ServerSendQuota } from "../transport/send-quota.ts";
 import type { Access } from "./auth/access.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
@@ -25,9 +27,11 @@ export class HttpCallers {
   readonly #limits: TransportLimits;
   readonly #server: ServerSendQuota;
   readonly #access: Access;
+  readonly #pacer: SendPacer;
   readonly #sendQuotas = new WeakMap<ConnectionInfo, SendQuota>();
 
-  constructor(limits: TransportLimits, server: ServerSendQuota, access: Access) {
+  constructor(limits: TransportLimits, server: ServerSendQuota, access: Access, clock: Clock) {
+    this.#pacer = new SendPacer(clock);
     this.#access = access;
     this.#limits = limits;
     this.#server = server;
@@ -72,7 +76,7 @@ export class HttpCallers {
     set("token", headers.get("authorization")?.replace(/^Bearer /, ""));
     let sendQuota = this.#sendQuotas.get(connection);
     if (sendQuota === undefined) {
-      sendQuota = new SendQuota(this.#limits, this.#server);
+      sendQuota = new SendQuota(this.#limits, this.#server, this.#pacer);
       this.#sendQuotas.set(connection, sendQuota);
     }
     // As in etcd, HTTP requests are not authenticated by client certificate, since a proxy may use one for many users.

@@ -55,7 +55,10 @@ export class QuotaExceededError extends StateError {
   }
 }
 
-/** A snapshot replaced the tables during an incremental read. The caller must restart the read. */
+/**
+ * The state that an incremental read began on is gone: a snapshot replaced the tables, or the read lost the pin of a
+ * compacted revision. The caller must restart the read.
+ */
 export class StateReplacedError extends Error {
   override readonly name = "StateReplacedError";
 }

@@ -2,6 +2,7 @@
 // compaction does not remove the rows it needs.
 import { StateReplacedError } from "./errors.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
+import { ReadPin } from "./mvcc/pinned-revisions.ts";
 import { type Steps, WorkBudget } from "./work-budget.ts";
 
 export class IncrementalRead<Result> {
@@ -12,7 +13,7 @@ export class IncrementalRead<Result> {
   readonly #steps: Steps<Result>;
   /** Creates a new read for the same request, against the current state. */
   readonly restart: () => IncrementalRead<Result>;
-  #release: (() => void) | undefined;
+  #pin: ReadPin | undefined;
 
   /** @param oldestRevision The oldest revision that `work` reads; this is the revision that gets pinned. */
   constructor(
@@ -33,9 +34,9 @@ export class IncrementalRead<Result> {
     return this.#budget.responseBytes;
   }
 
-  /** Pins the read's revision until it completes or is closed. Call this before yielding to the event loop. */
+  /** Pins the read's revision until it completes, is closed or stalls. Call this before yielding to the event loop. */
   pin(): void {
-    this.#release ??= this.#store.pin(this.#oldestRevision);
+    this.#pin ??= new ReadPin(this.#store, this.#oldestRevision);
   }
 
   /**
@@ -43,7 +44,8 @@ export class IncrementalRead<Result> {
    * @throws StateReplacedError, or any error of `work`.
    */
   step(maxRows: number): Result | undefined {
-    if (this.#store.generation !== this.#generation) throw new StateReplacedError();
+    if (this.#store.generation !== this.#generation || this.#pin?.isRevoked === true) throw new StateReplacedError();
+    if (this.#pin !== undefined) this.#pin.hasProgressed = true;
     this.#budget.begin(maxRows);
     const { done, value } = this.#steps.next();
     if (done !== true) return undefined;
@@ -53,7 +55,7 @@ export class IncrementalRead<Result> {
 
   /** Unpins the revision. Idempotent. */
   close(): void {
-    this.#release?.();
+    this.#pin?.release();
     // Run the generator's `finally` blocks. This is a no-op if it has finished.
     this.#steps.return(undefined as never);
   }

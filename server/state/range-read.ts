@@ -83,7 +83,7 @@ export class RangeRead {
   }
 
   /**
-   * Creates a new read for the same request, after a snapshot has replaced the state.
+   * Creates a new read for the same request, after a step has thrown StateReplacedError.
    * @throws StateError `compacted`
    */
   restart(): RangeRead {

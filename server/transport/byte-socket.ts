@@ -3,7 +3,8 @@
 export interface ByteSocket {
   /** Bytes written but not yet accepted by the kernel. At 0, the socket no longer references any written buffer. */
   readonly writableLength: number;
-  write(bytes: Uint8Array): boolean;
+  /** @param onWritten Called once the kernel has accepted the bytes. */
+  write(bytes: Uint8Array, onWritten?: () => void): boolean;
   /** Batches the writes between `cork` and `uncork` into one system call. */
   cork(): void;
   uncork(): void;

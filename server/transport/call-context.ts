@@ -37,6 +37,11 @@ export interface TransportCallContext extends CallContext {
   readonly sendQuota: ClientSendQuota;
   /** The call's deadline on the transport's clock, or undefined if the client set none. */
   readonly deadlineMs: number | undefined;
+  /**
+   * Set by a handler that queues data for its client. While it returns true, the call is reset if the client reads too
+   * slowly.
+   */
+  holdsContendedMemory: (() => boolean) | undefined;
   /** Sends the response after the handler returned {@link respondsLater}. Does nothing if the call has finished. */
   respond(response: unknown): void;
   /** Fails the call as if the handler had thrown `error`. */

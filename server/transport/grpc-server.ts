@@ -30,6 +30,7 @@ import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
 import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
 import { createPools, type TransportPools } from "./pools.ts";
+import { SendPacer } from "./send-pacer.ts";
 import { SendQuota } from "./send-quota.ts";
 
 export interface GrpcServerOptions {
@@ -79,6 +80,7 @@ export class GrpcServer {
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
   readonly #flushQueue: FlushQueue;
+  readonly #pacer: SendPacer;
   readonly #pools: TransportPools;
   #isSweeping = false;
   #isDraining = false;
@@ -94,6 +96,7 @@ export class GrpcServer {
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
     this.#deadlines = new DeadlineWheel(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
+    this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
     this.#pools = options.pools ?? createPools(this.limits);
   }
 
@@ -155,7 +158,7 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota);
+    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer);
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.limits,
@@ -164,6 +167,7 @@ export class GrpcServer {
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
       sendQuota,
+      socketPool: this.#pools.sockets,
       streamBudgets: {
         streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
         headers: new MemoryBudget(this.limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
@@ -317,7 +321,9 @@ export class GrpcServer {
     this.#clock.setTimer(sweepIntervalMs, () => {
       this.#isSweeping = false;
       const nowMs = this.#clock.nowMs();
-      for (const connection of [...this.#connections]) connection.session.sweep(nowMs);
+      const { sockets, sendQuota } = this.#pools;
+      const isContended = sockets.isFull || sendQuota.small.isContended || sendQuota.large.isContended;
+      for (const connection of [...this.#connections]) connection.sweep(nowMs, isContended);
       if (this.#connections.size > 0) this.#startSweeping();
     });
   }

@@ -25,6 +25,8 @@ interface Slab {
  * next flush, so idle connections hold none.
  */
 export class SlabPool {
+  /** Memory of the output that has not been flushed yet: whole slabs, and payloads passed by reference. */
+  unflushedBytes = 0;
   readonly #small: Slab[] = [];
   readonly #large: Slab[] = [];
 
@@ -60,6 +62,8 @@ export class OutputBuffer {
   /** Pending chunks that precede the pending bytes of the current slab. */
   #chunks: Uint8Array[] = [];
   #chunkBytes = 0;
+  /** This buffer's part of {@link SlabPool.unflushedBytes}. */
+  #heldBytes = 0;
 
   constructor(pool: SlabPool) {
     this.#pool = pool;
@@ -94,6 +98,12 @@ export class OutputBuffer {
     this.#endChunk();
     this.#chunks.push(bytes);
     this.#chunkBytes += bytes.length;
+    this.#hold(bytes.length);
+  }
+
+  #hold(bytes: number): void {
+    this.#heldBytes += bytes;
+    this.#pool.unflushedBytes += bytes;
   }
 
   /** Passes all pending output to `write` and empties the buffer. Small output is passed as a single chunk. */
@@ -104,6 +114,7 @@ export class OutputBuffer {
     const slabs = this.#slabs;
     const current = this.bytes;
     const position = this.#position;
+    this.#hold(-this.#heldBytes);
     this.#chunks = [];
     this.#slabs = [];
     this.#chunkBytes = 0;
@@ -130,6 +141,7 @@ export class OutputBuffer {
     const to = this.#position;
     const slab = this.#takeSlab(sizeBytes + to - from, small !== undefined);
     this.#slabs.push(slab);
+    this.#hold(slab.bytes.length);
     this.bytes = slab.bytes;
     this.#start = slab.position;
     this.#position = slab.position;

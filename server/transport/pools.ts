@@ -12,6 +12,8 @@ export interface TransportPools {
   readonly headers: MemoryBudget;
   /** Responses buffered for sending. */
   readonly sendQuota: ServerSendQuota;
+  /** Output that sockets hold because the kernel has not accepted it yet. */
+  readonly sockets: MemoryBudget;
 }
 
 /** Creates independent pools, for a server that is not part of a member. */
@@ -22,5 +24,6 @@ export function createPools(limits: TransportLimits): TransportPools {
     requests: new MemoryBudget(limits.maxServerRequestBytes),
     headers: new MemoryBudget(limits.maxServerHeadersHeldBytes),
     sendQuota: new ServerSendQuota(responses(), responses()),
+    sockets: responses(),
   };
 }

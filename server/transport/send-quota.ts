@@ -1,9 +1,13 @@
 // Accounts for the responses buffered for one connection. Large and small responses have separate budgets, so a huge
 // range response does not block small ones, but does delay the next large one. Producers of large responses check the
 // quota and wait, so a client that requests many of them is slowed down instead of rejected.
+//
+// A slow client keeps its memory for as long as no other client needs it. While a pool is contended, the responses that
+// are read too slowly (`drain-rate.ts`) are dropped.
 
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
+import { type SendPacer, turnBytes } from "./send-pacer.ts";
 
 /** Responses above this size are charged to the large budget. */
 const minLargeBytes = 1024 * 1024;
@@ -11,14 +15,32 @@ const minLargeBytes = 1024 * 1024;
 /** Stream messages up to this size are never delayed. */
 const maxSmallMessageBytes = 16 * 1024;
 
+/** For how many sweeps, about seconds, a connection counts as slow after one of its responses was dropped. */
+const slowSweeps = 600;
+
+/** Memory that a handler holds for a response. */
+export interface SendCharge {
+  /** Returns whether other clients need the memory. */
+  isContended(): boolean;
+  release(): void;
+}
+
 /** The handler's view of a connection's send quota. */
 export interface ClientSendQuota {
-  /** Whether so much is buffered that no large response should be started for this client. */
+  /** Whether so much is buffered that no response of unknown size should be started for this client. */
   readonly isCongested: boolean;
   /** Whether so many small responses are buffered that no response at all should be started. */
   readonly isSaturated: boolean;
-  /** Returns whether a message of this size could be buffered now, with as much to spare. */
+  /** Whether the server-wide pool for small responses has no memory left for this client. */
+  readonly isPoolFull: boolean;
+  /** Whether a response was recently dropped because this client was too slow. Its reads must not displace others. */
+  readonly isSlow: boolean;
+  /** Returns whether a stream can buffer a message of this size and still leave most of the memory to other calls. */
   hasSpaceFor(bytes: number): boolean;
+  /** Charges a response that already exists, even if that exceeds the quota. */
+  charge(bytes: number): SendCharge;
+  /** Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come. */
+  shouldYield(bytes: number, callback: () => void): boolean;
   /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
   /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
@@ -45,8 +67,15 @@ export class SendQuota implements ClientSendQuota {
   readonly #large: MemoryBudget;
   readonly #serverSmall: MemoryBudget;
   readonly #serverLarge: MemoryBudget;
+  readonly #pacer: SendPacer | undefined;
+  /** What the connection may still send in the turn that the pacer gave it, and the pacer's round of that turn. */
+  #allowanceBytes = 0;
+  #allowanceRound = 0;
+  #slowSweepsLeft = 0;
 
-  constructor(limits: TransportLimits, server: ServerSendQuota) {
+  /** @param pacer Default: streams never yield. */
+  constructor(limits: TransportLimits, server: ServerSendQuota, pacer?: SendPacer) {
+    this.#pacer = pacer;
     this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes);
     this.#large = new MemoryBudget(limits.maxSendBufferBytes, server.large);
     this.#serverSmall = server.small;
@@ -54,29 +83,84 @@ export class SendQuota implements ClientSendQuota {
   }
 
   get isCongested(): boolean {
-    return this.#small.isUnderPressure || this.#large.isUnderPressure || this.#serverLarge.isUnderPressure;
+    return this.#small.isUnderPressure || this.#large.isUnderPressure || this.isPoolFull;
   }
 
   get isSaturated(): boolean {
     return this.#small.isUnderPressure;
   }
 
+  get isPoolFull(): boolean {
+    const pool = this.#serverSmall;
+    return pool.usedBytes > 0 && (pool.availableBytes <= 0 || (this.isSlow && pool.isUnderPressure));
+  }
+
+  get isSlow(): boolean {
+    return this.#slowSweepsLeft > 0;
+  }
+
+  /** Call when a response is dropped because the client was too slow. */
+  markSlow(): void {
+    this.#slowSweepsLeft = slowSweeps;
+  }
+
+  /** Call about once a second. */
+  sweep(): void {
+    if (this.#slowSweepsLeft > 0) this.#slowSweepsLeft--;
+  }
+
   hasSpaceFor(bytes: number): boolean {
-    return this.budgetFor(bytes).availableBytes >= 2 * bytes;
+    const own = this.budgetFor(bytes);
+    const pool = this.#poolOf(own);
+    const isBusy = own.usedBytes * 4 >= own.maxBytes || pool.usedBytes * 4 >= pool.maxBytes;
+    // An unused pool accepts any message, which spares the hot path the walk up the budgets.
+    return pool.usedBytes === 0 || (!isBusy && own.availableBytes >= 2 * bytes);
+  }
+
+  charge(bytes: number): SendCharge {
+    const budget = this.budgetFor(bytes);
+    budget.reserve(bytes);
+    return { isContended: () => this.isContended(budget), release: () => budget.release(bytes) };
   }
 
   onceUncongested(callback: () => void): void {
-    const congested = [this.#small, this.#large, this.#serverLarge].find((budget) => budget.isUnderPressure);
-    if (congested === undefined) callback();
-    else congested.onPressureRelieved(callback);
+    const own = [this.#small, this.#large].find((budget) => budget.isUnderPressure);
+    if (own !== undefined) own.onPressureRelieved(callback);
+    else if (this.isPoolFull) this.#serverSmall.onPressureRelieved(callback);
+    else callback();
+  }
+
+  shouldYield(bytes: number, callback: () => void): boolean {
+    const pacer = this.#pacer;
+    if (pacer === undefined) return false;
+    if (this.#allowanceBytes > 0 && this.#allowanceRound === pacer.round) {
+      this.#allowanceBytes -= bytes;
+      return false;
+    }
+    if (pacer.tryAdmit(bytes)) return false;
+    pacer.wait(bytes, () => {
+      if (this.#allowanceRound !== pacer.round) this.#allowanceBytes = 0;
+      this.#allowanceRound = pacer.round;
+      this.#allowanceBytes += Math.max(bytes, turnBytes);
+      callback();
+    });
+    return true;
   }
 
   shouldDelay(bytes: number, callback: () => void): boolean {
-    const own = this.budgetFor(bytes);
     if (bytes <= maxSmallMessageBytes) return false;
-    const congested = [own, this.#poolOf(own)].find((budget) => budget.isUnderPressure);
+    const own = this.budgetFor(bytes);
+    const pool = this.#poolOf(own);
+    // Half of the small pool is left to reads, which cannot wait once their response is built.
+    const isPoolShort = this.isLarge(own) ? pool.usedBytes > 0 && pool.spareBytes < bytes : pool.isUnderPressure;
+    const congested = own.isUnderPressure ? own : isPoolShort ? pool : undefined;
     congested?.onPressureRelieved(callback);
     return congested !== undefined;
+  }
+
+  /** Returns whether `budget` holds more than its guaranteed share of a pool that other clients need. */
+  isContended(budget: MemoryBudget): boolean {
+    return budget.usedBytes > guaranteedConnectionBytes && this.#poolOf(budget).isContended;
   }
 
   /** Returns whether the server-wide pool behind `budget` is at least half full. */

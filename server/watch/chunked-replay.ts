@@ -36,6 +36,8 @@ export class WatcherGroup implements EncodedEvents {
 
 export class ChunkedReplay {
   readonly revision: number;
+  /** The watchers that wait for this replay. The hub removes those that are cancelled. */
+  readonly watchers: Set<Watcher>;
   readonly #source: WatchSource;
   readonly #floor: number;
   readonly #limits: WatchLimits;
@@ -59,10 +61,13 @@ export class ChunkedReplay {
   constructor(source: WatchSource, revision: number, watchers: Iterable<Watcher>, floor: number, limits: WatchLimits) {
     this.#source = source;
     this.revision = revision;
+    this.watchers = new Set(watchers);
     this.#floor = floor;
     this.#limits = limits;
-    this.#release = source.pin(revision - 1);
-    for (const watcher of watchers) {
+    this.#release = source.pin(revision - 1, (isForced) => {
+      if (isForced) this.close();
+    });
+    for (const watcher of this.watchers) {
       const first = this.#index.findEquivalent(watcher);
       if (first !== undefined) this.#groups.get(first)?.watchers.push(watcher);
       else {
@@ -75,6 +80,11 @@ export class ChunkedReplay {
 
   get groups(): Iterable<WatcherGroup> {
     return this.#groups.values();
+  }
+
+  /** Approximate memory of the events collected so far. */
+  get bytes(): number {
+    return this.#eventBytes + this.#references * referenceBytes;
   }
 
   /** Processes the next chunk of events. Returns whether the replay has finished. */
@@ -126,7 +136,7 @@ export class ChunkedReplay {
   /** The first group is never deferred, so every pass makes progress. */
   #enforceLimit(): void {
     const { maxRevisionBytes } = this.#limits;
-    while (this.#eventBytes + this.#references * referenceBytes > maxRevisionBytes) {
+    while (this.bytes > maxRevisionBytes) {
       const kept = Math.floor(this.#collecting.length / 2);
       for (const group of this.#collecting.splice(kept)) this.#discard(group, kept === 0 ? "too-large" : "deferred");
       const separateBytes = this.#collecting.reduce((sum, group) => sum + memoryOf(group), 0);
@@ -141,8 +151,9 @@ export class ChunkedReplay {
     group.events = [];
   }
 
-  /** Unpins the revision. */
+  /** Unpins the revision, and leaves the watchers where they were. A replay without watchers must not be stepped. */
   close(): void {
+    this.watchers.clear();
     this.#release();
   }
 }

@@ -41,11 +41,21 @@ const negativeRevisionReason = "etcdserver: mvcc: required revision has been com
 const tooManyRequestsReason = "etcdserver: too many requests";
 const tooLargeReason = "etcdserver: the events of one revision exceed the member's memory budget";
 
+/** The watchers that each stream may create until all watchers take twice their limit. */
+const guaranteed = { watchers: 64, bytesEach: 1024 } as const;
+
 /**
  * The event indexes for a single-event batch. Sharing one array lets `WatchedBatch` reuse its encoding for all
  * watchers.
  */
 const firstOnly: readonly number[] = [0];
+
+/** Unsynced watchers that share one replay step per event loop iteration. */
+interface Lane {
+  readonly watchers: Set<Watcher>;
+  /** The replay of a large revision, if one is in progress. There is only one, because it may take much memory. */
+  chunked: ChunkedReplay | undefined;
+}
 
 export class WatchHub {
   readonly #source: WatchSource;
@@ -53,11 +63,15 @@ export class WatchHub {
   readonly #limits: WatchLimits;
   readonly #streams = new Set<WatchStream>();
   readonly #synced = new WatcherIndex();
-  readonly #unsynced = new Set<Watcher>();
-  /** Watchers that became unsynced because of a large revision, and the pin that protects them from compaction. */
-  #displaced: { readonly floor: number; release(): void; readonly watchers: Set<Watcher> } | undefined;
-  /** The replay of a large revision, if one is in progress. */
-  #chunked: ChunkedReplay | undefined;
+  /** The watchers that were synced until a large revision arrived. They never wait for other watchers' replays. */
+  readonly #displaced: Lane = { watchers: new Set(), chunked: undefined };
+  /** Protects the displaced watchers from compaction. */
+  #pin: { readonly floor: number; release(): void } | undefined;
+  /** The other unsynced watchers, least recently served first. */
+  readonly #behind: Lane = { watchers: new Set(), chunked: undefined };
+  /** Counts the replay steps of `#behind`, and the value at which its chunked replay began. */
+  #turn = 0;
+  #chunkedTurn = 0;
   #watcherCount = 0;
   #watcherBytes = 0;
   readonly #queueMemory: QueueMemory;
@@ -86,7 +100,7 @@ export class WatchHub {
     return {
       streams: this.#streams.size,
       watchers: this.#watcherCount,
-      slowWatchers: this.#unsynced.size + this.#blockedCount,
+      slowWatchers: this.#unsyncedCount + this.#blockedCount,
       queuedBytes: this.#queueMemory.bytes,
     };
   }
@@ -94,6 +108,15 @@ export class WatchHub {
   /** Approximate memory of all watchers. */
   get watcherBytes(): number {
     return this.#watcherBytes;
+  }
+
+  /** Approximate memory of the events that replays of large revisions have collected. */
+  get replayBytes(): number {
+    return (this.#displaced.chunked?.bytes ?? 0) + (this.#behind.chunked?.bytes ?? 0);
+  }
+
+  get #unsyncedCount(): number {
+    return this.#displaced.watchers.size + this.#behind.watchers.size;
   }
 
   openStream(onReadable: () => void): WatchStream {
@@ -140,8 +163,11 @@ export class WatchHub {
     if (isEmptyRange(request.range)) return emptyRangeReason;
     if (request.watchId !== 0n && stream.watchers.has(request.watchId)) return duplicateIdReason;
     if (request.startRevision < 0) return negativeRevisionReason;
-    if (this.#watcherBytes + sizeOfWatcher(request) > this.#limits.maxWatchersBytes) return tooManyRequestsReason;
-    return undefined;
+    const bytes = sizeOfWatcher(request);
+    // A client that has taken all the memory for watchers must not keep the others from creating a few.
+    const isModest = stream.watchers.size < guaranteed.watchers && bytes <= guaranteed.bytesEach;
+    const maxBytes = this.#limits.maxWatchersBytes * (isModest ? 2 : 1);
+    return this.#watcherBytes + bytes > maxBytes ? tooManyRequestsReason : undefined;
   }
 
   /**
@@ -235,7 +261,7 @@ export class WatchHub {
    * revision is pinned, because these watchers were not slow and must not be cancelled by a compaction.
    */
   #displaceAll(revision: number): void {
-    this.#displaced ??= { floor: revision - 1, release: this.#source.pin(revision - 1), watchers: new Set() };
+    const hadWork = this.#unsyncedCount > 0;
     for (const stream of this.#streams) {
       for (const watcher of stream.watchers.values()) {
         if (watcher.state !== "synced" || watcher.nextRevision > revision) continue;
@@ -243,15 +269,30 @@ export class WatchHub {
         watcher.nextRevision = revision;
         watcher.state = "unsynced";
         this.#displaced.watchers.add(watcher);
-        this.#addUnsynced(watcher);
       }
     }
-    if (this.#displaced.watchers.size === 0) this.#endDisplacement();
+    if (this.#displaced.watchers.size === 0) return;
+    if (this.#pin === undefined) this.#pinDisplaced(revision - 1);
+    if (!hadWork) this.#onWork();
   }
 
+  /** Moves the pin of the displaced watchers. */
+  #pinDisplaced(floor: number): void {
+    if (this.#pin?.floor === floor) return;
+    this.#pin?.release();
+    const release = this.#source.pin(floor, (isForced) => {
+      if (isForced) this.#endDisplacement();
+    });
+    this.#pin = { floor, release };
+  }
+
+  /** Makes the displaced watchers ordinary unsynced ones, which a compaction cancels. */
   #endDisplacement(): void {
-    this.#displaced?.release();
-    this.#displaced = undefined;
+    for (const watcher of this.#displaced.watchers) this.#behind.watchers.add(watcher);
+    this.#displaced.watchers.clear();
+    endChunked(this.#displaced);
+    this.#pin?.release();
+    this.#pin = undefined;
   }
 
   /**
@@ -259,7 +300,7 @@ export class WatchHub {
    * cancelled if those are compacted.
    */
   onStateReplaced(): void {
-    this.#endChunkedReplay();
+    endChunked(this.#behind);
     this.#endDisplacement();
     const previous = this.#notifiedRevision;
     this.#notifiedRevision = this.#source.currentRevision;
@@ -273,28 +314,53 @@ export class WatchHub {
         this.#addUnsynced(watcher);
       }
     }
-    if (this.#unsynced.size > 0) this.#onWork();
+    if (this.#unsyncedCount > 0) this.#onWork();
   }
 
-  /** Replays one batch of history to the unsynced watchers. Returns whether more work remains. */
+  /** Replays a batch of history to each lane. Returns whether more work remains. */
   catchUp(): boolean {
     this.#cancelCompacted();
-    if (this.#chunked !== undefined) this.#replayChunked(this.#chunked);
-    else this.#replaySome();
-    // End the replay if all of its watchers were cancelled.
-    if (this.#unsynced.size === 0) this.#endChunkedReplay();
-    return this.#unsynced.size > 0;
+    this.#stepDisplaced();
+    this.#stepBehind();
+    return this.#unsyncedCount > 0;
   }
 
-  #endChunkedReplay(): void {
-    this.#chunked?.close();
-    this.#chunked = undefined;
+  #stepDisplaced(): void {
+    const lane = this.#displaced;
+    if (lane.chunked !== undefined) this.#replayChunked(lane, lane.chunked);
+    else if (lane.watchers.size > 0) {
+      const from = lowestRevisionOf(lane.watchers);
+      this.#pinDisplaced(from - 1);
+      this.#replaySome(lane, [...lane.watchers], from);
+    }
   }
 
-  #replaySome(): void {
-    let from = Number.POSITIVE_INFINITY;
-    for (const watcher of this.#unsynced) from = Math.min(from, watcher.nextRevision);
-    if (from === Number.POSITIVE_INFINITY) return;
+  /**
+   * Takes turns between three starting points. The lowest revision lets replays merge, so that they share their reads.
+   * The highest serves a client that has just listed or resumed, however long the other replays are. The watcher that
+   * has waited longest keeps those in between from starving.
+   */
+  #stepBehind(): void {
+    const lane = this.#behind;
+    const { chunked } = lane;
+    if (chunked !== undefined) this.#replayChunked(lane, chunked);
+    const isWaiting = (watcher: Watcher): boolean => lane.chunked?.watchers.has(watcher) !== true;
+    const watchers = lane.watchers.size === lane.chunked?.watchers.size ? [] : [...lane.watchers].filter(isWaiting);
+    // The starting point after the one that had the chunked replay gets the first chance to begin the next.
+    if (chunked !== undefined && lane.chunked === undefined) this.#turn = this.#chunkedTurn;
+    const [longestWaiting] = watchers;
+    if (longestWaiting === undefined) return;
+    const turn = this.#turn++ % 3;
+    let from = longestWaiting.nextRevision;
+    if (turn === 0) from = lowestRevisionOf(watchers);
+    else if (turn === 1) from = watchers.reduce((highest, { nextRevision }) => Math.max(highest, nextRevision), from);
+    if (lane.chunked === undefined) this.#chunkedTurn = this.#turn;
+    const reached = watchers.filter(({ nextRevision }) => nextRevision >= from);
+    this.#replaySome(lane, reached, from);
+  }
+
+  /** @param watchers Watchers of `lane` whose next revision is at least `from`. */
+  #replaySome(lane: Lane, watchers: readonly Watcher[], from: number): void {
     const { maxCatchUpRevisions, maxCatchUpBytes, maxCatchUpMatches } = this.#limits;
     const batches: WatchedBatch[] = [];
     let matchesPerWatcher = 1;
@@ -302,8 +368,8 @@ export class WatchHub {
       // The store can be ahead of the hub. Later revisions arrive through notify(), so no event is newer than its header.
       if (revision > this.#notifiedRevision) break;
       if (events === undefined) {
-        const watchers = [...this.#unsynced].filter(({ nextRevision }) => nextRevision <= revision);
-        this.#chunked = new ChunkedReplay(this.#source, revision, watchers, this.#floor, this.#limits);
+        const due = watchers.filter(({ nextRevision }) => nextRevision <= revision);
+        lane.chunked ??= new ChunkedReplay(this.#source, revision, due, this.#floor, this.#limits);
         return;
       }
       batches.push(new WatchedBatch(this.#source, revision, events, this.#floor));
@@ -314,10 +380,11 @@ export class WatchHub {
     const isAtEnd = last === undefined || last.revision >= this.#notifiedRevision;
     const readTo = isAtEnd ? this.#notifiedRevision : last.revision;
     let matches = 0;
-    for (const watcher of this.#unsynced) {
+    for (const watcher of watchers) {
       if (watcher.nextRevision > readTo && !isAtEnd) continue;
       this.#replay(watcher, batches, readTo);
-      // The remaining watchers are now the furthest behind, so the next call starts with them.
+      markServed(lane, watcher);
+      // The remaining watchers have now waited longest, so a later call starts with them.
       if ((matches += matchesPerWatcher) >= maxCatchUpMatches) return;
     }
   }
@@ -342,14 +409,18 @@ export class WatchHub {
     this.#synced.add(watcher);
   }
 
-  #replayChunked(chunked: ChunkedReplay): void {
-    if (!chunked.step()) return;
-    this.#endChunkedReplay();
+  #replayChunked(lane: Lane, chunked: ChunkedReplay): void {
+    // All of its watchers may have been cancelled, or it may have lost its pin.
+    const isAbandoned = chunked.watchers.size === 0;
+    if (!isAbandoned && !chunked.step()) return;
+    endChunked(lane);
+    if (isAbandoned) return;
     for (const group of chunked.groups) {
       for (const watcher of group.watchers) {
         if (watcher.state !== "unsynced") continue;
         watcher.nextRevision = chunked.revision;
         const offered = this.#offerGroup(watcher, group);
+        if (offered !== undefined) markServed(lane, watcher);
         if (offered === "queued") watcher.nextRevision = chunked.revision + 1;
         else if (offered !== undefined) {
           this.#leaveUnsynced(watcher);
@@ -370,14 +441,14 @@ export class WatchHub {
    * The effective compact revision for replays. It is lower than the store's while displaced watchers pin a revision.
    */
   get #floor(): number {
-    return Math.min(this.#source.compactRevision, this.#displaced?.floor ?? Number.POSITIVE_INFINITY);
+    return Math.min(this.#source.compactRevision, this.#pin?.floor ?? Number.POSITIVE_INFINITY);
   }
 
   /** Cancels the watchers whose next revision is compacted. */
   #cancelCompacted(): void {
     const compactRevision = this.#source.compactRevision;
-    for (const watcher of this.#unsynced) {
-      if (watcher.nextRevision >= compactRevision || this.#displaced?.watchers.has(watcher) === true) continue;
+    for (const watcher of this.#behind.watchers) {
+      if (watcher.nextRevision >= compactRevision) continue;
       const { id: watchId, stream } = watcher;
       this.#leaveUnsynced(watcher);
       watcher.state = "compacted";
@@ -387,8 +458,8 @@ export class WatchHub {
 
   /** Cancels all unsynced watchers. Called when history cannot be read. */
   cancelUnsynced(reason: string): void {
-    this.#endChunkedReplay();
-    for (const watcher of [...this.#unsynced]) this.cancel(watcher.stream, watcher.id, reason);
+    this.#endDisplacement();
+    for (const watcher of [...this.#behind.watchers]) this.cancel(watcher.stream, watcher.id, reason);
   }
 
   /**
@@ -417,15 +488,17 @@ export class WatchHub {
   }
 
   #addUnsynced(watcher: Watcher): void {
-    const hadWork = this.#unsynced.size > 0;
-    this.#unsynced.add(watcher);
+    const hadWork = this.#unsyncedCount > 0;
+    this.#behind.watchers.add(watcher);
     if (!hadWork) this.#onWork();
   }
 
   #leaveUnsynced(watcher: Watcher): void {
-    this.#unsynced.delete(watcher);
-    if (this.#displaced?.watchers.delete(watcher) === true && this.#displaced.watchers.size === 0)
-      this.#endDisplacement();
+    const lane = this.#displaced.watchers.has(watcher) ? this.#displaced : this.#behind;
+    lane.watchers.delete(watcher);
+    lane.chunked?.watchers.delete(watcher);
+    if (lane.chunked?.watchers.size === 0) endChunked(lane);
+    if (lane === this.#displaced && lane.watchers.size === 0) this.#endDisplacement();
   }
 
   #drop(watcher: Watcher): void {
@@ -437,6 +510,22 @@ export class WatchHub {
     this.#watcherCount--;
     this.#watcherBytes -= sizeOfWatcher(watcher.options);
   }
+}
+
+function endChunked(lane: Lane): void {
+  lane.chunked?.close();
+  lane.chunked = undefined;
+}
+
+/** Moves a watcher to the end of its lane, unless it has left the lane. */
+function markServed({ watchers }: Lane, watcher: Watcher): void {
+  if (watchers.delete(watcher)) watchers.add(watcher);
+}
+
+function lowestRevisionOf(watchers: Iterable<Watcher>): number {
+  let lowest = Number.POSITIVE_INFINITY;
+  for (const { nextRevision } of watchers) lowest = Math.min(lowest, nextRevision);
+  return lowest;
 }
 
 function matchingEvents(watcher: Watcher, batch: WatchedBatch): number[] {

@@ -5,7 +5,7 @@
 import { assert } from "../lib/assert.ts";
 import type { MemoryBudget } from "../lib/memory-budget.ts";
 import type { KeyRange } from "../state/key-range.ts";
-import { type EncodedEvents, memoryOf, type WatchedBatch } from "./watched-batch.ts";
+import { type EncodedEvents, encodeFields, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
 export interface WatchLimits {
   /**
@@ -163,6 +163,11 @@ class QueuedEvents implements EventsMessage {
     this.revision = revision;
   }
 
+  /** The events of each revision. */
+  get parts(): readonly EncodedEvents[] {
+    return [this.#first, ...(this.#others ?? [])];
+  }
+
   /** Releases the events' memory when the response leaves the queue. */
   release(memory: QueueMemory): void {
     memory.release(this.#first);
@@ -196,7 +201,18 @@ export class QueueMemory {
   release(encoded: EncodedEvents): void {
     const isLast = --encoded.holders === 0;
     if (isLast) this.#bytes -= encoded.bytes;
-    this.pool.release(holderBytes + (isLast ? memoryOf(encoded) : 0));
+    const freedBytes = isLast ? memoryOf(encoded) + (encoded.fields?.copiedBytes ?? 0) : 0;
+    if (isLast) encoded.fields = undefined;
+    this.pool.release(holderBytes + freedBytes);
+  }
+
+  /** Returns held events as fields of a WatchResponse. All holders share the result. */
+  fieldsOf(encoded: EncodedEvents): readonly Uint8Array[] {
+    if (encoded.fields === undefined) {
+      encoded.fields = encodeFields(encoded.events);
+      this.pool.reserve(encoded.fields.copiedBytes);
+    }
+    return encoded.fields.chunks;
   }
 }
 
@@ -228,6 +244,8 @@ export class WatchStream {
   #isPoolAwaited = false;
   /** The most recently queued events. Cleared when any events leave the queue. */
   #lastQueued: EncodedEvents | undefined;
+  /** The dequeued response that is still being sent; see {@link retain}. */
+  #retained: QueuedEvents | undefined;
   #isClosed = false;
 
   /**
@@ -263,6 +281,30 @@ export class WatchStream {
   get nextBytes(): number {
     const message = this.#queue[this.#head];
     return message?.kind === "events" ? message.bytes : 0;
+  }
+
+  /** Whether the stream holds more than its reduced share of a pool that other streams wait for. */
+  get holdsContendedMemory(): boolean {
+    const heldBytes = this.#queuedBytes + (this.#retained?.bytes ?? 0);
+    return heldBytes > this.#limits.maxReducedQueueBytes && this.#memory.pool.isAwaited;
+  }
+
+  /** Keeps the events of the response that {@link take} has just returned charged, until {@link releaseRetained}. */
+  retain(message: EventsMessage): void {
+    assert(message instanceof QueuedEvents && this.#retained === undefined, "watch stream retained two responses");
+    this.#retained = message;
+    for (const part of message.parts) this.#memory.hold(part);
+  }
+
+  /** Returns the retained events as fields of a WatchResponse, in memory that all streams share. */
+  retainedFields(): Uint8Array[] {
+    return this.#retained?.parts.flatMap((part) => this.#memory.fieldsOf(part)) ?? [];
+  }
+
+  releaseRetained(): void {
+    const retained = this.#retained;
+    this.#retained = undefined;
+    retained?.release(this.#memory);
   }
 
   /** Returns an unused watch ID. Automatically assigned IDs are never repeated on a stream. */
@@ -315,7 +357,9 @@ export class WatchStream {
     if (!pool.isFull || holders > 0 || bytes <= this.#limits.maxReducedQueueBytes) return true;
     if (this.#isPoolAwaited) return false;
     this.#isPoolAwaited = true;
+    pool.isAwaited = true;
     pool.onPressureRelieved(() => {
+      pool.isAwaited = false;
       this.#isPoolAwaited = false;
       this.#onDrain(this);
     });
@@ -394,6 +438,7 @@ export class WatchStream {
 
   close(): void {
     this.#isClosed = true;
+    this.releaseRetained();
     this.#lastQueued = undefined;
     for (let i = this.#head; i < this.#tail; i++) {
       const message = this.#queue[i];

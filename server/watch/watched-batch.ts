@@ -17,6 +17,33 @@ export interface EncodedEvents {
   readonly bytes: number;
   /** Reference count: the number of queued responses that share these events. */
   holders: number;
+  /** The events as fields of a WatchResponse, once a response that is sent by reference has needed them. */
+  fields?: EventFields | undefined;
+}
+
+export interface EventFields {
+  readonly chunks: readonly Uint8Array[];
+  /** The memory that the chunks take in addition to the events. */
+  readonly copiedBytes: number;
+}
+
+/** The field number of `events` in WatchResponse. */
+const eventsField = 11;
+/** Larger events are referenced by their fields instead of being copied. */
+const maxCopiedEventBytes = 4095;
+const maxFieldHeadBytes = 6;
+
+/** Encodes events as fields of a WatchResponse. */
+export function encodeFields(events: readonly Uint8Array[]): EventFields {
+  let copiedBytes = events.length * maxFieldHeadBytes;
+  for (const { length } of events) if (length <= maxCopiedEventBytes) copiedBytes += length;
+  const writer = new WireWriter(copiedBytes);
+  for (const event of events.toReversed()) {
+    if (event.length <= maxCopiedEventBytes) writer.raw(event);
+    else writer.reference(event);
+    writer.header(eventsField, event.length);
+  }
+  return { chunks: writer.finishChunks(), copiedBytes };
 }
 
 /** Estimated object overhead per encoded event. */
@@ -34,10 +61,10 @@ export class WatchedBatch {
   readonly #floor: number | undefined;
   readonly #encoded: (Uint8Array | undefined)[] = [];
   readonly #encodedWithPrevious: (Uint8Array | undefined)[] = [];
-  /** Caches the last call to `encode`, because watchers of the same range request the same events. */
-  #lastIndexes: readonly number[] | undefined;
-  #lastWantsPrevious = false;
-  #last: EncodedEvents | undefined;
+  /**
+   * The last results of `encode`, without and with `prev_kv`, because watchers of the same range request the same events.
+   */
+  readonly #last: ({ readonly indexes: readonly number[]; readonly encoded: EncodedEvents } | undefined)[] = [];
 
   /** @param floor The compact revision to assume when reading previous values. */
   constructor(source: WatchSource, revision: number, events: readonly Event[], floor?: number) {
@@ -52,9 +79,8 @@ export class WatchedBatch {
    * watchers and must not be modified.
    */
   encode(indexes: readonly number[], wantsPrevious: boolean, maxBytes: number): EncodedEvents | undefined {
-    if (this.#last !== undefined && this.#lastIndexes === indexes && this.#lastWantsPrevious === wantsPrevious) {
-      return this.#last;
-    }
+    const last = this.#last[Number(wantsPrevious)];
+    if (last !== undefined && areEqual(last.indexes, indexes)) return last.encoded;
     const events = new Array<Uint8Array>(indexes.length);
     let bytes = 0;
     for (let i = 0; i < indexes.length; i++) {
@@ -63,10 +89,9 @@ export class WatchedBatch {
       bytes += event.length;
       if (bytes > maxBytes) return undefined;
     }
-    this.#lastIndexes = indexes;
-    this.#lastWantsPrevious = wantsPrevious;
-    this.#last = { events, bytes, holders: 0 };
-    return this.#last;
+    const encoded = { events, bytes, holders: 0, fields: undefined };
+    this.#last[Number(wantsPrevious)] = { indexes, encoded };
+    return encoded;
   }
 
   #encodeOne(index: number, wantsPrevious: boolean): Uint8Array {
@@ -79,6 +104,10 @@ export class WatchedBatch {
     cache[index] = encoded;
     return encoded;
   }
+}
+
+function areEqual(left: readonly number[], right: readonly number[]): boolean {
+  return left === right || (left.length === right.length && left.every((index, at) => index === right[at]));
 }
 
 /** Encodes an mvccpb.Event. */

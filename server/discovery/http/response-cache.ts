@@ -4,6 +4,8 @@ import type { RegistryView } from "../registry-view.ts";
 import { unavailable } from "./response.ts";
 
 const maxBytes = 64 * 1024 * 1024;
+/** Estimated memory of a map entry, a string and a Buffer. It far exceeds the size of an empty response. */
+const entryOverheadBytes = 256;
 
 export class ResponseCache {
   readonly #view: RegistryView;
@@ -27,7 +29,7 @@ export class ResponseCache {
     const known = this.#bodies.get(request);
     if (known !== undefined) return known;
     const body = Buffer.from(make());
-    this.#bytes += body.length + request.length;
+    this.#bytes += body.length + request.length + entryOverheadBytes;
     if (this.#bytes > maxBytes) this.#forget();
     else this.#bodies.set(request, body);
     return body;

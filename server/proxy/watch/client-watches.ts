@@ -7,6 +7,7 @@ import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
+import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
@@ -57,9 +58,21 @@ export class ClientWatches {
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
+    const { sendQuota } = options.context as Partial<TransportCallContext>;
+    let isDelayed = false;
+    const endDelay = (): void => {
+      isDelayed = false;
+      this.responseStream.wake();
+    };
     this.responseStream = new ResponseStream({
       signal: options.context.signal,
       next: () => {
+        // Queued events are shared between clients, but sending copies them or charges them to each client.
+        const bytes = this.#queue[0]?.sizeBytes ?? 0;
+        if (sendQuota !== undefined && bytes > 0) {
+          isDelayed ||= sendQuota.shouldDelay(bytes, endDelay) || sendQuota.shouldYield(bytes, endDelay);
+        }
+        if (isDelayed) return undefined;
         const message = this.#queue.shift();
         this.#queueBytes -= message?.sizeBytes ?? 0;
         return message;

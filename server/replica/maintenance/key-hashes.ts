@@ -105,7 +105,7 @@ export class KeyHashes {
       try {
         return await this.#wait(job, signal);
       } catch (error) {
-        // A snapshot replaced the state. Retry on the new state.
+        // A snapshot replaced the state, or compaction could not wait for the hash. Retry on the new state.
         if (!(error instanceof StateReplacedError)) throw error;
       }
     }
@@ -173,7 +173,10 @@ export class KeyHashes {
       generation: mvcc.generation,
       pace,
       steps: hashKeys(mvcc, point, pace),
-      release: mvcc.pin(point.compactRevision),
+      // A hash does not depend on a client's pace, so it keeps its pin as long as it may.
+      release: mvcc.pin(point.compactRevision, (isForced) => {
+        if (isForced) this.#fail(job, new StateReplacedError());
+      }),
       result: createDeferred(),
       startedMs: clock.nowMs(),
       workedMs: 0,

@@ -90,7 +90,14 @@ export class Maintenance {
     this.#options = options;
     const onDamaged = (error: CorruptRecordError): void => this.reportDamage(error);
     this.keyHashes = new KeyHashes({ ...options, mvcc, onDamaged });
-    this.#physicalCompactor = new PhysicalCompactor({ ...options, mvcc, logger: logger.child("replica/maintenance") });
+    // On a small volume, the WAL and the copy that defragmentation writes need the other half.
+    const capacityBytes = (): number => Math.min(this.#quotaBytes, options.diskSpace.totalBytes / 2);
+    this.#physicalCompactor = new PhysicalCompactor({
+      ...options,
+      mvcc,
+      logger: logger.child("replica/maintenance"),
+      fillRatio: () => this.#storeBytes / capacityBytes(),
+    });
     this.checks = new CorruptionChecks({
       ...options,
       mvcc,
@@ -127,8 +134,7 @@ export class Maintenance {
     this.quotaCompactor = new QuotaCompactor({
       ...quota,
       mvcc,
-      // On a small volume, the WAL and the copy that defragmentation writes need the other half.
-      capacityBytes: () => Math.min(this.#quotaBytes, options.diskSpace.totalBytes / 2),
+      capacityBytes,
       hasAlarm: () => alarms.has({ memberId, type: "no-space" }),
       compact: (revision) => this.compact(revision, "quota"),
       waitForFreedSpace: () => this.#waitForFreedSpace(),
@@ -326,7 +332,7 @@ export class Maintenance {
     await this.#flush();
   }
 
-  /** Like {@link waitForSweep} for the compact revision, but does not wait for rows that reads have pinned. */
+  /** Like {@link waitForSweep} for the compact revision, but does not wait while the store is paused. */
   async #waitForFreedSpace(): Promise<void> {
     const { machine, backend } = this.#options;
     const { compactRevision } = machine.mvcc;

@@ -4,6 +4,7 @@ import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
+import { clearRatio } from "./quota-alarm.ts";
 
 /** Rows scanned per step. */
 const stepRows = 250;
@@ -14,7 +15,11 @@ const pauseMs = 10;
 const waitedPauseMs = 1;
 /** Delay while all remaining rows are pinned by reads. */
 const heldPauseMs = 100;
+/** How long a pin whose holder makes progress may block a compaction that is urgent. */
+const maxPinnedMs = 3000;
 const maxStuckMs = 3000;
+/** The fill ratio from which stalled reads lose their pins. Below it, the history that they keep does no harm. */
+const minUnpinRatio = 1 / 2;
 
 interface PhysicalCompactorOptions {
   readonly mvcc: MvccStore;
@@ -26,6 +31,8 @@ interface PhysicalCompactorOptions {
   readonly onFailed: (error: unknown) => void;
   /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
+  /** Returns the store's size as a fraction of the size that it should stay below. */
+  readonly fillRatio: () => number;
 }
 
 export class PhysicalCompactor {
@@ -33,6 +40,8 @@ export class PhysicalCompactor {
   #waiting: { readonly revision: number; resolve(): void; reject(error: unknown): void }[] = [];
   #reportedRevision: number;
   #beganMs: number | undefined;
+  /** Since when pins have kept an urgent compaction at which revision. */
+  #blocked: { readonly revision: number; readonly sinceMs: number } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -80,7 +89,18 @@ export class PhysicalCompactor {
     }
     if (isDone) this.#beganMs = undefined;
     if (!isDone) this.start();
-    else if (swept < mvcc.compactRevision) this.#startIn(heldPauseMs);
+    else if (swept < mvcc.compactRevision) this.#onPinned(swept);
+  }
+
+  /** Takes pins away from their holders if the space is needed, so that no reader can make the store exceed its quota. */
+  #onPinned(revision: number): void {
+    const { mvcc, clock, fillRatio } = this.#options;
+    const isUrgent = this.#waiting.length > 0 || fillRatio() >= clearRatio;
+    if (!isUrgent) this.#blocked = undefined;
+    else if (this.#blocked?.revision !== revision) this.#blocked = { revision, sinceMs: clock.nowMs() };
+    const isForced = this.#blocked !== undefined && clock.nowMs() - this.#blocked.sinceMs >= maxPinnedMs;
+    if (isUrgent || fillRatio() >= minUnpinRatio) mvcc.requestUnpin(isForced);
+    this.#startIn(heldPauseMs);
   }
 
   /** Resolves once all rows compacted up to `revision` have been removed. */
@@ -93,14 +113,16 @@ export class PhysicalCompactor {
     await deferred.promise;
   }
 
-  /** Like {@link waitFor}, but also resolves if there is no progress for a while, because reads have pinned the rows. */
+  /** Like {@link waitFor}, but also resolves if there is no progress for a while, because the store is paused. */
   async waitWhileProgressing(revision: number): Promise<void> {
-    const { mvcc, clock } = this.#options;
+    const { mvcc, clock, isPaused } = this.#options;
     const progress = (): string => `${mvcc.position.sweptRevision}.${mvcc.position.sweptSub}`;
     const stuck = createDeferred<void>();
     let timer: Timer | undefined;
     const watch = (before: string): void => {
-      timer = clock.setTimer(maxStuckMs, () => (progress() === before ? stuck.resolve() : watch(progress())));
+      timer = clock.setTimer(maxStuckMs, () =>
+        progress() === before && isPaused() ? stuck.resolve() : watch(progress()),
+      );
     };
     watch(progress());
     await Promise.race([this.waitFor(revision), stuck.promise]).finally(() => timer?.cancel());

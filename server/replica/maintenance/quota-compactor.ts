@@ -22,7 +22,7 @@ export interface QuotaCompactorOptions {
   readonly hasAlarm: () => boolean;
   /** Proposes a compaction. Also resolves if another member's compaction came first. */
   readonly compact: (revision: number) => Promise<unknown>;
-  /** Resolves once compacted rows no longer count toward the store's size, or reads have pinned them for too long. */
+  /** Resolves once compacted rows no longer count toward the store's size, or their removal has been paused for too long. */
   readonly waitForFreedSpace: () => Promise<void>;
   readonly raiseAlarm: () => Promise<unknown>;
   readonly onFailed: (error: unknown) => void;

@@ -10,7 +10,7 @@ import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
-import type { SendQuota } from "../../transport/send-quota.ts";
+import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
@@ -57,7 +57,7 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       budget,
       clock,
     });
-    const encoding = { type: shape.response, sendQuota: caller.sendQuota, clock };
+    const encoding = { type: shape.response, sendQuota: caller.sendQuota, signal: caller.signal, clock };
     const call = { method, isRequestStream: shape.requestStream, body, caller, encoding };
     try {
       return shape.responseStream ? await handleStream(calls, call) : await handleUnary(calls, call);
@@ -147,19 +147,16 @@ function pathOf({ target }: HttpRequest): string {
 // Encodes responses as JSON. Large responses are streamed in chunks, with backpressure, yielding to the event loop
 // between chunks.
 
-interface JsonResponseOptions {
+interface JsonResponseOptions extends HeldResponseOptions {
   /** Full protobuf name of the response type. */
   readonly type: string;
-  /** The quota that a large response is charged to while it is being sent. */
-  readonly sendQuota: SendQuota;
-  readonly clock: Clock;
 }
 
 /** Encodes a unary response as the HTTP body. */
 function toBody(message: Uint8Array, options: JsonResponseOptions): string | AsyncIterable<string> {
   const writer = new JsonWriter(options.type, message);
   const firstChunk = writer.next();
-  return writer.isDone ? firstChunk : inChunks(message, firstChunk, writer, options);
+  return writer.isDone ? firstChunk : inChunks(firstChunk, new HeldResponse(writer, message.length, options), options);
 }
 
 /** Encodes one message of a stream as a line of JSON. */
@@ -170,27 +167,26 @@ async function* toLine(message: Uint8Array, options: JsonResponseOptions): Async
     yield `${firstChunk}}\n`;
     return;
   }
-  yield* inChunks(message, firstChunk, writer, options);
+  yield* inChunks(firstChunk, new HeldResponse(writer, message.length, options), options);
   yield "}\n";
 }
 
 async function* inChunks(
-  message: Uint8Array,
   firstChunk: string,
-  writer: JsonWriter,
-  { sendQuota, clock }: JsonResponseOptions,
+  writer: HeldResponse<JsonWriter>,
+  { clock }: JsonResponseOptions,
 ): AsyncGenerator<string, void, undefined> {
-  const budget = sendQuota.budgetFor(message.length);
-  // The response already exists, so charge it unconditionally. This delays the client's next large read.
-  budget.reserve(message.length);
   try {
     yield firstChunk;
-    while (!writer.isDone) {
+    while (!writer.content.isDone) {
       await nextTurn(clock);
-      yield writer.next();
+      const chunk = writer.content.next();
+      // Most of a large response is base64, which takes four characters per three bytes.
+      writer.advance((chunk.length * 3) / 4);
+      yield chunk;
     }
   } finally {
-    budget.release(message.length);
+    writer.release();
   }
 }
 

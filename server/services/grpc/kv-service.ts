@@ -18,12 +18,15 @@ import type {
 } from "../../state/command.ts";
 import { StateError } from "../../state/errors.ts";
 import type { KeyRange } from "../../state/key-range.ts";
-import { KeyValueBlocks, lastOf } from "../../state/mvcc/key-value-blocks.ts";
+import { KeyValueBlocks, lastOf, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
+import { ReadPin } from "../../state/mvcc/pinned-revisions.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
+import type { ClientSendQuota } from "../../transport/send-quota.ts";
 import type { Caller } from "../auth/caller.ts";
+import { HeldResponse } from "../held-response.ts";
 import {
   checkDeleteRangeRequest,
   checkPutRequest,
@@ -57,6 +60,8 @@ export interface KvServiceOptions {
 const firstChunkKeys = 10;
 /** Maximum size of the keys and values in a chunk, unless it has only one. gRPC clients accept 4 MiB by default. */
 const maxChunkBytes = 1_000_000;
+/** Replaces `maxChunkBytes` while memory is short, since a stream whose client does not read keeps its last chunk. */
+const reducedChunkBytes = 32_000;
 /** etcd reports duplicate keys before it authenticates. Larger txns are authenticated first, since the check sorts keys. */
 const maxPreAuthTxnBytes = 16 * 1024;
 
@@ -84,10 +89,10 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     if (barrier !== undefined) await barrier;
     const headerRevision = machine.mvcc.currentRevision;
     const revision = machine.mvcc.resolveRevision(operation.revision);
-    const release = machine.mvcc.pin(revision);
+    const pin = new ReadPin(machine.mvcc, revision);
     let hasStarted = false;
     try {
-      for await (const chunk of streamAt(revision, headerRevision, operation, context)) {
+      for await (const chunk of streamAt(revision, pin, headerRevision, operation, context)) {
         // Authorize each chunk, because permissions may be revoked during a long stream.
         caller.check(operation);
         hasStarted = true;
@@ -95,18 +100,19 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       }
       return;
     } catch (error) {
-      // The latest revision can be compacted only if a snapshot replaced the state. If nothing has been sent yet,
-      // restart at the new revision.
+      // The latest revision can be compacted only if a snapshot replaced the state or the read lost its pin. If nothing
+      // has been sent yet, restart at the new revision.
       const isReplaced = error instanceof StateError && error.code === "compacted" && operation.revision <= 0;
       if (!isReplaced || hasStarted) throw error;
     } finally {
-      release();
+      pin.release();
     }
     yield* stream(operation, context, caller);
   }
 
   async function* streamAt(
     revision: number,
+    pin: ReadPin,
     headerRevision: number,
     operation: RangeOperation,
     context: CallContext,
@@ -115,8 +121,9 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     let { generation } = machine.mvcc;
     const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
       // The revision is no longer pinned if a snapshot was installed since the previous chunk.
-      const isHeld = machine.mvcc.generation === generation;
-      const readOptions = { isCounted, isPinned: isHeld, maxBytes: maxChunkBytes };
+      const isHeld = machine.mvcc.generation === generation && !pin.isRevoked;
+      pin.hasProgressed = true;
+      const readOptions = { isCounted, isPinned: isHeld, maxBytes: chunkBytesFor(context) };
       const read = machine.readRange({ ...operation, ...part, range, revision }, readOptions);
       generation = machine.mvcc.generation;
       return reads.run(read, context);
@@ -150,20 +157,22 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   ): AsyncIterable<EncodedMessage> {
     const barrier = barrierFor(operation);
     if (barrier !== undefined) await barrier;
-    const result = await reads.run(machine.readRange(operation), context);
-    caller.check(operation);
-    let maxKeys = firstChunkKeys;
-    let chunk = new KeyValueBlocks(keyValuesField);
-    for (const keyValue of result.keyValues) {
-      const { length } = keyValue;
-      if (chunk.length === maxKeys || !chunk.fits(length, maxChunkBytes)) {
-        yield encodeRangeStreamResponse(header, chunk, undefined);
-        if (chunk.length === maxKeys) maxKeys *= 2;
-        chunk = new KeyValueBlocks(keyValuesField);
+    const held = await readSorted(operation, context);
+    try {
+      caller.check(operation);
+      for (let chunk = held.content.next(); chunk.done !== true; chunk = held.content.next()) {
+        yield chunk.value;
+        held.advance(chunk.value.sizeBytes);
       }
-      chunk.add({ bytes: asBuffer(keyValue), at: 0, length });
+    } finally {
+      held.release();
     }
-    yield encodeRangeStreamResponse(header, chunk, result);
+  }
+
+  async function readSorted(operation: RangeOperation, context: CallContext) {
+    const result = await reads.run(machine.readRange(operation), context);
+    const holding = { sendQuota: sendQuotaOf(context), signal: context.signal, clock };
+    return new HeldResponse(chunksOf(header, result, context), sizeBytesOf(result.keyValues), holding);
   }
 
   const toPutResponse = (result: CommandResult): PutWireResponse =>
@@ -179,7 +188,10 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     try {
       await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
       caller.check(operation);
-      response = toTxnResponse(header, await reads.run(machine.readTxn(operation), context));
+      const pending = reads.run(machine.readTxn(operation), context);
+      const result = await pending;
+      if (pending instanceof Promise) caller.check(operation);
+      response = toTxnResponse(header, result);
       return response;
     } finally {
       readOnlyTxnRequests.observe(response !== undefined, clock.nowMs() - startMs);
@@ -207,7 +219,12 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     const read = (nowMs: number): Promise<void> | void => {
       readStartMs = nowMs;
       const result = reads.run(machine.readRange(operation), context);
-      return result instanceof Promise ? result.then(respond) : respond(result);
+      if (!(result instanceof Promise)) return respond(result);
+      return result.then((late) => {
+        // A queued read may have restarted at a revision after the caller's permissions were revoked.
+        caller.check(operation);
+        respond(late);
+      });
     };
     const readAfterBarrier = (): Promise<void> | void => {
       // Authorize again, because permissions may have been revoked while waiting.
@@ -288,6 +305,30 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       },
     ),
   };
+}
+
+const sendQuotaOf = (context: CallContext) => (context as { readonly sendQuota?: ClientSendQuota }).sendQuota;
+
+function chunkBytesFor(context: CallContext): number {
+  return sendQuotaOf(context)?.hasSpaceFor(maxChunkBytes) === false ? reducedChunkBytes : maxChunkBytes;
+}
+
+/** Splits a complete result into the messages of a RangeStream. */
+function* chunksOf(header: Header, result: RangeResult, context: CallContext): Generator<EncodedMessage, void> {
+  let maxKeys = firstChunkKeys;
+  let maxBytes = chunkBytesFor(context);
+  let chunk = new KeyValueBlocks(keyValuesField);
+  for (const keyValue of result.keyValues) {
+    const { length } = keyValue;
+    if (chunk.length === maxKeys || !chunk.fits(length, maxBytes)) {
+      yield encodeRangeStreamResponse(header, chunk, undefined);
+      if (chunk.length === maxKeys) maxKeys *= 2;
+      maxBytes = chunkBytesFor(context);
+      chunk = new KeyValueBlocks(keyValuesField);
+    }
+    chunk.add({ bytes: asBuffer(keyValue), at: 0, length });
+  }
+  yield encodeRangeStreamResponse(header, chunk, result);
 }
 
 /** Sends the outcome of a proposal as the call's response. */

@@ -168,6 +168,8 @@ export function createLeaseTimeToLiveService(
       const found = await reads.run(machine.readLeaseKeys(ID), context);
       // The lease may have expired while its keys were being read.
       const exists = machine.leases.has(ID);
+      // A queued read may have restarted, and then includes keys that were attached after the first check.
+      if (exists) caller.check({ kind: "lease-keys", id: ID });
       return toLeaseTimeResponse(header, ID, exists ? time : undefined, exists ? found : undefined);
     }),
   };

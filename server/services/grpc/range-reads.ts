@@ -3,13 +3,16 @@
 // grows with the number of concurrent large reads. Clients are served round-robin, and a client's next large read
 // starts only after it has received most of its earlier responses.
 //
-// Responses are charged to the memory budget while they are built. When memory is short, only the largest read
+// Responses are charged to the memory budget while they are built. A read whose response grows large moves to a second
+// queue, so that small reads never wait for memory or behind reads that do. When memory is short, only the largest read
 // continues, which prevents reads from deadlocking on each other's memory. That read waits for pending responses to be
-// sent, and fails if there are none.
+// sent or dropped (`transport/send-quota.ts`), and fails if there are none.
+//
+// A queued read can lose its pin or its partial response. It then restarts, at the latest revision unless it names one.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { ReplicaError } from "../../replica/errors.ts";
-import { StateReplacedError } from "../../state/errors.ts";
+import { StateError, StateReplacedError } from "../../state/errors.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import type { TxnResult } from "../../state/outcome.ts";
 import type { RangeResult } from "../../state/range-read.ts";
@@ -32,18 +35,20 @@ const turnMs = 2;
 const longTurnMs = 1;
 /** Row budget for queued reads per iteration. Sending results takes time even if reading them is cheap. */
 const maxWaitingRows = 32_000;
-/** Maximum number of reads that run concurrently. */
+/** Maximum number of reads that run concurrently, for each of the two queues. */
 const maxActive = 4;
 /** Maximum number of queued reads, per client and in total. Further reads are rejected. */
 const maxWaiting = { client: 5_000, all: 100_000 } as const;
 /** Maximum queued long reads per client that have already taken their first step. Others are queued unstarted. */
 const maxBegun = 4;
-/** An active read may always use this much memory. */
+/** An active read may always use this much memory. A read that needs more is large. */
 const freeBytes = 1024 * 1024;
 /** The fraction of the pool available to active reads other than the largest, and separately to queued reads. */
 const sideShare = 1 / 32;
 /** Poll interval while all active reads are waiting for memory. */
 const memoryPollMs = 5;
+/** A read that loses its state more often fails, because compactions come faster than it can finish. */
+const maxRestarts = 5;
 
 /** An incremental read: a range, a read-only txn, or the keys of a lease. */
 export interface Read<Result> {
@@ -67,6 +72,10 @@ interface Job {
   read: Read<ReadResult>;
   /** Bytes charged to the pool. */
   heldBytes: number;
+  isLarge: boolean;
+  /** Whether `read` was closed to free its memory, and must be restarted. */
+  isDiscarded: boolean;
+  restarts: number;
   readonly caller: Caller;
   readonly resolve: (result: ReadResult) => void;
   readonly reject: (error: unknown) => void;
@@ -77,6 +86,8 @@ export class RangeReads {
   /** The running reads, in round-robin order. */
   readonly #active: Job[] = [];
   readonly #waiting = new FairQueue<Job>(maxWaiting, () => this.#schedule());
+  readonly #waitingLarge = new FairQueue<Job>(maxWaiting, () => this.#schedule());
+  #activeLarge = 0;
   #turnRows = 0;
   readonly #stepSize = new StepSize(stepRowsRange.min, stepRowsRange.max, stepMs);
   #isScheduled = false;
@@ -84,8 +95,6 @@ export class RangeReads {
   readonly #pool: MemoryBudget;
   /** Bytes charged for queued reads. */
   #waitingBytes = 0;
-  /** Whether all active reads are waiting for memory. */
-  #isPaused = false;
   #poll: Timer | undefined;
 
   /** @param pool The memory pool for large responses, both while they are built and while they are sent. */
@@ -95,7 +104,8 @@ export class RangeReads {
   }
 
   /**
-   * Runs a read. Returns the result synchronously if it completes in one step.
+   * Runs a read. Returns the result synchronously if it completes in one step. Otherwise the read may have restarted at
+   * a later revision, so the caller must authorize it again.
    *
    * @throws ReplicaError `too-many-requests` if the queue is full, or `no-memory` if the response does not fit.
    * @throws StateError if the read fails, or the signal's reason if the caller aborts.
@@ -110,14 +120,15 @@ export class RangeReads {
         return result;
       }
     }
-    if (this.#waiting.isFullFor(caller)) {
+    if (this.#waiting.isFullFor(caller) || (!isShort && this.#waitingLarge.isFullFor(caller))) {
       read.close();
       throw new ReplicaError("too-many-requests");
     }
     read.pin();
     return new Promise<Result>((resolve, reject) => {
       // The cast is safe, because a job is resolved only with the result of its own read.
-      const job = { read, heldBytes: 0, caller, resolve: resolve as Job["resolve"], reject };
+      const state = { heldBytes: 0, isLarge: false, isDiscarded: false, restarts: 0 };
+      const job = { read, ...state, caller, resolve: resolve as Job["resolve"], reject };
       this.#charge(job, read.responseBytes);
       this.#waitingBytes += job.heldBytes;
       this.#waiting.push(caller, job, isShort);
@@ -128,10 +139,12 @@ export class RangeReads {
   /** Returns whether a read may take its first step ahead of the queued reads. */
   #mayBegin(caller: Caller, isShort: boolean): boolean {
     if (caller.sendQuota?.isSaturated === true) return false;
-    // Queued reads may wait a long time for a slot or for memory, and must not block reads that need neither.
-    const mayOvertake = this.#isPaused || (isShort && this.#active.length === maxActive);
+    // Queued reads may wait a long time for a slot, and must not block reads that need none.
+    const mayOvertake = isShort && this.#active.length - this.#activeLarge === maxActive;
     if (this.#waiting.hasReady && !mayOvertake) return false;
-    return isShort || (this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.maxBytes * sideShare);
+    if (isShort) return true;
+    if (caller.sendQuota?.isPoolFull === true) return false;
+    return this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.maxBytes * sideShare;
   }
 
   /** Updates the number of bytes that a job has charged to the pool. */
@@ -146,9 +159,9 @@ export class RangeReads {
 
   /** Decides from the available memory whether an active job can take another step. */
   #nextAction(job: Job): "step" | "wait" | "fail" {
-    if (job.heldBytes < freeBytes || job.caller.signal.aborted) return "step";
+    if (!job.isLarge || job.caller.signal.aborted) return "step";
     const activeBytes = this.#active.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
-    const largestBytes = Math.max(...this.#active.map(({ heldBytes }) => heldBytes));
+    const largestBytes = Math.max(...this.#active.map(({ isLarge, heldBytes }) => (isLarge ? heldBytes : 0)));
     const hasMemory = this.#pool.spareBytes > 0;
     if (job.heldBytes < largestBytes) {
       return hasMemory && activeBytes - largestBytes < this.#pool.maxBytes * sideShare ? "step" : "wait";
@@ -159,12 +172,25 @@ export class RangeReads {
 
   /** Polls for memory, because the components that release it do not notify this scheduler. */
   #pause(): void {
-    this.#isPaused = true;
-    if (this.#waiting.needsTurn) this.#schedule();
+    if (this.#needsTurn) this.#schedule();
     this.#poll ??= this.#clock.setTimer(memoryPollMs, () => {
       this.#poll = undefined;
       this.#schedule();
     });
+  }
+
+  get #needsTurn(): boolean {
+    return this.#waiting.needsTurn || this.#waitingLarge.needsTurn;
+  }
+
+  /**
+   * Whether a read waits for memory that slow clients should give up. A client whose own response was dropped has no such
+   * claim, or two slow clients would keep displacing each other.
+   */
+  get #isStarved(): boolean {
+    if (this.#activeLarge === 0 || this.#pool.spareBytes > 0) return false;
+    const hasClaim = ({ isLarge, caller }: Job): boolean => isLarge && caller.sendQuota?.isSlow !== true;
+    return this.#waitingLarge.hasReady || this.#active.some(hasClaim);
   }
 
   #schedule(): void {
@@ -174,6 +200,7 @@ export class RangeReads {
       this.#isScheduled = false;
       this.#turnRows = 0;
       this.#run();
+      this.#pool.isAwaited = this.#isStarved;
     });
   }
 
@@ -181,23 +208,25 @@ export class RangeReads {
     const startMs = this.#clock.nowMs();
     let endMs = startMs + turnMs;
     this.#waiting.beginTurn();
-    this.#isPaused = false;
+    this.#waitingLarge.beginTurn();
     do {
       this.#admit();
       const job = this.#active.find((active) => this.#nextAction(active) !== "wait");
       if (job === undefined) {
         if (this.#active.length > 0) this.#pause();
-        else if (this.#waiting.needsTurn) this.#schedule();
+        else if (this.#needsTurn) this.#schedule();
         return;
       }
       const resultRows = this.#nextAction(job) === "step" ? this.#step(job) : this.#rejectNoMemory(job);
       this.#active.splice(this.#active.indexOf(job), 1);
       this.#charge(job, resultRows === undefined ? job.read.responseBytes : 0);
       if (resultRows === undefined) {
-        this.#active.push(job);
+        if (job.isLarge || job.heldBytes < freeBytes) this.#active.push(job);
+        else this.#requeueAsLarge(job);
         endMs = startMs + longTurnMs;
       } else {
-        this.#waiting.done(job.caller, resultRows);
+        if (job.isLarge) this.#activeLarge--;
+        (job.isLarge ? this.#waitingLarge : this.#waiting).done(job.caller, resultRows);
         // The transport charges the response only after the promise callbacks run. Until then the pool appears empty.
         if (job.read.responseBytes >= freeBytes) break;
       }
@@ -206,12 +235,28 @@ export class RangeReads {
   }
 
   #admit(): void {
-    while (this.#active.length < maxActive) {
-      const job = this.#waiting.shift();
-      if (job === undefined) return;
-      this.#waitingBytes -= job.heldBytes;
-      this.#active.push(job);
-    }
+    while (this.#active.length - this.#activeLarge < maxActive && this.#activate(this.#waiting.shift()));
+    while (this.#activeLarge < maxActive && this.#activate(this.#waitingLarge.shift())) this.#activeLarge++;
+  }
+
+  #activate(job: Job | undefined): boolean {
+    if (job === undefined) return false;
+    this.#waitingBytes -= job.heldBytes;
+    this.#active.push(job);
+    return true;
+  }
+
+  #requeueAsLarge(job: Job): void {
+    this.#waiting.done(job.caller, 0);
+    job.isLarge = true;
+    this.#waitingBytes += job.heldBytes;
+    this.#waitingLarge.push(job.caller, job, false);
+    this.#admit();
+    if (this.#active.includes(job) || this.#waitingBytes <= this.#pool.maxBytes * sideShare) return;
+    job.read.close();
+    job.isDiscarded = true;
+    this.#waitingBytes -= job.heldBytes;
+    this.#charge(job, 0);
   }
 
   #rejectNoMemory({ read, reject }: Job): number {
@@ -231,6 +276,7 @@ export class RangeReads {
       reject(signal.reason);
       return 0;
     }
+    if (job.isDiscarded) return this.#restart(job);
     const startMs = this.#clock.nowMs();
     try {
       const { rows } = this.#stepSize;
@@ -250,9 +296,11 @@ export class RangeReads {
     }
   }
 
-  /** Restarts a read transparently after a snapshot has replaced the state. */
+  /** Restarts a read transparently after it has lost its state. */
   #restart(job: Job): number | undefined {
+    job.isDiscarded = false;
     try {
+      if (++job.restarts > maxRestarts) throw new StateError("compacted");
       job.read = job.read.restart();
       job.read.pin();
       return undefined;

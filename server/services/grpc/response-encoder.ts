@@ -143,6 +143,14 @@ export function toWatchResponses(header: Header, message: WatchMessage, fragment
   return [new EncodedMessage([writer.finish()])];
 }
 
+/** Encodes a watch message around its events' `fields`, whose memory the watch stream accounts for. */
+export function toSharedEventsResponse(header: Header, message: EventsMessage, fields: Uint8Array[]): EncodedMessage {
+  const writer = new WireWriter(headerHintBytes);
+  writer.int64Field(2, message.watchId);
+  header.write(writer, message.revision);
+  return new EncodedMessage([writer.finish(), ...fields], true);
+}
+
 function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes: number): ServiceResponse[] {
   const { events } = message;
   if (!message.allowsFragments || message.bytes < fragmentBytes) {

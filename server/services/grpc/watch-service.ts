@@ -14,18 +14,17 @@ import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
-import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
-import type { WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
+import type { WatchStream } from "../../watch/watch-stream.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 import { RequestStream } from "./request-stream.ts";
-import { toWatchResponses } from "./response-encoder.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
 import { WatchSendMetrics } from "./watch-send-metrics.ts";
-import { EventsWireResponse, type ServiceResponse } from "./wire-responses.ts";
+import { WatchSender } from "./watch-sender.ts";
+import type { ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchServiceOptions {
   readonly hub: WatchHub;
@@ -56,16 +55,11 @@ function serveStream(
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
 ): AsyncIterable<ServiceResponse> {
-  const { hub, header } = options;
+  const { hub } = options;
   const { signal } = context;
   const stream = hub.openStream(() => responseStream.wake());
   const progress = startProgress(options, stream);
   const authorizer = new WatchAuthorizer(options, stream, context);
-  /** Unsent fragments of the current message. */
-  let fragments: ServiceResponse[] = [];
-  /** The message that is being sent. */
-  let sending: WatchMessage | undefined;
-  let sendStartMs: number | undefined;
   let requestStream: RequestStream<WatchRequest> | undefined;
   /** Further requests are paused while a create request is being authorized. */
   let isAuthorizing = false;
@@ -78,32 +72,12 @@ function serveStream(
     hub.create(stream, create);
     if (create.wantsProgress) progress.start();
   };
-  const { sendQuota } = context as Partial<TransportCallContext>;
-  let isDelayed = false;
-  const endDelay = (): void => {
-    isDelayed = false;
-    responseStream.wake();
-  };
-  const responseStream = new ResponseStream<ServiceResponse>({
+  const sender = new WatchSender({ ...options, sendMetrics }, stream, authorizer, context, () => responseStream.wake());
+  const responseStream: ResponseStream<ServiceResponse> = new ResponseStream({
     signal,
-    next: () => {
-      if (fragments.length > 0) return fragments.shift();
-      // Queued events are shared between streams, but sending copies them, so check the quota before dequeuing.
-      isDelayed ||= sendQuota?.shouldDelay(stream.nextBytes, endDelay) === true;
-      if (isDelayed) return undefined;
-      const message = authorizer.take();
-      if (message === undefined) return undefined;
-      sending = message;
-      sendStartMs = sendMetrics.begin(message);
-      if (message.kind === "events" && (!message.allowsFragments || message.bytes < options.fragmentBytes)) {
-        return new EventsWireResponse(header, message, 0, message.events.length, false);
-      }
-      fragments = toWatchResponses(header, message, options.fragmentBytes);
-      return fragments.shift();
-    },
+    next: () => sender.next(),
     onSent: () => {
-      if (sending !== undefined) sendMetrics.end(sending, sendStartMs);
-      sending = undefined;
+      sender.onSent();
       if (!stream.isOverrun && !isAuthorizing) requestStream?.resume();
     },
     onEnd: () => {

@@ -18,6 +18,7 @@ import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/htt
 import { plainText } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
 import { isOverLimit } from "../grpc/errors.ts";
+import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore, operation } from "../local-store.ts";
@@ -93,14 +94,14 @@ class KeysHandler {
       const keysRequest = await readKeysRequest(request, pathname, this.#options.bodyPool);
       const caller = { ...client, ticket: createTicket(kindOf(keysRequest)) };
       if (keysRequest.waits) return await this.#wait(keysRequest, caller);
-      return await this.#handleOnce(keysRequest, caller);
+      return await this.#handleOnce(keysRequest, caller, request.method === "HEAD");
     } catch (error) {
       if (isDenied(error)) throw error;
       return toFailure(error, this.#headers);
     }
   }
 
-  async #handleOnce(keysRequest: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
+  async #handleOnce(keysRequest: KeysRequest, caller: LocalCaller, isHead: boolean): Promise<HttpResponse> {
     const { clock, random } = this.#options;
     const store = this.#store;
     const times = new NodeTimes(store, caller, clock);
@@ -112,7 +113,9 @@ class KeysHandler {
         caller,
         times,
       );
-      return { status: 200, headers: this.#headersAt(revision, raftTerm), body: toJson({ action: "get", node }) };
+      const text = toJson({ action: "get", node });
+      const body = isHead ? text : toBody(text, { ...caller, clock });
+      return { status: 200, headers: this.#headersAt(revision, raftTerm), body };
     }
     const { event, revision, raftTerm } = await change(keysRequest, { store, caller, times, random });
     const isNew = event.action === "create" || (event.action === "set" && event.prevNode === undefined);
@@ -173,6 +176,27 @@ class KeysHandler {
       "x-raft-index": String(this.#options.appliedIndex()),
       "x-raft-term": String(raftTerm),
     };
+  }
+}
+
+const chunkBytes = 64 * 1024;
+
+/** Sends a large listing in chunks, so that it is charged to the client and dropped if the client does not read it. */
+function toBody(text: string, options: HeldResponseOptions): string | AsyncIterable<Uint8Array> {
+  if (text.length <= 4 * chunkBytes) return text;
+  const bytes = Buffer.from(text);
+  return inChunks(new HeldResponse(bytes, bytes.length, options));
+}
+
+async function* inChunks(held: HeldResponse<Buffer>): AsyncGenerator<Uint8Array> {
+  try {
+    for (let at = 0; at < held.content.length; at += chunkBytes) {
+      // A view would keep the whole response alive for as long as the socket holds it.
+      yield Buffer.from(held.content.subarray(at, at + chunkBytes));
+      held.advance(chunkBytes);
+    }
+  } finally {
+    held.release();
   }
 }
 

@@ -23,6 +23,7 @@ import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
 import { decodeKeyValue, hasKey } from "./key-value.ts";
 import { PageCounts } from "./page-counts.ts";
+import { PinnedRevisions, type ReleaseRequest } from "./pinned-revisions.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
 import { RangeCache } from "./range-cache.ts";
 import { type PendingDeletion, RangeScan, type RangeScanOptions, type ScanSource } from "./range-scan.ts";
@@ -175,8 +176,13 @@ export class MvccStore implements ScanSource {
    * Prevents physical compaction from removing the rows needed to read at `revision`, so that an incremental read can
    * finish even if its revision is compacted meanwhile. Returns an idempotent function that unpins the revision.
    */
-  pin(revision: number): () => void {
-    return this.#pinned.pin(revision);
+  pin(revision: number, onRequest: ReleaseRequest): () => void {
+    return this.#pinned.pin(revision, onRequest);
+  }
+
+  /** Asks the holders of compacted revisions to unpin them, so that {@link sweep} can continue. */
+  requestUnpin(isForced: boolean): void {
+    this.#pinned.requestRelease(this.#compactRevision, isForced);
   }
 
   /** Returns the latest version of `key`, as seen by the command that is being applied. */
@@ -559,30 +565,4 @@ function changedKeys(
     }
   }
   return changed;
-}
-
-/** Revisions in use by incremental reads and watchers. Physical compaction does not go past the oldest one. */
-class PinnedRevisions {
-  /** Reference count per revision. */
-  readonly #counts = new Map<number, number>();
-
-  /** Pins a revision. Returns an idempotent function that unpins it. */
-  pin(revision: number): () => void {
-    this.#counts.set(revision, (this.#counts.get(revision) ?? 0) + 1);
-    let isPinned = true;
-    return () => {
-      if (!isPinned) return;
-      isPinned = false;
-      const count = (this.#counts.get(revision) as number) - 1;
-      if (count === 0) this.#counts.delete(revision);
-      else this.#counts.set(revision, count);
-    };
-  }
-
-  /** Returns the minimum of `revision` and all pinned revisions. */
-  oldestUpTo(revision: number): number {
-    let oldest = revision;
-    for (const pinned of this.#counts.keys()) oldest = Math.min(oldest, pinned);
-    return oldest;
-  }
 }

@@ -109,6 +109,11 @@ export class RangeCache {
     this.#ranges.insert(from, to, entry);
     this.#byUse.add(entry);
     this.#bytes += bytes;
+    this.#evict();
+  }
+
+  /** Enforces the cache's limits. Must follow every insertion, and every write that makes an entry grow. */
+  #evict(): void {
     for (const oldest of this.#byUse) {
       if (this.#bytes <= this.#maxBytes && this.#byUse.size <= maxRanges) break;
       this.#drop(oldest);
@@ -131,6 +136,7 @@ export class RangeCache {
       }
     });
     for (const entry of dropped ?? []) this.#drop(entry);
+    if (this.#bytes > this.#maxBytes) this.#evict();
   }
 
   /** Evicts the entries that overlap `range`, or all entries if it is undefined. */

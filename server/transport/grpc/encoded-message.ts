@@ -5,8 +5,14 @@ export class EncodedMessage {
   /** The message is the concatenation of these chunks. They must not be modified. */
   readonly chunks: readonly Uint8Array[];
   readonly sizeBytes: number;
+  /**
+   * Whether the handler accounts for the chunks' memory until it is asked for its next message. The message is then not
+   * charged to the send quota, which would count bytes that many calls share once for each of them.
+   */
+  readonly isCharged: boolean;
 
-  constructor(chunks: readonly Uint8Array[]) {
+  constructor(chunks: readonly Uint8Array[], isCharged = false) {
+    this.isCharged = isCharged;
     this.chunks = chunks;
     let sizeBytes = 0;
     for (const chunk of chunks) sizeBytes += chunk.length;

@@ -73,6 +73,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   request: unknown = undefined;
   requestBytes = 0;
   responseBytes = 0;
+  holdsContendedMemory: (() => boolean) | undefined = undefined;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
   #deadline: Deadline | undefined = undefined;
@@ -373,7 +374,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       const prefix = Buffer.allocUnsafe(messagePrefixBytes);
       putPrefix(prefix, 0, flag, sizeBytes);
       const chunks = encoded instanceof EncodedMessage ? encoded.chunks : [encoded];
-      if (!stream.send([prefix, ...chunks])) {
+      if (!stream.send([prefix, ...chunks], encoded instanceof EncodedMessage && encoded.isCharged)) {
         this.reject({
           code: statusCode.resourceExhausted,
           details: "too many responses waiting to be sent to this client",

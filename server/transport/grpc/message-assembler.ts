@@ -29,6 +29,7 @@ export class MessageAssembler {
   #buffer: Buffer | undefined;
   #bufferedBytes = 0;
   #messageBytes = 0;
+  #withdrawOffer: (() => void) | undefined;
 
   constructor(budget: MemoryBudget, maxMessageBytes: number) {
     this.#budget = budget;
@@ -78,8 +79,15 @@ export class MessageAssembler {
     }
   }
 
+  /** Lets other connections take the memory of the incomplete message, if any. `evict` must call {@link release}. */
+  offerForEviction(evict: () => void): void {
+    if (this.#buffer !== undefined) this.#withdrawOffer ??= this.#budget.offerForEviction(evict);
+  }
+
   /** Discards the incomplete message and releases its memory. */
   release(): void {
+    this.#withdrawOffer?.();
+    this.#withdrawOffer = undefined;
     if (this.#buffer !== undefined) this.#budget.release(this.#buffer.length);
     this.#buffer = undefined;
     this.#bufferedBytes = 0;

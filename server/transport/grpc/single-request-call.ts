@@ -21,6 +21,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   #isHeldCompressed = false;
   #hasRun = false;
   #waitingSinceMs: number | undefined = undefined;
+  #withdrawOffer: (() => void) | undefined = undefined;
 
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start;
@@ -75,6 +76,10 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   onSweep(nowMs: number): void {
     if (this.#hasRun || this.isFinished) return;
     this.#waitingSinceMs ??= nowMs;
+    // A slow upload must not keep memory from other clients.
+    if (this.#assembler !== undefined) {
+      this.#withdrawOffer ??= this.environment.receiveBudget.offerForEviction(() => this.reject(noReceiveMemory));
+    }
     const { requestTimeoutMs } = this.environment.limits;
     if (nowMs - this.#waitingSinceMs < requestTimeoutMs) return;
     const status: GrpcStatus = {
@@ -89,6 +94,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   }
 
   #release(): void {
+    this.#withdrawOffer?.();
     this.#assembler?.release();
     if (this.#held !== undefined) this.environment.receiveBudget.release(this.#held.length);
     this.#held = undefined;

@@ -62,7 +62,8 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   }
 
   onSweep(): void {
-    // Request streams have no idle timeout.
+    // Request streams have no idle timeout, but a slow upload must not keep memory from other clients.
+    if (this.#assembler.isMidMessage) this.#assembler.offerForEviction(() => this.reject(noReceiveMemory));
   }
 
   protected releaseRequest(kind: CallAbortKind | undefined): void {

@@ -1,6 +1,7 @@
 // Connects an H2Session to its socket. It limits the bytes read per event loop iteration, batches writes, and pauses
 // reading while the socket's write buffer is full.
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ByteSocket } from "../byte-socket.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
@@ -20,6 +21,8 @@ const lingerMs = { graceful: 10_000, failed: 1_000 } as const;
 /** Extra bytes charged against the read limit for each new request, to account for the cost of its handler. */
 const requestBytes = 384;
 
+const discard = (): boolean => true;
+
 export class H2Connection implements Flushable {
   readonly session: H2Session;
   readonly #socket: ByteSocket;
@@ -27,6 +30,11 @@ export class H2Connection implements Flushable {
   readonly #limits: TransportLimits;
   readonly #onClosed: (reason: string) => void;
   readonly #onBytes: ((received: number, sent: number) => void) | undefined;
+  readonly #socketPool: MemoryBudget;
+  /** The socket's unwritten bytes, as charged to the pool. */
+  #backlogBytes = 0;
+  /** The first sweep that found unwritten bytes since the socket last completed a write. */
+  #blockedSinceMs: number | undefined;
   #bytesThisTurn = 0;
   /** The two reasons for pausing the socket. Reading resumes when both are false. */
   #waitsForTurn = false;
@@ -38,6 +46,7 @@ export class H2Connection implements Flushable {
     this.#socket = options.socket;
     this.#clock = options.clock;
     this.#limits = options.limits;
+    this.#socketPool = options.socketPool;
     this.#onClosed = options.onClosed;
     this.#onBytes = options.onBytes;
     this.session = new H2Session({
@@ -75,15 +84,49 @@ export class H2Connection implements Flushable {
 
   flush(): void {
     const { sender } = this.session;
-    if (!this.#isClosed) sender.output.flush(this.#write);
-    const isBacklogged = this.#socket.writableLength >= this.#limits.maxSocketBacklogBytes;
+    sender.output.flush(this.#isClosed ? discard : this.#write);
+    this.#chargeBacklog();
+    const isBacklogged = this.#backlogBytes >= this.#limits.maxSocketBacklogBytes;
     if (isBacklogged && !this.#waitsForDrain) {
       this.#waitsForDrain = true;
       this.#socket.pause();
     }
-    sender.onFlush(isBacklogged);
+    sender.onFlush(isBacklogged || (this.#backlogBytes > 0 && this.#socketPool.isFull));
     if (this.session.isFinished && sender.output.waitingBytes === 0) this.#socket.end();
   }
+
+  /**
+   * Enforces the timeouts. Must be called about once a second.
+   * @param isContended Whether other clients wait for memory.
+   */
+  sweep(nowMs: number, isContended: boolean): void {
+    this.session.sweep(nowMs);
+    if (this.#backlogBytes === 0) return;
+    // Resetting streams does not free what the socket holds, and its chunks keep the buffers of whole responses alive.
+    const { sendStallTimeoutMs, congestedStallTimeoutMs } = this.#limits;
+    const timeoutMs = isContended ? Math.min(congestedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
+    this.#blockedSinceMs ??= nowMs;
+    if (nowMs - this.#blockedSinceMs >= timeoutMs) this.destroy("the client stopped reading");
+  }
+
+  #chargeBacklog(): void {
+    const bytes = this.#isClosed ? 0 : this.#socket.writableLength;
+    const addedBytes = bytes - this.#backlogBytes;
+    this.#backlogBytes = bytes;
+    if (addedBytes > 0) this.#socketPool.reserve(addedBytes);
+    else if (addedBytes < 0) {
+      this.#socketPool.release(-addedBytes);
+      this.#blockedSinceMs = undefined;
+    }
+  }
+
+  /** A socket emits "drain" only after it exceeded its high-water mark, so a smaller backlog ends here. */
+  readonly #onWritten = (): void => {
+    if (this.#backlogBytes === 0) return;
+    this.#chargeBacklog();
+    const { sender } = this.session;
+    if (this.#backlogBytes === 0 && sender.isBacklogged && !this.#waitsForDrain) sender.onFlush(false);
+  };
 
   /** Starts a graceful shutdown. */
   drain(): void {
@@ -101,12 +144,12 @@ export class H2Connection implements Flushable {
     let sent = 0;
     if (chunks.length === 1) {
       sent = chunks[0]!.length;
-      socket.write(chunks[0]!);
+      socket.write(chunks[0]!, this.#onWritten);
     } else {
       socket.cork();
       for (const chunk of chunks) {
         sent += chunk.length;
-        socket.write(chunk);
+        socket.write(chunk, this.#onWritten);
       }
       socket.uncork();
     }
@@ -116,6 +159,7 @@ export class H2Connection implements Flushable {
 
   #onSocketDrain(): void {
     this.#waitsForDrain = false;
+    this.#chargeBacklog();
     this.#maybeResume();
     this.session.sender.onFlush(false);
   }
@@ -133,6 +177,7 @@ export class H2Connection implements Flushable {
   #onSocketClose(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#chargeBacklog();
     this.session.onDisconnected(this.#endReason);
     this.#onClosed(this.#endReason);
   }

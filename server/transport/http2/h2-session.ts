@@ -3,6 +3,7 @@
 // GOAWAY, flow control and graceful shutdown.
 
 import type { Clock, Timer } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { readUint32 } from "../../lib/wire-get.ts";
 import { writeGoaway, writePing, writeSettings, writeSettingsAck, writeWindowUpdate } from "../frame-writer.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
@@ -35,6 +36,8 @@ export interface H2SessionOptions {
   readonly clock: Clock;
   readonly slabs: SlabPool;
   readonly sendQuota: SendQuota;
+  /** The server-wide pool for output that sockets have not written yet. */
+  readonly socketPool: MemoryBudget;
   readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
   /** Called when output is pending. The owner must flush {@link Sender.output} and then call {@link Sender.onFlush}. */
@@ -91,6 +94,7 @@ export class H2Session implements FrameSink {
       slabs: options.slabs,
       sendQuota: options.sendQuota,
       maxBacklogBytes: options.limits.maxSocketBacklogBytes,
+      socketPool: options.socketPool,
       requestFlush: options.requestFlush,
       nowMs,
     });
@@ -161,8 +165,11 @@ export class H2Session implements FrameSink {
       this.finish(errorCode.enhanceYourCalm, "timed out waiting for the rest of a frame or header block");
       return;
     }
+    this.sender.sendQuota.sweep();
     for (const stream of [...this.streams.values()]) {
-      if (stream.waitingBytes > 0 && nowMs - stream.movedAtMs >= this.#stallTimeoutMsOf(stream)) {
+      const isInTheWay = stream.sampleRate() && stream.holdsContendedMemory;
+      if (isInTheWay) this.sender.sendQuota.markSlow();
+      if (isInTheWay || (stream.waitingBytes > 0 && nowMs - stream.movedAtMs >= this.#stallTimeoutMsOf(stream))) {
         this.streams.fail(stream, errorCode.enhanceYourCalm);
       } else stream.owner?.onSweep(nowMs);
     }

@@ -10,6 +10,7 @@
 // RST_STREAM from either side closes the stream in any state.
 import { assert } from "../../lib/assert.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import { DrainRate } from "../drain-rate.ts";
 import { putFrameHeader } from "../frame-writer.ts";
 import type { ResponseFields } from "../hpack/hpack-encoder.ts";
 import {
@@ -49,6 +50,8 @@ export interface StreamOwner {
   onShutdown(): void;
   /** Called about once a second to check timeouts. */
   onSweep(nowMs: number): void;
+  /** Returns whether the owner holds memory for this client, outside its send quota, that other clients need. */
+  holdsContendedMemory?: (() => boolean) | undefined;
 }
 
 /** The connection-level operations that a stream uses. */
@@ -97,6 +100,11 @@ export class H2Stream implements WaitingStream {
   #waitingBytes = 0;
   /** The budget that the buffered bytes are charged to. */
   #budget: MemoryBudget | undefined = undefined;
+  /** A chunk stays charged until all of it is sent, because the rest keeps its memory alive. */
+  #chargedBytes = 0;
+  /** The total of the buffered bytes that have been sent. */
+  #drainedBytes = 0;
+  #rate: DrainRate | undefined = undefined;
   /** Bytes of the first buffered chunk that have already been sent. */
   #sentOfFirst = 0;
   #isQueued = false;
@@ -117,7 +125,20 @@ export class H2Stream implements WaitingStream {
 
   /** Whether the buffered bytes are charged to a server-wide pool that is at least half full. */
   get isInCongestedPool(): boolean {
-    return this.#budget !== undefined && this.#host.sender.sendQuota.isServerCongested(this.#budget);
+    return this.#chargedBytes > 0 && this.#host.sender.sendQuota.isServerCongested(this.#budget!);
+  }
+
+  /** Whether resetting the stream would free memory that other clients need. */
+  get holdsContendedMemory(): boolean {
+    if (this.#chargedBytes > 0 && this.#host.sender.sendQuota.isContended(this.#budget!)) return true;
+    return this.owner?.holdsContendedMemory?.() === true;
+  }
+
+  /** Call about once a second. Returns whether the client reads the buffered bytes too slowly; see DrainRate. */
+  sampleRate(): boolean {
+    this.#rate = this.#waitingBytes === 0 ? undefined : (this.#rate ?? new DrainRate());
+    this.#rate?.sample(this.#drainedBytes, this.#waitingBytes);
+    return this.#rate?.isTooSlow === true;
   }
 
   // ---- Receiving
@@ -181,14 +202,18 @@ export class H2Stream implements WaitingStream {
   /**
    * Sends data, buffering whatever flow control or the socket cannot accept yet. The chunks must not be modified
    * afterwards. Returns false without sending if the send quota is exhausted.
+   * @param isCharged Whether the caller accounts for the chunks' memory until they are sent.
    */
-  send(chunks: readonly Uint8Array[]): boolean {
+  send(chunks: readonly Uint8Array[], isCharged = false): boolean {
     const { sender } = this.#host;
     let bytes = 0;
     for (const chunk of chunks) bytes += chunk.length;
     const budget =
       this.#waitingBytes > 0 && this.#budget !== undefined ? this.#budget : sender.sendQuota.budgetFor(bytes);
-    if (!sender.sendQuota.take(budget, bytes)) return false;
+    if (!isCharged) {
+      if (!sender.sendQuota.take(budget, bytes)) return false;
+      this.#chargedBytes += bytes;
+    }
     this.#budget = budget;
     if (this.#waiting === noChunks) this.#waiting = [];
     for (const chunk of chunks) if (chunk.length > 0) this.#waiting.push(chunk);
@@ -229,8 +254,8 @@ export class H2Stream implements WaitingStream {
     if (bytes <= 0) return false;
     const at = sender.output.reserve(frameHeaderBytes);
     putFrameHeader(sender.output.bytes, at, bytes, frameType.data, 0, this.id);
-    this.#moveWaiting(bytes);
-    this.#budget!.release(bytes);
+    this.#release(this.#moveWaiting(bytes));
+    this.#drainedBytes += bytes;
     this.#onDataWritten(bytes);
     this.movedAtMs = sender.coarseNowMs;
     if (this.#waitingBytes === 0) {
@@ -249,10 +274,9 @@ export class H2Stream implements WaitingStream {
     this.isClosed = true;
     this.isReceiving = false;
     this.isSending = false;
-    const waitingBytes = this.#waitingBytes;
     this.#waiting = noChunks;
     this.#waitingBytes = 0;
-    if (waitingBytes > 0) this.#budget!.release(waitingBytes);
+    this.#release(this.#chargedBytes);
     this.#ending = undefined;
   }
 
@@ -270,11 +294,18 @@ export class H2Stream implements WaitingStream {
     this.#host.sender.enqueue(this);
   }
 
-  /** Moves the next `bytes` bytes from the send buffer to the connection's output. */
-  #moveWaiting(bytes: number): void {
+  #release(maxBytes: number): void {
+    const bytes = Math.min(maxBytes, this.#chargedBytes);
+    this.#chargedBytes -= bytes;
+    if (bytes > 0) this.#budget!.release(bytes);
+  }
+
+  /** Moves the next `bytes` bytes from the send buffer to the output. Returns the size of the chunks that it finished. */
+  #moveWaiting(bytes: number): number {
     const { output } = this.#host.sender;
     let left = bytes;
     let used = 0;
+    let finishedBytes = 0;
     while (left > 0) {
       const chunk = this.#waiting[used]!;
       const from = this.#sentOfFirst;
@@ -286,11 +317,13 @@ export class H2Stream implements WaitingStream {
       left -= length;
       if (from + length === chunk.length) {
         used += 1;
+        finishedBytes += chunk.length;
         this.#sentOfFirst = 0;
       } else this.#sentOfFirst = from + length;
     }
     if (used > 0) this.#waiting.splice(0, used);
     this.#waitingBytes -= bytes;
+    return finishedBytes;
   }
 
   #writeEnding(ending: ResponseEnd): void {

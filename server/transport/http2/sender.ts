@@ -1,5 +1,6 @@
 // The sending side of a connection: the output buffer, the connection's flow-control window, and the queue of streams
 // with buffered data. Streams are scheduled round-robin, one frame each, so a large response does not block small ones.
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { HpackEncoder } from "../hpack/hpack-encoder.ts";
 import { windowBytesDefault, windowBytesLimit } from "../http2-constants.ts";
 import { OutputBuffer, type SlabPool } from "../output-buffer.ts";
@@ -10,6 +11,9 @@ export interface WaitingStream {
   /** Sends at most one frame. Returns true if the stream should be queued again. */
   sendTurn(): boolean;
 }
+
+/** Replaces `maxBacklogBytes` while the pool for socket buffers is full. */
+const reducedBacklogBytes = 4096;
 
 export class Sender {
   readonly output: OutputBuffer;
@@ -26,6 +30,7 @@ export class Sender {
   /** The time of the last sweep. It can be a second old, which is precise enough for stall detection. */
   coarseNowMs: number;
   readonly #maxBacklogBytes: number;
+  readonly #socketPool: MemoryBudget;
   readonly #requestFlush: () => void;
   #isFlushRequested = false;
   /** A FIFO queue whose head is at `#next`. Consumed entries are removed periodically. */
@@ -37,6 +42,7 @@ export class Sender {
     readonly slabs: SlabPool;
     readonly sendQuota: SendQuota;
     readonly maxBacklogBytes: number;
+    readonly socketPool: MemoryBudget;
     /** Schedules a flush, after which {@link Sender.onFlush} must be called. */
     readonly requestFlush: () => void;
     readonly nowMs: number;
@@ -45,13 +51,15 @@ export class Sender {
     this.encoder = new HpackEncoder(this.output);
     this.sendQuota = options.sendQuota;
     this.#maxBacklogBytes = options.maxBacklogBytes;
+    this.#socketPool = options.socketPool;
     this.#requestFlush = options.requestFlush;
     this.coarseNowMs = options.nowMs;
   }
 
   /** Returns whether the connection window and the socket allow sending `bytes` of DATA now. */
   canSend(bytes: number): boolean {
-    return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < this.#maxBacklogBytes;
+    const maxBytes = this.#socketPool.isFull ? reducedBacklogBytes : this.#maxBacklogBytes;
+    return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < maxBytes;
   }
 
   /** Must be called after every write to {@link output}. */

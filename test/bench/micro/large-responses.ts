@@ -7,6 +7,8 @@ import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { toRangeResponse } from "../../../server/services/grpc/response-encoder.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { frameType } from "../../../server/transport/http2-constants.ts";
+import { completeLimits } from "../../../server/transport/limits.ts";
+import { createPools } from "../../../server/transport/pools.ts";
 import { ManualClock, MemoryLink } from "../../server/transport/support/memory-link.ts";
 import {
   dataFrame,
@@ -34,10 +36,14 @@ export const limits = { maxSendBufferBytes: 16 * mebibyte, maxServerSendBufferBy
 
 export function openServer(): { readonly server: GrpcServer; connect(): MemoryLink } {
   const clock = new ManualClock();
-  const server = new GrpcServer({ clock, limits });
+  const pools = createPools(completeLimits(limits));
+  const server = new GrpcServer({ clock, limits, pools });
   // Use the real event loop, so that each response is sent in the turn that produced it.
   // Time is frozen: steps shrink on a slow machine, and `untilIdle` would take a read of many turns for idleness.
-  const reads = new RangeReads({ ...systemClock, nowMs: () => 0 });
+  const reads = new RangeReads(
+    { ...systemClock, nowMs: () => 0, setTimer: clock.setTimer.bind(clock) },
+    pools.sendQuota.large,
+  );
   server.add(
     { range: kvWireDefinition.range },
     {

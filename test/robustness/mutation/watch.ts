@@ -13,7 +13,7 @@ export const watchMutants: readonly Mutant[] = [
     name: "watch/compaction-skips",
     description: "A watcher skips compacted revisions instead of being cancelled.",
     file: "server/watch/watch-hub.ts",
-    line: "if (watcher.nextRevision >= compactRevision || this.#displaced?.watchers.has(watcher) === true) continue;",
+    line: "if (watcher.nextRevision >= compactRevision) continue;",
     broken: "watcher.nextRevision = Math.max(watcher.nextRevision, compactRevision);\n      if (true) continue;",
   },
   {
@@ -64,6 +64,6 @@ export const watchMutants: readonly Mutant[] = [
     description: "Watchers that replay a large revision from history are cancelled by a compaction right after it.",
     file: "server/watch/watch-hub.ts",
     line: "this.#displaced.watchers.add(watcher);",
-    broken: "",
+    broken: "this.#addUnsynced(watcher);",
   },
 ];

@@ -12,9 +12,10 @@ export const credentials = { username: "root", password: "secret" };
 export async function startLimited(
   t: { after(cleanup: () => unknown): void },
   size = 1,
+  args: readonly string[] = [],
 ): Promise<[ServerUnderTest, ...ServerUnderTest[]]> {
   const members = await targets()[0]!.startCluster(size, {
-    args: ["--bcrypt-cost=4"],
+    args: ["--bcrypt-cost=4", ...args],
     // A variable rather than a flag, so that builds without the setting start too.
     env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes) },
   });

@@ -208,7 +208,7 @@ test("revisions pinned by a read are removed after the read finishes", async () 
   const { world, member } = await withManyKeys();
   const { replica } = member;
   const { mvcc } = replica.machine;
-  const release = mvcc.pin(mvcc.currentRevision - 10);
+  const release = mvcc.pin(mvcc.currentRevision - 10, () => undefined);
   await world.value(member.put("other", "new"));
   const revision = mvcc.currentRevision;
   const request = CompactionRequest.encode(CompactionRequest.fromPartial({ revision: BigInt(revision) })).finish();

@@ -8,7 +8,7 @@ import { settings } from "../transport/support/wire.ts";
 
 type Bench = typeof bench;
 
-const { ask, bytesOf, limits, openServer, untilIdle, widen } = bench;
+const { ask, limits, openServer, untilIdle, widen } = bench;
 
 for (const [kind, count] of [
   ["large", 6],
@@ -77,15 +77,15 @@ test("clients that never read their lists use bounded memory and are reset", asy
     for (let id = 1; id < 20; id += 2) ask(link, id, "large");
   }
   for (const link of greedy) await untilIdle(link);
-  // Half of the server-wide limit, plus the reads in progress when it was reached.
   const sending = server.heldBytes.sending;
-  assert(sending < limits.maxServerSendBufferBytes / 2 + 5 * bytesOf.large, `${sending} bytes wait`);
+  assert(sending < limits.maxServerSendBufferBytes, `${sending} bytes wait`);
   const honest = connect();
   honest.send(settings([settingId.initialWindowSize, 2 ** 30]), widen(2 ** 30));
   ask(honest, 1, "large");
   ask(honest, 3, "small");
+  ask(honest, 5, "medium");
   await untilIdle(honest);
-  assert.equal(honest.statusOf(3), 0);
+  assert.deepEqual([honest.statusOf(3), honest.statusOf(5)], [0, 0]);
   for (let second = 0; second < 300 && honest.statusOf(1) === undefined; second++) {
     honest.advance(1_000);
     await untilIdle(honest);

@@ -50,7 +50,7 @@ function machineOn(store = new MemoryStore()): { readonly machine: StateMachine;
 function hashIn(machine: StateMachine, point: HashPoint, between: () => void = () => undefined, rows = 3): number {
   const budget = new WorkBudget();
   const steps = hashKeys(machine.mvcc, point, budget);
-  const release = machine.mvcc.pin(point.compactRevision);
+  const release = machine.mvcc.pin(point.compactRevision, () => undefined);
   try {
     for (;;) {
       budget.begin(rows);

@@ -184,3 +184,15 @@ test("remembered range bounds count toward the cache's size", () => {
   assert(cache.bytes < 34 * 1024 * 1024);
   assert(cache.size > 5 && cache.size < 20, `${cache.size} ranges with names of 1.8 MB`);
 });
+
+test("the cache stays within its limit when writes make its ranges grow", () => {
+  const maxBytes = 1_000_000;
+  const cache = new RangeCache(maxBytes);
+  for (let i = 0; i < 100; i++) cache.keep(`${i}/`, `${i}0`, [], []);
+  for (let i = 0; i < 100; i++) {
+    cache.find(`${i}/`, `${i}0`);
+    cache.onChange(`${i}/key`, new Uint8Array(100_000));
+    assert(cache.bytes <= maxBytes, `${cache.bytes} bytes after ${i + 1} writes`);
+  }
+  assert(cache.size > 0);
+});

@@ -149,3 +149,11 @@ test("watchers on long keys of equal length receive only their own events", () =
   scene.hub.closeStream(stream);
   assert.equal(scene.hub.counts.watchers, 0);
 });
+
+test("a client can create a few watchers after another has reached the limit", () => {
+  const scene = new Scene({ maxWatchersBytes: 100_000 });
+  const greedy = scene.hub.openStream(() => undefined);
+  for (let i = 0; i < 2000; i++) scene.watch("key", greedy);
+  assert(greedy.watchers.size < 1000);
+  assert.equal(scene.watch("key").take()?.kind, "created");
+});

@@ -1,0 +1,105 @@
+// Turns the queue of one watch stream into responses, without multiplying an event's memory by the number of clients.
+//
+// Events are normally copied into the connection's output, which is fastest. Large responses, and all responses while
+// slow clients hold much memory, reference the queued events instead. Those stay charged to the watch pool, once for all
+// streams, so a watcher neither waits for the response pools nor fills them.
+import type { CallContext } from "nice-grpc-common";
+import { isTransportContext } from "../../transport/call-context.ts";
+import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
+import type { ClientSendQuota } from "../../transport/send-quota.ts";
+import type { EventsMessage, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
+import type { Header } from "./header.ts";
+import { toSharedEventsResponse, toWatchResponses } from "./response-encoder.ts";
+import type { WatchAuthorizer } from "./watch-authorizer.ts";
+import type { WatchSendMetrics } from "./watch-send-metrics.ts";
+import { EventsWireResponse, type ServiceResponse } from "./wire-responses.ts";
+
+export interface WatchSenderOptions {
+  readonly header: Header;
+  readonly sendMetrics: WatchSendMetrics;
+  /** Responses above this size are fragmented if the watcher allows it. */
+  readonly fragmentBytes: number;
+}
+
+/** Larger responses always reference their events. */
+const maxCopiedBytes = 512 * 1024;
+
+export class WatchSender {
+  readonly #options: WatchSenderOptions;
+  readonly #stream: WatchStream;
+  readonly #authorizer: WatchAuthorizer;
+  readonly #sendQuota: ClientSendQuota | undefined;
+  /** Other transports, such as the JSON gateway, copy every response. */
+  readonly #canShare: boolean;
+  readonly #endDelay: () => void;
+  #isDelayed = false;
+  /** Unsent fragments of the current message. */
+  #fragments: ServiceResponse[] = [];
+  /** The message that is being sent. */
+  #sending: WatchMessage | undefined;
+  #sendStartMs: number | undefined;
+
+  /** @param wake Called when {@link next} may have a response again. */
+  constructor(
+    options: WatchSenderOptions,
+    stream: WatchStream,
+    authorizer: WatchAuthorizer,
+    context: CallContext,
+    wake: () => void,
+  ) {
+    this.#options = options;
+    this.#stream = stream;
+    this.#authorizer = authorizer;
+    this.#sendQuota = (context as { readonly sendQuota?: ClientSendQuota }).sendQuota;
+    this.#canShare = isTransportContext(context);
+    if (isTransportContext(context)) context.holdsContendedMemory = () => stream.holdsContendedMemory;
+    this.#endDelay = () => {
+      this.#isDelayed = false;
+      wake();
+    };
+  }
+
+  /** Returns the next response, if any may be sent now. Call it only after the previous one has left the send buffer. */
+  next(): ServiceResponse | undefined {
+    const fragment = this.#fragments[0];
+    if (fragment !== undefined) {
+      const bytes = fragment instanceof EncodedMessage ? fragment.sizeBytes : fragment.maxSizeBytes;
+      return this.#mustWait(bytes, true) ? undefined : this.#fragments.shift();
+    }
+    this.#stream.releaseRetained();
+    if (this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
+    const message = this.#authorizer.take();
+    if (message === undefined) return undefined;
+    const { header, sendMetrics, fragmentBytes } = this.#options;
+    this.#sending = message;
+    this.#sendStartMs = sendMetrics.begin(message);
+    if (message.kind !== "events") return toWatchResponses(header, message, fragmentBytes)[0];
+    if (!message.allowsFragments || message.bytes < fragmentBytes) return this.#encode(message);
+    this.#stream.retain(message);
+    this.#fragments = toWatchResponses(header, message, fragmentBytes);
+    return this.next();
+  }
+
+  onSent(): void {
+    if (this.#sending !== undefined) this.#options.sendMetrics.end(this.#sending, this.#sendStartMs);
+    this.#sending = undefined;
+  }
+
+  #mustWait(bytes: number, isCopied: boolean): boolean {
+    const quota = this.#sendQuota;
+    if (quota === undefined || bytes === 0) return false;
+    this.#isDelayed ||=
+      (isCopied && quota.shouldDelay(bytes, this.#endDelay)) || quota.shouldYield(bytes, this.#endDelay);
+    return this.#isDelayed;
+  }
+
+  #encode(message: EventsMessage): ServiceResponse {
+    const { header } = this.#options;
+    const { bytes } = message;
+    if (!this.#canShare || (bytes <= maxCopiedBytes && this.#sendQuota?.hasSpaceFor(bytes) === true)) {
+      return new EventsWireResponse(header, message, 0, message.events.length, false);
+    }
+    this.#stream.retain(message);
+    return toSharedEventsResponse(header, message, this.#stream.retainedFields());
+  }
+}
