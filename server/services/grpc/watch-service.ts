@@ -23,7 +23,7 @@ import { RequestStream } from "./request-stream.ts";
 import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
 import { WatchSendMetrics } from "./watch-send-metrics.ts";
-import { WatchSender } from "./watch-sender.ts";
+import { WatchSender, type WatchSenderOptions } from "./watch-sender.ts";
 import type { ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchServiceOptions {
@@ -41,17 +41,18 @@ export interface WatchServiceOptions {
 }
 
 export function createWatchService(options: WatchServiceOptions): ServiceImplementation<typeof watchWireDefinition> {
-  const sendMetrics = new WatchSendMetrics(options.metrics, options.clock);
+  const { header, fragmentBytes } = options;
+  const sending = { header, fragmentBytes, sendMetrics: new WatchSendMetrics(options.metrics, options.clock) };
   return {
     watch: options.interceptor.stream(watchWireDefinition.watch.path, (requests, context) =>
-      serveStream(options, sendMetrics, requests, context),
+      serveStream(options, sending, requests, context),
     ),
   };
 }
 
 function serveStream(
   options: WatchServiceOptions,
-  sendMetrics: WatchSendMetrics,
+  sending: WatchSenderOptions,
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
 ): AsyncIterable<ServiceResponse> {
@@ -72,7 +73,7 @@ function serveStream(
     hub.create(stream, create);
     if (create.wantsProgress) progress.start();
   };
-  const sender = new WatchSender({ ...options, sendMetrics }, stream, authorizer, context, () => responseStream.wake());
+  const sender = new WatchSender(sending, stream, authorizer, context, () => responseStream.wake());
   const responseStream: ResponseStream<ServiceResponse> = new ResponseStream({
     signal,
     next: () => sender.next(),
