@@ -328,6 +328,7 @@ const longFiles: { readonly [file: string]: string } = {
   "recipes/config/config-releases.ts": "the public ConfigReleases class with its docstrings",
   "server/server.ts": "the composition root: all wiring, in start order",
   "server/replica/replica.ts": "the composition root of the replica",
+  "server/watch/watch-hub.ts": "the states of a watcher and all transitions between them",
   "server/state/mvcc/mvcc-store.ts": "the read side of the MVCC tables",
   "test/tidy.test.ts": "the rules of the tree and their checks",
   "server/cli/serve/flags-table.ts": "one declaration for each server flag",

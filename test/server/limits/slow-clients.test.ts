@@ -1,0 +1,234 @@
+// One slow client must not stop the others, on a real member with a budget of 256 MiB.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { request } from "node:http";
+import type { Socket } from "node:net";
+import { test } from "node:test";
+import { fill } from "../../support/fill.ts";
+import { iterations } from "../../support/iterations.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
+import { assertWithinBudget } from "./limited-member.ts";
+import { linuxOnly, mebibyte } from "./process-usage.ts";
+import { field, frame, responseOf } from "./raw-grpc.ts";
+import {
+  listOf,
+  logIn,
+  rangeOf,
+  rangePath,
+  rangeStreamPath,
+  received,
+  Scene,
+  watchOf,
+  watchPath,
+} from "./slow-loads.ts";
+
+const quotaOf = (mebibytes: number): string => `--quota-backend-bytes=${mebibytes * mebibyte}`;
+
+test("stalled readers do not make the store exceed its quota", async (t) => {
+  const scene = await Scene.start(t, [quotaOf(48)]);
+  await scene.fill("large/", 20, 1_000_000);
+  const list = listOf("large/");
+
+  await t.test("queued ranges and txns restart at a later revision", async () => {
+    const ranges = await scene.stall(rangePath, list, 6);
+    const txns = await scene.stall("/etcdserverpb.KV/Txn", field(2, field(1, list)), 2);
+    await scene.overwrite(40);
+    assert.deepEqual(await scene.alarms(), []);
+    // The first response of each connection is reset if the overwrites took longer than the stall timeout.
+    const responses = await Promise.all(
+      [...ranges.slice(-1), ...txns.slice(-1), ...ranges.slice(0, -1), txns[0]!].map(responseOf),
+    );
+    for (const { status, sizeBytes } of responses.slice(0, 2)) assert.deepEqual([status, sizeBytes > 20e6], [0, true]);
+  });
+
+  await t.test("a queued read is authorized again, because it may see later writes", async () => {
+    await scene.root.auth.users.add("former", "secret");
+    await scene.root.auth.users.grantRole("former", "root");
+    const streams = await scene.stall(rangePath, list, 4, await logIn(scene.member, "former", "secret"));
+    await scene.root.auth.users.revokeRole("former", "root");
+    const responses = await Promise.all(streams.map(responseOf));
+    assert.match(responses.at(-1)!.message, /permission denied|auth store is old/);
+  });
+
+  await t.test("a RangeStream fails as compacted", async () => {
+    const [stream] = await scene.stall(rangeStreamPath, list);
+    await scene.overwrite(40);
+    assert.deepEqual(await scene.alarms(), []);
+    assert.match((await responseOf(stream!)).message, /required revision has been compacted/);
+  });
+
+  await t.test("a physical compaction does not wait for a RangeStream", async () => {
+    await scene.stall(rangeStreamPath, list);
+    const { header } = await scene.wire.kv.put({ key: Buffer.from("overwritten/0") }, scene.call);
+    await scene.wire.kv.compact({ revision: header!.revision, physical: true }, scene.call);
+  });
+});
+
+test("slow readers of large responses do not stop other clients", linuxOnly, async (t) => {
+  const scene = await Scene.start(t);
+  await scene.fill("large/half/", 45, 1_000_000);
+  await scene.fill("large/", 25, 1_000_000);
+  await scene.fill("small/", 2000, 100);
+  const untilFree = () => waitFor("the pool is free", async () => (await scene.pool("large_responses")) === 0);
+
+  await t.test("a slow list keeps its memory until another list needs it", async () => {
+    const slow = await scene.listSlowly("large/");
+    assert.equal(await scene.list("small/"), 2000);
+    assert.equal(slow.closed, false);
+    assert.equal(await scene.list("large/"), 70);
+    await waitFor("the slow list is reset", () => slow.closed);
+  });
+
+  await t.test("reads that wait for memory do not hold up a small list", async (subtest) => {
+    await untilFree();
+    const slow = await scene.listSlowly("large/");
+    const waiting = Array.from({ length: 8 }, () => scene.connect());
+    for (const raw of waiting) raw.open(rangePath, { token: scene.token }).end(frame(listOf("large/")));
+    await assertWithinBudget(subtest, [scene.member], scene.root, async () => {
+      await waitFor("the pool is full", async () => (await scene.pool("large_responses")) > 100 * mebibyte);
+      assert.equal(await scene.list("small/"), 2000);
+      await scene.put("value", 1_200_000);
+    });
+    for (const session of [slow.session, ...waiting.map((raw) => raw.session)]) session?.destroy();
+  });
+
+  await t.test("a sorted RangeStream is charged until it is sent", async () => {
+    await untilFree();
+    const byVersion = Buffer.concat([listOf("large/half/"), Buffer.of(48, 1)]);
+    const [stream] = await scene.stall(rangeStreamPath, byVersion);
+    assert((await scene.pool("large_responses")) >= 45_000_000);
+    assert.equal(await scene.list("large/"), 70);
+    stream!.session?.destroy();
+  });
+
+  await t.test("a gateway response that is not read gives up its memory", async () => {
+    await untilFree();
+    const { key, rangeEnd } = rangeOf("large/half/");
+    const call = request(`${scene.member.endpoint}/v3/kv/range`, {
+      method: "POST",
+      headers: { authorization: scene.token },
+    });
+    call.end(JSON.stringify({ key: key.toString("base64"), range_end: rangeEnd.toString("base64") }));
+    const [response] = await once(call, "response");
+    const timer = setInterval(() => response.read(100_000), 100);
+    try {
+      response.on("error", () => undefined);
+      assert.equal(await scene.list("large/"), 70);
+    } finally {
+      clearInterval(timer);
+      call.destroy();
+    }
+  });
+
+  await t.test("stalled RangeStreams do not stop the other calls of their connection, as on a proxy", async () => {
+    await scene.fill("medium/", 40, 90_000);
+    const raw = scene.connect();
+    for (let i = 0; i < 30; i++) {
+      const stream = raw.open(rangeStreamPath, { token: scene.token }).end(frame(listOf("medium/")));
+      await once(stream, "response", { signal: AbortSignal.timeout(30_000) });
+    }
+    assert.equal((await raw.call(rangePath, frame(listOf("small/")), { token: scene.token })).status, 0);
+  });
+});
+
+test("unfinished uploads give up their memory to other clients", async (t) => {
+  const scene = await Scene.start(t);
+  const unfinished = frame(Buffer.alloc(1_000_000)).subarray(0, 900_000);
+  for (const path of ["/etcdserverpb.KV/Put", watchPath, "/etcdserverpb.KV/Put"]) {
+    const raw = scene.connect();
+    for (let i = 0; i < 10; i++) {
+      const stream = raw.open(path, { token: scene.token });
+      await new Promise((resolve) => stream.once("response", resolve).write(unfinished, resolve));
+    }
+  }
+  // An upload counts as slow after about a second, and times out after 60.
+  const isApplied = () =>
+    scene.put("value", 1_400_000).then(
+      () => true,
+      () => false,
+    );
+  await waitFor("a large put is applied", isApplied, 30_000, 200);
+});
+
+test("stalled watchers share their events, and do not delay one that reads", linuxOnly, async (t) => {
+  const scene = await Scene.start(t);
+  await scene.watchFromMany("watched/", iterations(1000, 5000), "stalled");
+  const reader = await scene.watchFromMany("watched/", 1, "reading");
+  await assertWithinBudget(t, [scene.member], scene.root, async () => {
+    await scene.fill("watched/", 5, 300_000);
+    await received(reader, 1_500_000);
+  });
+  assert((await scene.pool("small_responses")) < 20 * mebibyte);
+});
+
+test(
+  "with all loads at once, a member stays within its budget and serves a well-behaved client",
+  linuxOnly,
+  async (t) => {
+    const [connections, cachedRanges] = [iterations(2500, 5000), iterations(20, 100)];
+    // The live data is 70 MB and the cached ranges.
+    const scene = await Scene.start(t, [quotaOf(iterations(120, 240))]);
+    const { root } = scene;
+    await scene.fill("large/stalled/", 20, 1_000_000);
+    await scene.fill("large/", 50, 1_000_000);
+    await scene.fill("small/", 200, 1000);
+    await fill(root, "history/", iterations(3000, 20_000));
+    const lease = await root.lease.open({ ttl: "15s" });
+    await root.kv.put("leased", "", { leaseId: lease.id });
+    let isLoaded = true;
+    const slowestMs = { list: 0, event: 0 };
+    const timed = async (name: keyof typeof slowestMs, work: () => Promise<unknown>): Promise<void> => {
+      const startMs = performance.now();
+      await work();
+      slowestMs[name] = Math.max(slowestMs[name], Math.round(performance.now() - startMs));
+    };
+    const listAndWatch = async (): Promise<void> => {
+      await using watch = root.watch({ prefix: "wide/" });
+      await watch.ready;
+      const batches = watch[Symbol.asyncIterator]();
+      do {
+        await timed("list", async () => assert.equal(await scene.list("small/"), 200));
+        await fill(root, "wide/", 1001);
+        await root.kv.delete({ prefix: "wide/" });
+        await timed("event", async () => {
+          for (let events = 0; events < 2002; ) events += (await batches.next()).value!.events.length;
+        });
+      } while (isLoaded);
+    };
+    const replay = async (): Promise<void> => {
+      const raw = scene.connect();
+      for (; isLoaded; await sleep(200)) {
+        const oldest = Math.max(1, await scene.metric("etcd_debugging_mvcc_compact_revision"));
+        const stream = raw.open(watchPath, { token: scene.token });
+        stream.resume().write(watchOf("history/", BigInt(oldest)));
+        setTimeout(() => stream.destroy(), 2000).unref();
+      }
+    };
+    const fanOut = async (watchers: readonly Socket[]): Promise<void> => {
+      let bytes = 0;
+      for (let round = 0; round < iterations(1, 3); round++) {
+        await scene.fill("watched/", 5, 15_000);
+        await received(watchers, (bytes += 75_000));
+      }
+    };
+    await assertWithinBudget(t, [scene.member], root, async () => {
+      const watchers = await scene.watchFromMany("watched/", connections, "reading");
+      // At full size, the connections leave too little memory for this list, and it is rejected.
+      await scene.listSlowly("large/");
+      await scene.stall(rangePath, listOf("large/stalled/"), 6);
+      await scene.stall(rangeStreamPath, listOf("large/stalled/"));
+      const loads = Promise.all([
+        scene.overwrite(iterations(50, 150)),
+        scene.growCachedRanges(cachedRanges),
+        fanOut(watchers),
+      ]);
+      await Promise.all([loads.finally(() => (isLoaded = false)), listAndWatch(), replay()]);
+    });
+    t.diagnostic(`slowest list: ${slowestMs.list} ms; slowest delivery of a wide delete: ${slowestMs.event} ms`);
+    assert.deepEqual(await scene.alarms(), []);
+    assert((await scene.metric("quorate_early_compactions_total")) > 0, "the store never came near its quota");
+    assert((await scene.pool("range_cache")) <= 11 * mebibyte);
+    assert.equal(lease.signal.aborted, false);
+    assert.notEqual(await root.kv.get("leased"), undefined);
+  },
+);
