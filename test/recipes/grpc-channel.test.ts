@@ -53,7 +53,9 @@ eachTarget((world) => {
     const registry = new Registry(await world.connect());
     const service = `${world.prefix()}ledger`;
     const registrations = await registerAll(registry, service, ...addresses);
-    const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition, ...options });
+    // The tests decide which instance gets a call, however long a handshake takes on a loaded machine.
+    const patient = { connectionAttemptDelay: Number.POSITIVE_INFINITY, connectTimeout: Number.POSITIVE_INFINITY };
+    const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition, ...patient, ...options });
     const client = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });
     const nice = createClient(ledgerDefinition, channel);
     return { registry, service, registrations, channel, client, nice, [Symbol.dispose]: () => channel.close() };
