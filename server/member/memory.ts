@@ -17,6 +17,8 @@ export const minMemoryBudgetBytes = 128 * mebibyte;
 
 /** Approximate memory of a connection with one watch or keepalive stream, without buffered messages. */
 const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
+/** The first connections also make V8's young generation, its unused heap and the pool of output slabs grow. */
+const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 40 * mebibyte } as const;
 
 /**
  * The budget of a member without `--memory-budget-bytes`. The rest is left for the page cache, which holds the store.
@@ -52,6 +54,7 @@ export class MemberMemory {
       this.#usage.set(name, () => budget.usedBytes);
       return budget;
     };
+    const minRequestBytes = share(1 / 16, 64 * mebibyte, 2 * maxMessageBytes);
     this.budgetBytes = budgetBytes;
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte), share(1 / 12, 256 * mebibyte));
@@ -59,12 +62,12 @@ export class MemberMemory {
       receive: pool(
         "receive_buffers",
         share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * maxMessageBytes),
-        2 * maxMessageBytes,
+        minRequestBytes,
       ),
       requests: pool(
         "requests",
         share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes),
-        2 * maxMessageBytes,
+        minRequestBytes,
       ),
       headers: pool("streams", share(1 / 8, defaultLimits.maxServerHeadersHeldBytes)),
       sendQuota: new ServerSendQuota(
@@ -112,7 +115,8 @@ export class MemberMemory {
   /** Counts the memory of client connections. `count` is called often and must be cheap. */
   trackConnections(count: () => number, isTls: boolean): void {
     const bytesEach = isTls ? connectionBytes.tls : connectionBytes.plain;
-    this.track("connections", () => count() * bytesEach);
+    const maxGrowthBytes = Math.min(runtimeGrowth.maxBytes, this.total.maxBytes / 4);
+    this.track("connections", () => count() * bytesEach + Math.min(count() * runtimeGrowth.bytesEach, maxGrowthBytes));
   }
 
   /** Bytes in use, by pool name. */

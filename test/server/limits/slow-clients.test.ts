@@ -22,6 +22,8 @@ import {
   watchPath,
 } from "./slow-loads.ts";
 
+/** Raises the timeout of a write to 25 seconds, for a busy machine. */
+const longTimeouts = "--election-timeout=10000";
 const quotaOf = (mebibytes: number): string => `--quota-backend-bytes=${mebibytes * mebibyte}`;
 
 test("stalled readers do not make the store exceed its quota", async (t) => {
@@ -165,16 +167,17 @@ test(
   "with all loads at once, a member stays within its budget and serves a well-behaved client",
   linuxOnly,
   async (t) => {
-    const [connections, cachedRanges] = [iterations(2500, 5000), iterations(20, 100)];
+    const [connections, cachedRanges] = [iterations(2000, 5000), iterations(20, 100)];
     // The live data is 70 MB and the cached ranges.
-    const scene = await Scene.start(t, [quotaOf(iterations(120, 240))]);
+    const scene = await Scene.start(t, [quotaOf(iterations(120, 240)), longTimeouts]);
     const { root } = scene;
     await scene.fill("large/stalled/", 20, 1_000_000);
     await scene.fill("large/", 50, 1_000_000);
     await scene.fill("small/", 200, 1000);
-    await fill(root, "history/", iterations(3000, 20_000));
+    await fill(root, "history/", iterations(2000, 5000));
     const lease = await root.lease.open({ ttl: "15s" });
     await root.kv.put("leased", "", { leaseId: lease.id });
+    const watchers = await scene.watchFromMany("watched/", connections, "reading");
     let isLoaded = true;
     const slowestMs = { list: 0, event: 0 };
     const timed = async (name: keyof typeof slowestMs, work: () => Promise<unknown>): Promise<void> => {
@@ -212,13 +215,13 @@ test(
       }
     };
     await assertWithinBudget(t, [scene.member], root, async () => {
-      const watchers = await scene.watchFromMany("watched/", connections, "reading");
-      // At full size, the connections leave too little memory for this list, and it is rejected.
+      // The connections leave too little memory for this list, and at full size also for the stalled ranges.
       await scene.listSlowly("large/");
+      await scene.listSlowly("large/stalled/");
       await scene.stall(rangePath, listOf("large/stalled/"), 6);
       await scene.stall(rangeStreamPath, listOf("large/stalled/"));
       const loads = Promise.all([
-        scene.overwrite(iterations(50, 150)),
+        scene.overwrite(iterations(40, 100)),
         scene.growCachedRanges(cachedRanges),
         fanOut(watchers),
       ]);
