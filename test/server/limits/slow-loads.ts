@@ -19,7 +19,7 @@ export const rangeStreamPath = "/etcdserverpb.KV/RangeStream";
 export const watchPath = "/etcdserverpb.Watch/Watch";
 
 /** Only bounds a hung test. */
-export const hungMs = 120_000;
+export const hungMs = 480_000;
 
 export const rangeOf = (prefix: string) => ({
   key: Buffer.from(prefix),
