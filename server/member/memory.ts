@@ -17,8 +17,8 @@ export const minMemoryBudgetBytes = 128 * mebibyte;
 
 /** Approximate memory of a connection with one watch or keepalive stream, without buffered messages. */
 const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
-/** The first connections also make V8's young generation, its unused heap and the pool of output slabs grow. */
-const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 40 * mebibyte } as const;
+/** The first connections also make V8's young generation, the garbage between collections and the slab pool grow. */
+const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 64 * mebibyte } as const;
 
 /**
  * The budget of a member without `--memory-budget-bytes`. The rest is left for the page cache, which holds the store.
@@ -55,6 +55,7 @@ export class MemberMemory {
       return budget;
     };
     const minRequestBytes = share(1 / 16, 64 * mebibyte, 2 * maxMessageBytes);
+    const streamsBytes = share(1 / 8, defaultLimits.maxServerHeadersHeldBytes);
     this.budgetBytes = budgetBytes;
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte), share(1 / 12, 256 * mebibyte));
@@ -69,7 +70,7 @@ export class MemberMemory {
         share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes),
         minRequestBytes,
       ),
-      headers: pool("streams", share(1 / 8, defaultLimits.maxServerHeadersHeldBytes)),
+      headers: pool("streams", streamsBytes, streamsBytes),
       sendQuota: new ServerSendQuota(
         pool("small_responses", share(1 / 4, defaultLimits.maxServerSendBufferBytes), share(1 / 32, 32 * mebibyte)),
         largeResponses,
@@ -115,7 +116,7 @@ export class MemberMemory {
   /** Counts the memory of client connections. `count` is called often and must be cheap. */
   trackConnections(count: () => number, isTls: boolean): void {
     const bytesEach = isTls ? connectionBytes.tls : connectionBytes.plain;
-    const maxGrowthBytes = Math.min(runtimeGrowth.maxBytes, this.total.maxBytes / 4);
+    const maxGrowthBytes = Math.min(runtimeGrowth.maxBytes, this.total.maxBytes * 0.4);
     this.track("connections", () => count() * bytesEach + Math.min(count() * runtimeGrowth.bytesEach, maxGrowthBytes));
   }
 
