@@ -5,7 +5,7 @@ import { isIP } from "node:net";
 import { type Duration, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
-import { splitAddress } from "./address.ts";
+import { isLoopback, splitAddress } from "./address.ts";
 
 /** Status of a check. An instance receives traffic unless one of its checks is `critical`. */
 export type CheckStatus = "passing" | "warning" | "critical";
@@ -52,7 +52,9 @@ export interface CheckOptions {
   readonly successThreshold?: number | undefined;
   /**
    * The IP address of the host that must run the probe, for a target that only this host can reach, such as `localhost`.
-   * The check is critical once no checker has run there for 20 s. Default: the elected checker runs it, on any host.
+   * The check is critical once no checker has run there for 20 s. With `ttl`, the checkers on that host send the
+   * heartbeats, every 5 s. Default: the elected checker runs the probe, on any host. A probe of loopback then requires an
+   * instance on loopback.
    */
   readonly runOn?: string | undefined;
   /** Status of a new check until its first probe or heartbeat. Default: `critical`. */
@@ -89,7 +91,23 @@ export const maxProbeTimeoutMs = 30_000;
 export const hostProbeTtlMs = 20_000;
 
 /** Returns the TTL of a check whose result is a heartbeat key, and `undefined` if its result is in the record. */
-export const ttlOf = ({ ttl, runOn }: Check): number | undefined => (runOn === undefined ? ttl : hostProbeTtlMs);
+export const ttlOf = ({ ttl, runOn }: Check): number | undefined =>
+  ttl ?? (runOn === undefined ? undefined : hostProbeTtlMs);
+
+/** Whether a probe tests the host of whichever checker is elected, although the instance is on one particular host. */
+export const needsRunOn = (check: CheckOptions, address: string): boolean =>
+  (check.ttl ?? check.runOn) === undefined &&
+  isLoopback(targetOf(check).host) &&
+  !address.startsWith("unix:") &&
+  !isLoopback(splitAddress(address).host);
+
+/** The annotation that holds Consul's `Weights.Warning`: the weight of an instance while a check is a warning. */
+export const warningWeightAnnotation = "consulWarningWeight";
+
+export function warningWeightOf(annotations: Readonly<Record<string, string>>): number | undefined {
+  const weight = annotations[warningWeightAnnotation] ?? "";
+  return /^\d{1,5}$/.test(weight) ? Number(weight) : undefined;
+}
 
 const types = ["http", "tcp", "grpc", "ttl"] as const;
 export const checkStatuses: readonly CheckStatus[] = ["passing", "warning", "critical"];
@@ -150,8 +168,11 @@ export function checkedCheck(options: CheckOptions): Check {
   if (runOn !== undefined && (typeof runOn !== "string" || isIP(runOn) === 0)) {
     throw new InvalidArgumentError("invalid check.runOn: expected an IP address");
   }
-  if (options.ttl !== undefined && (warningThreshold ?? successThreshold ?? runOn) !== undefined) {
-    throw new InvalidArgumentError("invalid check: warningThreshold, successThreshold and runOn do not apply to a ttl");
+  if (options.ttl !== undefined && (warningThreshold ?? successThreshold) !== undefined) {
+    throw new InvalidArgumentError("invalid check: warningThreshold and successThreshold do not apply to a ttl");
+  }
+  if (runOn !== undefined && options.ttl !== undefined && toMs(options.ttl, "check.ttl") < hostProbeTtlMs) {
+    throw new InvalidArgumentError(`invalid check.ttl: expected at least ${hostProbeTtlMs / 1000}s with runOn`);
   }
   try {
     for (const [header, value] of Object.entries(headers ?? {})) {

@@ -4,7 +4,7 @@ import { isIPv6, SocketAddress } from "node:net";
 import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { listInterfaces } from "./address.ts";
 import type { Catalog } from "./catalog.ts";
-import { type Check, hostProbeTtlMs } from "./check-options.ts";
+import { type Check, hostProbeTtlMs, ttlOf } from "./check-options.ts";
 import { CheckRunner, definitionOf } from "./check-runner.ts";
 import type { CheckerContext } from "./instance-monitor.ts";
 import {
@@ -17,6 +17,9 @@ import {
 import { type CheckResult, outputIntervalMs } from "./state-record.ts";
 
 const renewalIntervalMs = hostProbeTtlMs / 4;
+
+/** Stands for the probe of a TTL check, which shows only that a checker runs on the host. */
+const hostIsAlive = { result: { status: "passing", output: "" }, close: () => undefined } as const;
 
 export class HostProbes {
   readonly #context: CheckerContext;
@@ -71,7 +74,8 @@ class HostProbe {
   readonly #context: CheckerContext;
   readonly #ref: PersistentRef;
   readonly #definition: string;
-  readonly #runner: CheckRunner;
+  readonly #ttlMs: number;
+  readonly #runner: Pick<CheckRunner, "result" | "close">;
   readonly #closing = new AbortController();
   readonly #timer: NodeJS.Timeout;
   /** The status of the last successful write. */
@@ -89,9 +93,12 @@ class HostProbe {
     this.#context = context;
     this.#ref = ref;
     this.#definition = definition;
-    this.#runner = new CheckRunner(context, check, stored, () => {
+    this.#ttlMs = ttlOf(check)!;
+    const onProbed = (): void => {
       if (this.#sentStatus === undefined || this.#hasNewStatus) void this.#send();
-    });
+    };
+    this.#runner = check.ttl === undefined ? new CheckRunner(context, check, stored, onProbed) : hostIsAlive;
+    if (check.ttl !== undefined) onProbed();
     this.#timer = setInterval(() => void this.#send(), renewalIntervalMs).unref();
   }
 
@@ -134,13 +141,7 @@ class HostProbe {
     const result = probed !== undefined && (probed.status !== previous?.status || isOutputDue) ? probed : previous;
     if (result === undefined) return stored;
     if (result.output !== previous?.output) this.#outputChangedAtMs = monotonicMs();
-    const heartbeat = await renewHeartbeat(
-      this.#context.client,
-      hostProbeTtlMs,
-      previous,
-      result,
-      this.#closing.signal,
-    );
+    const heartbeat = await renewHeartbeat(this.#context.client, this.#ttlMs, previous, result, this.#closing.signal);
     return { record, heartbeats: new Map(heartbeats).set(id, heartbeat) };
   }
 }

@@ -11,6 +11,7 @@ import {
   type CheckStatus,
   checkedChecks,
   checkStatuses,
+  needsRunOn,
   ttlOf,
 } from "./check-options.ts";
 import { checkedId, checkedService, checkedWeight, metadataWithZone } from "./endpoint-record.ts";
@@ -98,6 +99,7 @@ export class PersistentInstances {
     const address = advertisedAddress(options.address, options.port);
     const ref = checkedRef({ service: options.service, id: options.id ?? address });
     const checks = checkedChecks(options.checks ?? []);
+    for (const check of checks) checkHost(check, address);
     const weight = options.weight === undefined ? undefined : checkedWeight(options.weight);
     const metadata = metadataWithZone(options.metadata, options.zone);
     const { annotations = {} } = options;
@@ -173,7 +175,7 @@ export class PersistentInstances {
     await this.#change(checkedRef(ref), options, async (stored, signal) => {
       const [check, other] = (stored.record?.checks ?? [])
         .map((entry) => entry.check)
-        .filter(({ id, ttl }) => ttl !== undefined && id === (options.check ?? id));
+        .filter(({ id, ttl, runOn }) => ttl !== undefined && runOn === undefined && id === (options.check ?? id));
       if (other !== undefined) {
         throw new InvalidArgumentError(`invalid heartbeat: ${subjectOf(ref)} has several TTL checks; set \`check\``);
       }
@@ -200,6 +202,7 @@ export class PersistentInstances {
       isFound = stored.record !== undefined;
       const { record, heartbeats } = withoutCheck(stored, added.id);
       if (record === undefined) return stored;
+      checkHost(added, record.address);
       checkedChecks([...record.checks.map((entry) => entry.check), added]);
       const { entry, heartbeat } = await this.#carryOver(stored, added, check.status, signal);
       return {
@@ -275,6 +278,12 @@ const checkedRef = ({ service, id }: PersistentRef): PersistentRef => ({
   service: checkedService(service),
   id: checkedId(id),
 });
+
+function checkHost(check: Check, address: string): void {
+  if (!needsRunOn(check, address)) return;
+  const cause = "a probe of localhost would test the host of whichever checker is elected";
+  throw new InvalidArgumentError(`invalid check ${check.id}: ${cause}; probe ${address}, or name its host with runOn`);
+}
 
 const subjectOf = ({ service, id }: PersistentRef): string => `instance ${id} of ${service}`;
 

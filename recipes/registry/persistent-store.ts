@@ -5,6 +5,7 @@ import { bytes, type Client, ClientError, compare, type KeyValue, type Op, op } 
 import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
 import { retryDelayMs } from "../internal/waiting.ts";
+import { warningWeightOf } from "./check-options.ts";
 import { encodeEndpoint, type Instance, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 import {
   type CheckResult,
@@ -157,6 +158,12 @@ function stateWrites(ref: PersistentRef, stored: StoredState, { record, heartbea
 const isRoutable = (record: PersistentRecord, heartbeats: PersistentState["heartbeats"]): boolean =>
   !record.isDrained && resultsOf(record, (id) => heartbeats.get(id)).every(({ status }) => status !== "critical");
 
+/** A weight of 0 from an operator also holds during a warning. */
+function currentWeight(record: PersistentRecord, heartbeats: PersistentState["heartbeats"]): number {
+  const isWarning = resultsOf(record, (id) => heartbeats.get(id)).some(({ status }) => status === "warning");
+  return (isWarning && record.weight > 0 ? warningWeightOf(record.annotations) : undefined) ?? record.weight;
+}
+
 async function endpointWrites(
   client: Client,
   ref: PersistentRef,
@@ -178,7 +185,11 @@ async function endpointWrites(
   }
   const leaseIds = [...heartbeats.values()].map(({ leaseId }) => leaseId);
   const leaseId = await firstToExpire(client, leaseIds, current?.leaseId, signal);
-  const instance = toInstance(ref.id, record, listed?.epoch ?? Number(stored.revision));
+  const instance = toInstance(
+    ref.id,
+    { ...record, weight: currentWeight(record, heartbeats) },
+    listed?.epoch ?? Number(stored.revision),
+  );
   const text = encodeEndpoint(record.address, record.metadata, instance);
   if (text === endpoint?.text && leaseId === current?.leaseId) return [];
   return [op.put(key, text, leaseId === 0n ? {} : { leaseId })];

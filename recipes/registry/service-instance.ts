@@ -149,6 +149,12 @@ function statusMember(service: string, entry: Stored<StatusRecord>): Member {
   };
 }
 
+/** Operators see the weight that was set, whereas the endpoint key may have that of a warning. */
+const withWeight = (stored: Member["stored"], weight: number): Member["stored"] =>
+  stored.value.instance!.weight === weight
+    ? stored
+    : { ...stored, value: { ...stored.value, instance: { ...stored.value.instance!, weight } } };
+
 function persistentMember(
   entry: PersistentEntry,
   endpoint: Member | undefined,
@@ -166,7 +172,7 @@ function persistentMember(
   return {
     stored:
       state === "listed"
-        ? endpoint!.stored
+        ? withWeight(endpoint!.stored, record.weight)
         : unlisted({ ...entry, key: servicePrefix(service) + id }, toInstance(id, record, 0)),
     health: {
       ...{ service, kind: "persistent", state, checks, annotations: record.annotations },

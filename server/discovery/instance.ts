@@ -1,6 +1,7 @@
 // A service instance as exposed through DNS and HTTP. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
 import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
+import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/check-options.ts";
 
 export interface Instance {
   readonly service: string;
@@ -52,12 +53,12 @@ export const annotationsOf = ({ id, scope, version, taggedAddresses, warningWeig
   consulScope: scope,
   ...(version === undefined ? {} : { consulVersion: version }),
   ...(Object.keys(taggedAddresses).length === 0 ? {} : { consulTaggedAddresses: JSON.stringify(taggedAddresses) }),
-  ...(warningWeight === undefined ? {} : { consulWarningWeight: String(warningWeight) }),
+  ...(warningWeight === undefined ? {} : { [warningWeightAnnotation]: String(warningWeight) }),
 });
 
 /** Any client may have written the annotations, and one field of the wrong type makes Go clients reject a response. */
 function consulIdentityOf(annotations: ServiceInstance["annotations"]): ConsulIdentity | undefined {
-  const { consulId: id, consulScope: scope, consulVersion: version, consulWarningWeight = "" } = annotations;
+  const { consulId: id, consulScope: scope, consulVersion: version } = annotations;
   if (id === undefined || scope === undefined) return undefined;
   const tagged = Object.entries(fieldsOf(tryParse(annotations["consulTaggedAddresses"] ?? "{}"))).flatMap(
     ([tag, value]) => {
@@ -65,7 +66,7 @@ function consulIdentityOf(annotations: ServiceInstance["annotations"]): ConsulId
       return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
     },
   );
-  const warningWeight = /^\d{1,5}$/.test(consulWarningWeight) ? Number(consulWarningWeight) : undefined;
+  const warningWeight = warningWeightOf(annotations);
   return { id, scope, version, taggedAddresses: Object.fromEntries(tagged), warningWeight };
 }
 

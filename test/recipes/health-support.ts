@@ -103,11 +103,11 @@ export async function checkOtherResolver(
   await using target = await startHttpTarget();
   await using _ = await registry.checker({ prefix: `${service}/`, allow: [target.address], minInterval: 10 });
   const checks = [{ http: target.url, interval: 10, timeout: "30s" }, { ttl: "1h" }] as const;
-  const ref = await registry.persistent.add({ service, address: "persistent:1", checks });
+  const ref = await registry.persistent.add({ service, address: "localhost:2", checks });
   await expect();
   await registry.persistent.heartbeat(ref);
   await untilInstance(registry, service, { state: "listed" });
-  await expect("persistent:1");
+  await expect("localhost:2");
   target.status = 500;
   await untilInstance(registry, service, { state: "unhealthy" });
   await waitFor("the resolver does not keep its last instance", async () => (await addresses()).length === 0);

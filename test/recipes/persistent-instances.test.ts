@@ -161,7 +161,7 @@ eachTarget((world) => {
     const registry = new Registry(client);
     await using target = await startHttpTarget();
     const checks = [{ http: target.url, ...fast }];
-    await registry.persistent.add({ service, address: "a:1", checks });
+    await registry.persistent.add({ service, address: "localhost:1", checks });
     await untilInstance(registry, service, { reason: "http: not probed yet", isCheckerMissing: true });
     await using resolver = await registry.resolve(service);
 
@@ -181,7 +181,7 @@ eachTarget((world) => {
     await untilInstance(registry, service, { state: "unhealthy", reason: `http: ${output}` });
     assert.deepEqual(await otherResolvers(client, service), unrouted);
     await waitFor("the resolver drops it", () => resolver.endpoints.length === 0 && changes.length > 0);
-    assert.deepEqual([first.services, second.services, changes], [[service], [], [`a:1 ${output}`]]);
+    assert.deepEqual([first.services, second.services, changes], [[service], [], [`localhost:1 ${output}`]]);
 
     await first.close();
     target.status = 200;
@@ -190,9 +190,9 @@ eachTarget((world) => {
     await untilInstance(registry, service, { state: "listed" });
     await second.close();
     await untilInstance(registry, service, { state: "listed", isCheckerMissing: true });
-    await registry.persistent.add({ service, address: "a:1", checks: [{ http: target.url, interval: "1m" }] });
+    await registry.persistent.add({ service, address: "localhost:1", checks: [{ http: target.url, interval: "1m" }] });
     await untilInstance(registry, service, { state: "listed" });
-    await registry.persistent.add({ service, address: "a:1", checks: [{ http: `${target.url}/v2` }] });
+    await registry.persistent.add({ service, address: "localhost:1", checks: [{ http: `${target.url}/v2` }] });
     await untilInstance(registry, service, { state: "unhealthy", reason: "http: not probed yet" });
   });
 
@@ -278,7 +278,11 @@ eachTarget((world) => {
     failing.status = 500;
     await using _ = await registry.checker({ prefix, allow: [failing.address], minInterval: 10 });
     const add = (name: string, check: CheckOptions) =>
-      registry.persistent.add({ service: prefix + name, address: "a:1", checks: [{ ...check, deregisterAfter: 20 }] });
+      registry.persistent.add({
+        service: prefix + name,
+        address: "localhost:1",
+        checks: [{ ...check, deregisterAfter: 20 }],
+      });
     await add("denied", { http: denied.url, ...fast });
     await add("passing", { ttl: "1h", status: "passing" });
     const reason = `http: ${denied.address} is not on the allow list of the health checker; add its network and port`;
@@ -303,7 +307,7 @@ eachTarget((world) => {
       response.end();
     });
     for (const id of "abcdef") {
-      await registry.persistent.add({ service, address: "a:1", id, checks: [{ http: target.url, ...fast }] });
+      await registry.persistent.add({ service, address: "localhost:1", id, checks: [{ http: target.url, ...fast }] });
     }
     const { value } = (await client.kv.get(`${service}/.registry/instances/a`))!;
     await client.kv.put(

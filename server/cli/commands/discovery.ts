@@ -127,6 +127,7 @@ async function run(context: CommandContext): Promise<void> {
     const localHost = createLocalHost({
       address: advertised,
       listenHost: http?.address.host ?? "",
+      dnsHost: dns?.address.host,
       endpoints,
       memberUrls,
       clock: systemClock,

@@ -1,7 +1,6 @@
 // The --check-* flags of `service register`, `service run` and `service add`.
 import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
-import { isLoopback, splitAddress } from "../../../recipes/registry/address.ts";
-import { checkedChecks, targetOf } from "../../../recipes/registry/check-options.ts";
+import { checkedChecks, needsRunOn } from "../../../recipes/registry/check-options.ts";
 import { createProbe } from "../../../recipes/registry/probes.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -44,17 +43,14 @@ function readProbes(flags: FlagValues, more: CheckOptions = {}): readonly CheckO
 }
 
 /** Returns the probes of a persistent instance, which a checker on any host may run. */
-export function readPersistentProbes(
-  flags: FlagValues,
-  address: string,
-  warn: (message: string) => void,
-): readonly CheckOptions[] {
+export function readPersistentProbes(flags: FlagValues, address: string): readonly CheckOptions[] {
   const runOn = flags.string("check-run-on") || undefined;
   const probes = readProbes(flags, { runOn });
   if (runOn !== undefined && probes.length === 0) throw badArguments("--check-run-on requires a check");
-  const isRemote = !address.startsWith("unix:") && !isLoopback(splitAddress(address).host);
-  if (runOn === undefined && isRemote && probes.some((probe) => isLoopback(targetOf(probe).host))) {
-    warn("a check of localhost probes the host of whichever checker is elected; name the host with --check-run-on");
+  if (probes.some((probe) => needsRunOn(probe, address))) {
+    throw badArguments(
+      "a check of localhost would probe the host of whichever checker is elected; name the host with --check-run-on",
+    );
   }
   return probes;
 }

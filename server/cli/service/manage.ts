@@ -131,7 +131,7 @@ const add: Command = {
   async run(context) {
     context.expectAtMost(1, "service add takes one name");
     const instance = readInstance(context, "add");
-    const checks = readPersistentProbes(context.flags, instance.address, (message) => context.warn(message));
+    const checks = readPersistentProbes(context.flags, instance.address);
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
     const { service, id } = await registry.persistent

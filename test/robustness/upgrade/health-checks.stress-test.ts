@@ -28,7 +28,7 @@ eachTarget((world) => {
       { id: "shared", http: shared.url, ...timing, followRedirects: false, successThreshold: 2, warningThreshold: 1 },
       { id: "local", http: local.url, ...timing, runOn: "203.0.113.1" },
     ];
-    const ref = await current.persistent.add({ service, address: "a:1", checks });
+    const ref = await current.persistent.add({ service, address: "localhost:1", checks });
     const settings = { prefix: `${service}/`, allow: ["127.0.0.1:*"], minInterval: 10 };
     await using elected = await earlier.checker(settings);
     await untilInstance(earlier, service, { reason: "local: no heartbeat within 20 s" });

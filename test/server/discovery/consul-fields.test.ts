@@ -73,6 +73,10 @@ testEachStore("TaggedAddresses and Weights reach clients and DNS", async (store)
   await waitForRecord("SRV", '"weight":2560,');
   await world.put("/v1/agent/check/warn/service:web");
   await waitForRecord("SRV", '"weight":512,');
+  await using resolver = await new Registry(world.client).resolve("web");
+  assert.deepEqual([resolver.endpoints[0]?.weight, (await read())["Weights"]], [2, Weights]);
+  await world.put("/v1/agent/check/pass/service:web");
+  await waitFor("SDK callers use Weights.Passing again", () => resolver.endpoints[0]?.weight === 10);
   await world.put(register, service);
   assert.deepEqual([(await read())["TaggedAddresses"], (await read())["Weights"]], [{}, { Passing: 1, Warning: 1 }]);
 });

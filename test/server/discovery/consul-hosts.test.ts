@@ -55,6 +55,33 @@ testEachStore("a default ID, a missing Address and a check of localhost belong t
   await waitForInstances(first, "203.0.113.2 critical");
 });
 
+testEachStore("an instance without checks fails with the discovery server of its host", async (store) => {
+  await using host = await startHost(store, "203.0.113.1");
+  const registry = new Registry(host.client);
+  await host.put(register, { Name: "web", Port: 80 });
+  await waitForInstances(host, "203.0.113.1 passing");
+  const { leaseId } = (await host.client.kv.get("web/web@203.0.113.1"))!;
+  assert.notEqual(leaseId, 0n);
+  await host.client.lease.revoke(leaseId);
+  await waitForInstances(host, "203.0.113.1 critical");
+  await using _ = await registry.checker({ allow: [], hostAddress: "203.0.113.1" });
+  await waitForInstances(host, "203.0.113.1 passing");
+
+  // An instance elsewhere does not depend on the host that registered it.
+  await host.put(register, { Name: "web", Address: "203.0.113.9", Port: 80 });
+  assert.deepEqual((await registry.inspect("web"))[0]?.checks, []);
+});
+
+testEachStore("a probe of localhost must name the host of an instance that is not on loopback", async (store) => {
+  await using host = await startHost(store, "127.0.0.1");
+  const { persistent } = new Registry(host.client);
+  const [db, check] = [{ service: "db", address: "203.0.113.1:5432" }, { tcp: "localhost:5432" }];
+  await assert.rejects(persistent.add({ ...db, checks: [check] }), /name its host with runOn/);
+  await assert.rejects(persistent.setCheck(await persistent.add(db), check), /name its host with runOn/);
+  const Check = { TCP: check.tcp, Interval: "1s" };
+  assert.equal((await host.put(register, { Name: "web", Address: "203.0.113.1", Check })).status, 200);
+});
+
 testEachStore("a registration is rejected if its host is unknown", async (store) => {
   await using unknown = await startHost(store, undefined);
   const reply = await unknown.put(register, { Name: "web" });

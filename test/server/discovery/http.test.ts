@@ -137,7 +137,7 @@ testEachStore("rejects invalid requests with the expected form", async (store) =
     ["/v1/health/service/100%", 400, /%25/],
     ["/v1/health/service/web?passing=maybe", 400, /passing/],
     ["/v1/query", 404, /GET \/ lists the endpoints/],
-    ["/v1/kv/x", 403, /--consul-kv-prefix/],
+    ["/v1/kv/x", 404, /^$/],
     ["/v1/agent/service/register", 403, /--consul-register/],
     [`/v1/health/service/${"x".repeat(9000)}`, 414, /8192/],
   ] as const) {

@@ -1,5 +1,7 @@
 // How a discovery server finds the address of its host, and the host of a Consul client.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
 import { hostname, type NetworkInterfaceInfo } from "node:os";
 import { test } from "node:test";
 import { originOf } from "../../../server/discovery/http/consul/origin.ts";
@@ -10,7 +12,7 @@ function hostWith(addresses: Readonly<Record<string, string>>, options: Partial<
   const toInfo = (address: string) => [{ address, cidr: `${address}/16`, internal: false } as NetworkInterfaceInfo];
   return createLocalHost({
     clock: { nowMs: () => 0 },
-    listenHost: "127.0.0.1",
+    listenHost: "0.0.0.0",
     endpoints: ["127.0.0.1:2379"],
     memberUrls: () => Promise.reject(new Error("unavailable")),
     interfaces: () => Object.fromEntries(Object.entries(addresses).map(([name, address]) => [name, toInfo(address)])),
@@ -32,6 +34,32 @@ test("the address of a host is never a guess", async () => {
   assert.equal(await hostWith({ ...two, eth2: "127.0.0.1" }).address(), "127.0.0.1");
 });
 
+test("a host is 127.0.0.1 while no other host can read the registry", async (t) => {
+  // ::1 stands for the host's network interface, because every machine can connect to it or fails at once.
+  const listen = async (host: string): Promise<string> => {
+    const server = createServer((socket) => socket.destroy()).listen(0, host);
+    t.after(() => void server.close());
+    await once(server, "listening");
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  };
+  const url = await listen("127.0.0.1");
+  let [nowMs, members]: [number, readonly string[] | undefined] = [0, undefined];
+  const memberUrls = async () => members ?? assert.fail("unavailable");
+  const options = { listenHost: "127.0.0.1", endpoints: [url], memberUrls, clock: { nowMs: () => nowMs } };
+  const laptop = hostWith({ eth0: "::1" }, options);
+  const addressWith = (urls: typeof members) => {
+    [nowMs, members] = [nowMs + 60_000, urls];
+    return laptop.address();
+  };
+  assert.equal(await addressWith(undefined), undefined);
+  assert.equal(await addressWith([url]), "127.0.0.1");
+  assert.equal(await hostWith({ eth0: "::1" }, { ...options, dnsHost: "0.0.0.0" }).address(), "::1");
+  // Here the member accepts connections on the interface, although it advertises only localhost.
+  assert.equal(await hostWith({ eth0: "::ffff:127.0.0.1" }, options).address(), "::ffff:127.0.0.1");
+  assert.equal(await addressWith(undefined), "127.0.0.1");
+  assert.equal(await addressWith([url, "http://10.0.0.2:2380"]), "::1");
+});
+
 test("a container's IDs and checks belong to its host, and a remote caller cannot check localhost", async () => {
   const host = hostWith({ docker0: "172.17.0.1", eth0: "10.0.0.1" });
   const from = (remoteAddress: string) =>
@@ -47,13 +75,14 @@ test("a container's IDs and checks belong to its host, and a remote caller canno
     ["10.0.0.1", "10.0.0.1", "172.17.0.2@10.0.0.1", "10.0.0.2"],
   );
   assert.deepEqual(
-    [local, own, container, remote].map(({ place }) => place({ tcp: "172.17.0.2:80" }).runOn),
+    [local, own, container, remote].map(({ place }) => place({ tcp: "172.17.0.2:80" }, "10.0.0.1").runOn),
     ["10.0.0.1", "10.0.0.1", "10.0.0.1", undefined],
   );
   assert.deepEqual(
-    [own.place({ tcp: "localhost:80" }).runOn, own.place({ tcp: "10.0.0.1:80" }).runOn],
+    [own.place({ tcp: "localhost:80" }, "10.0.0.1").runOn, own.place({ tcp: "10.0.0.1:80" }, "10.0.0.1").runOn],
     ["10.0.0.1", undefined],
   );
-  assert.equal(local.place({ tcp: `${hostname()}:80` }).runOn, "10.0.0.1");
-  for (const { place } of [container, remote]) assert.throws(() => place({ tcp: "localhost:80" }), /not the caller's/);
+  assert.equal(local.place({ tcp: `${hostname()}:80` }, "10.0.0.1").runOn, "10.0.0.1");
+  for (const { place } of [container, remote])
+    assert.throws(() => place({ tcp: "localhost:80" }, "10.0.0.1"), /not the caller's/);
 });

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../recipes/index.ts";
 import { isLoopback } from "../../../../recipes/registry/address.ts";
+import { needsRunOn, warningWeightAnnotation } from "../../../../recipes/registry/check-options.ts";
 import { ClientError } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
@@ -16,7 +17,7 @@ import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { agentReadRoutes } from "./agent-reads.ts";
 import { type Callers, isDenied } from "./callers.ts";
-import { type IdScope, joinAddress, type Origin, originOf } from "./origin.ts";
+import { hostCheckId, type IdScope, joinAddress, type Origin, originOf } from "./origin.ts";
 import { checkTenancy } from "./parameters.ts";
 import { RegistrationIndex } from "./registration-index.ts";
 import {
@@ -114,7 +115,9 @@ export class ConsulAgent {
     }
     const host = given.host || origin.address;
     if (host === undefined) throw new HttpError(400, "Missing Address: the caller's is unknown");
-    const definition = { ...given, host, checks: given.checks.map(origin.place) };
+    // Any check of its own fails when the instance's host does.
+    const checks = given.checks.length === 0 ? await origin.hostChecks(id, host) : given.checks;
+    const definition = { ...given, host, checks: checks.map((check) => origin.place(check, host)) };
     const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
     await this.#asCaller(request, async (instances) => {
       // All hosts shared the former scope, so an instance there with another address may be another host's.
@@ -148,7 +151,7 @@ export class ConsulAgent {
   /** Returns the version of the stored definition. */
   async #store(instances: PersistentInstances, definition: ServiceDefinition, request: AgentRequest): Promise<string> {
     const { id, name, host, port, tags, meta, weights, taggedAddresses } = definition;
-    const { scope } = request.origin;
+    const { scope, place } = request.origin;
     const address = joinAddress(host, port);
     const ref = { service: name, id: `${encodeURIComponent(id)}@${scope}` };
     const wait = { timeout: writeTimeoutMs };
@@ -158,14 +161,14 @@ export class ConsulAgent {
       this.#options.logger.log("warn", message, { ...ref, from: stored.address, to: address });
     }
     const replacesChecks = isEnabled(request.query, "replace-existing-checks");
-    const ids = new Set(definition.checks.map((check) => check.id));
+    const ids = new Set([hostCheckId(id), ...definition.checks.map((check) => check.id)]);
     const kept = replacesChecks ? [] : (stored?.checks ?? []).filter((check) => !ids.has(check.id));
     const version = createHash("sha256")
       .update(JSON.stringify([definition, replacesChecks]))
       .digest("hex")
       .slice(0, 12);
     // Without `Weights`, a weight that an operator has set is kept, but not that of an earlier definition.
-    const weight = weights?.passing ?? (stored?.annotations?.["consulWarningWeight"] === undefined ? undefined : 1);
+    const weight = weights?.passing ?? (stored?.annotations?.[warningWeightAnnotation] === undefined ? undefined : 1);
     await instances.add({
       ...ref,
       ...wait,
@@ -173,7 +176,7 @@ export class ConsulAgent {
       metadata: tags.length === 0 ? meta : { ...meta, tags },
       ...(meta["zone"] ? { zone: meta["zone"] } : {}),
       ...(weight === undefined ? {} : { weight }),
-      checks: [...kept, ...definition.checks],
+      checks: [...kept.map((check) => (needsRunOn(check, address) ? place(check, host) : check)), ...definition.checks],
       annotations: annotationsOf({ id, scope, version, taggedAddresses, warningWeight: weights?.warning }),
     });
     if (replacesChecks && stored !== undefined) await instances.update(ref, { drained: false }, wait);
@@ -181,14 +184,10 @@ export class ConsulAgent {
   }
 
   async #registerCheck(request: AgentRequest): Promise<void> {
-    const { serviceId, check: given } = parseCheckRegistration(
-      await request.readJson(),
-      this.#options.deregisterAfterMs,
-    );
-    const check = request.origin.place(given);
+    const { serviceId, check } = parseCheckRegistration(await request.readJson(), this.#options.deregisterAfterMs);
     const find = () => this.#index.byId(request.origin, serviceId);
-    const changed = await this.#applyToAll(request, `service ID "${serviceId}"`, find, (instances, ref) =>
-      instances.setCheck(ref, check, { timeout: writeTimeoutMs }),
+    const changed = await this.#applyToAll(request, `service ID "${serviceId}"`, find, (instances, ref, { host }) =>
+      instances.setCheck(ref, request.origin.place(check, host), { timeout: writeTimeoutMs }),
     );
     await this.#waitFor(request, ownWriteWaitMs, () =>
       this.#index.byCheck(request.origin, check.id!).some(({ service }) => changed.has(service)),
@@ -237,7 +236,7 @@ export class ConsulAgent {
     request: HttpRequest,
     subject: string,
     find: () => readonly Instance[],
-    change: (instances: PersistentInstances, ref: ReturnType<typeof refOf>) => Promise<boolean>,
+    change: (instances: PersistentInstances, ref: ReturnType<typeof refOf>, instance: Instance) => Promise<boolean>,
   ): Promise<ReadonlySet<string>> {
     return this.#asCaller(request, async (instances) => {
       await this.#waitFor(request, unknownIdWaitMs, () => find().length > 0);
@@ -245,7 +244,7 @@ export class ConsulAgent {
       let failure: unknown = new HttpError(404, `Unknown ${subject}; register the service again`);
       for (const instance of find()) {
         try {
-          if (await change(instances, refOf(instance))) changed.add(instance.service);
+          if (await change(instances, refOf(instance), instance)) changed.add(instance.service);
         } catch (error) {
           if (!isDenied(error)) throw error;
           failure = error;

@@ -24,7 +24,7 @@ import { type Reading, Readings } from "./readings.ts";
 export interface ConsulFeatures extends Omit<CallersOptions, "clock"> {
   /** Default: registration is disabled. */
   readonly registration?: RegistrationOptions | undefined;
-  /** The key prefixes that KV reads may access. An empty list disables them. */
+  /** The key prefixes that KV reads may access. With an empty list, no key exists. */
   readonly kvPrefixes: readonly string[];
 }
 
@@ -63,7 +63,7 @@ export class ConsulApi {
   readonly #recent: ResponseCache;
   readonly #callers: Callers | undefined;
   readonly #agent: ConsulAgent | undefined;
-  readonly #kv: ConsulKv | undefined;
+  readonly #kv: ConsulKv;
   readonly routes: readonly Route[];
 
   constructor(options: ConsulApiOptions) {
@@ -79,12 +79,13 @@ export class ConsulApi {
     const readings = new Readings({ view, catalog: this.#catalog, datacenter, clock });
     const logger = createSampledLogger(options.logger, clock).child("discovery/consul-api");
     if (features !== undefined) {
-      const { registration, kvPrefixes: prefixes } = features;
+      const { registration } = features;
       this.#callers = new Callers({ ...features, clock });
       const common = { callers: this.#callers, held, clock, logger };
       this.#agent = registration && new ConsulAgent({ ...common, ...registration, view, localHost, recent });
-      if (prefixes.length > 0) this.#kv = new ConsulKv({ ...common, prefixes, random });
     }
+    const prefixes = features?.kvPrefixes ?? [];
+    this.#kv = new ConsulKv({ prefixes, callers: this.#callers, held, clock, random, logger });
     // Clients test only whether there is a leader, so this server stands for the cluster.
     const leader = ({ localAddress }: HttpRequest): string =>
       view.isReady && view.staleForMs() < leaderGraceMs ? localAddress : "";
@@ -120,9 +121,6 @@ export class ConsulApi {
   }
 
   #readKv(request: HttpRequest, key: string): Promise<HttpResponse> {
-    if (this.#kv === undefined) {
-      throw new HttpError(403, "KV reads are disabled; start quorate discovery with --consul-kv-prefix");
-    }
     checkReadParameters(request, this.#datacenter);
     return this.#kv.get(request, key);
   }

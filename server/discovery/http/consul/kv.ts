@@ -12,7 +12,8 @@ import { type Callers, isDenied } from "./callers.ts";
 export interface ConsulKvOptions {
   /** Only keys with one of these prefixes exist for Consul clients. */
   readonly prefixes: readonly string[];
-  readonly callers: Callers;
+  /** Without them, no key is served. */
+  readonly callers: Callers | undefined;
   readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
   readonly clock: Clock;
   readonly random: Random;
@@ -65,7 +66,7 @@ export class ConsulKv {
     if (key === "" && !isPrefix) throw new HttpError(400, "Missing key name");
     const rangesOf = (name: string) => (isPrefix ? servedPrefixes(name, prefixes) : servedKey(name, prefixes));
     try {
-      if (rangesOf(key).length === 0) return await this.#notServed(request, key);
+      if (callers === undefined || rangesOf(key).length === 0) return await this.#notServed(request, key);
       return await callers.run(request, (client) =>
         this.#query(client, request, key, rangesOf(key)).catch((error: unknown) => {
           // Clients name the directory `config/web/` as `config/web`, which a role on that directory does not cover.

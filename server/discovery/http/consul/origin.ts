@@ -4,7 +4,7 @@ import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
 import type { CheckOptions } from "../../../../recipes/index.ts";
 import { isLoopback, splitAddress } from "../../../../recipes/registry/address.ts";
-import { targetOf } from "../../../../recipes/registry/check-options.ts";
+import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../recipes/registry/check-options.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";
@@ -19,7 +19,9 @@ export interface Origin {
   /** The default of `Address`; `undefined` if the caller's address is unknown. */
   readonly address: string | undefined;
   /** Sets the host that must run a check. @throws {HttpError} 400 if no host is known to reach its target. */
-  place(check: CheckOptions): CheckOptions;
+  place(check: CheckOptions, instanceHost: string): CheckOptions;
+  /** Returns a check that fails with this host, like Consul's `serfHealth`, if the instance is on it. */
+  hostChecks(id: string, instanceHost: string): Promise<readonly CheckOptions[]>;
 }
 
 export async function originOf(request: HttpRequest, localHost: LocalHost, idScope: IdScope): Promise<Origin> {
@@ -37,7 +39,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
   // Often only a host's own /etc/hosts has its name.
   const isKnownOnlyHere = (target: string): boolean =>
     localHost.isOnBridge(target) || target.toLowerCase() === hostname().toLowerCase();
-  const place = (check: CheckOptions): CheckOptions => {
+  const place: Origin["place"] = (check, instanceHost) => {
     if (check.ttl !== undefined) return check;
     const target = targetOf(check).host;
     // With global IDs, a caller on this host may be a proxy.
@@ -46,15 +48,25 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
       const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
       throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
     }
-    const isBound = host !== undefined && !isSingleHost && (isOwn ?? isKnownOnlyHere(target));
-    return isBound ? { ...check, runOn: host } : check;
+    const isBound = isSingleHost ? needsRunOn(check, instanceHost) : (isOwn ?? isKnownOnlyHere(target));
+    return isBound && host !== undefined ? { ...check, runOn: host } : check;
   };
-  if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place };
-  const plain = { scope: caller, formerScope: caller, address: caller, place };
+  const hostChecks: Origin["hostChecks"] = async (id, instanceHost) => {
+    const isHere = instanceHost === host || isLoopback(instanceHost) || isKnownOnlyHere(instanceHost);
+    if (host === undefined || isSingleHost || isGlobal || !isHere) return [];
+    // A checker that cannot list its interfaces knows only this address.
+    const runOn = await localHost.address();
+    if (runOn === undefined) return [];
+    return [{ id: hostCheckId(id), name: "Host", ttl: hostProbeTtlMs, runOn, status: "passing" }];
+  };
+  if (isGlobal) return { scope: "consul", formerScope: "consul", address: undefined, place, hostChecks };
+  const plain = { scope: caller, formerScope: caller, address: caller, place, hostChecks };
   if (host === undefined || isSingleHost) return plain;
   if (isLocal) return { ...plain, scope: host, address: host };
   return { ...plain, scope: `${caller}@${host}` };
 }
+
+export const hostCheckId = (serviceId: string): string => `_host:${serviceId}`;
 
 export const joinAddress = (host: string, port: number | undefined): string =>
   `${isIPv6(host) ? `[${host}]` : host}${port === undefined ? "" : `:${port}`}`;

@@ -116,7 +116,7 @@ test("shows unhealthy instances with the reason, and a missing health checker, i
   const check = { run: () => assert(isHealthy, `disk full ${markup}`), interval: 20, timeout: "1m" } as const;
   await using _ = await registry.register({ service: "s", address: "a:1", check });
   const probed = member.endpoint.replace("http://", "");
-  await registry.persistent.add({ service: "s", address: "db:1", checks: [{ tcp: probed }] });
+  await registry.persistent.add({ service: "s", address: "localhost:1", checks: [{ tcp: probed }] });
   const { id: leaseId } = await client.lease.grant({ ttl: "600s" });
   await client.kv.put(`s/${leaseId}`, "rpc:1", { leaseId });
 
@@ -125,7 +125,7 @@ test("shows unhealthy instances with the reason, and a missing health checker, i
   await page.getByRole("row", { name: /a:1 Healthy/ }).waitFor();
   isHealthy = false;
   await page.getByRole("row", { name: /a:1 Unhealthy disk full <img/ }).waitFor();
-  await page.getByRole("row", { name: /db:1 Persistent Unhealthy tcp: not probed yet/ }).waitFor();
+  await page.getByRole("row", { name: /localhost:1 Persistent Unhealthy tcp: not probed yet/ }).waitFor();
   await page.getByRole("row", { name: /rpc:1 \d+ go-zero Healthy/ }).waitFor();
   assert.equal(await page.getByRole("button", { name: "Drain rpc:1" }).count(), 0);
   assert.equal(await page.getByRole("row", { name: /Deregistered/ }).count(), 0, "it is not shown as a clean exit");
@@ -142,7 +142,7 @@ test("shows unhealthy instances with the reason, and a missing health checker, i
 
   await using _checker = await registry.checker({ allow: [probed] });
   await notice.waitFor({ state: "detached" });
-  await page.getByRole("button", { name: "db:1", exact: true }).click();
+  await page.getByRole("button", { name: "localhost:1", exact: true }).click();
   await page
     .getByRole("dialog")
     .getByRole("row", { name: `tcp ${probed} Passing` })
