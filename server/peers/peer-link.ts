@@ -249,15 +249,28 @@ export class PeerLink {
   }
 
   /**
-   * Dials the two connections in turn, so that a peer that is down or rejects this member gets only one attempt. If a
+   * Dials the two connections in turn, so that a peer that is down or rejects this member gets only one attempt. A lost
+   * link is first redialed in parallel, because two handshakes over a slow link outlast the election timeout. If a
    * handshake is rejected, the result has that one as `control`, and no `bulk`.
    */
   async #dialBoth(url: string): Promise<{ readonly control: Dialled; readonly bulk?: Dialled }> {
-    const control = await this.#dial("stream", url);
-    if (control.response.kind !== "welcome") return { control };
+    const dialing = this.#dial("stream", url);
+    const early = this.#lostUrl !== undefined && this.#failedAttempts === 0 ? this.#dial("stream", url) : undefined;
+    // The second connection is of no use without the first, whose failure is the one to report.
+    const settled = early?.catch(() => undefined);
+    const discardEarly = (): void => void settled?.then((bulk) => bulk?.socket.destroy());
+    const control = await dialing.catch((error: unknown) => {
+      discardEarly();
+      throw error;
+    });
+    if (control.response.kind !== "welcome") {
+      discardEarly();
+      return { control };
+    }
     try {
-      const bulk = await this.#dial("stream", url);
-      if (bulk.response.kind === "welcome" && !control.socket.destroyed) return { control, bulk };
+      const bulk = await (early ?? this.#dial("stream", url));
+      if (bulk.response.kind === "welcome" && !control.socket.destroyed && !bulk.socket.destroyed)
+        return { control, bulk };
       control.socket.destroy();
       return { control: bulk };
     } catch (error) {

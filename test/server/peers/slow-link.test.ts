@@ -91,3 +91,15 @@ test("the waits for a handshake, a response and a pong grow with the election ti
   proxy.heal();
   assert.deepEqual(await response, { kind: "done" });
 });
+
+test("a lost link is restored in the time of one handshake, because two could outlast the election timeout", async (t) => {
+  const { proxy, transport, clock, isConnected, connect } = await openLink(t);
+  await connect();
+  await clock.advance(100);
+  proxy.blackhole();
+  transport.reconnect();
+  await waitFor("both connections are dialed before either is answered", () => proxy.accepted === 4);
+  proxy.heal();
+  await waitFor("the peer is connected", isConnected);
+  assert.deepEqual(await transport.call(2n, { kind: "health" }), { kind: "done" });
+});
