@@ -39,6 +39,8 @@ export interface CatalogChange {
   readonly revision: bigint;
   /** The affected services, by name. */
   readonly services: ReadonlyMap<string, ServiceDelta>;
+  /** @internal Whether the list was read anew, as after a restore. An added instance may then be an old one. */
+  readonly isFullState?: boolean;
 }
 
 /** Events of a {@link Catalog}. */
@@ -71,8 +73,12 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
   #revision = 0n;
   #isClosed = false;
 
-  /** @internal Use {@link Registry.catalog}. */
-  constructor(client: Client, { prefix = "", includeParent = false }: CatalogOptions = {}) {
+  /** @internal Use {@link Registry.catalog}. `onRead` receives the size of each value, relevant or not. */
+  constructor(
+    client: Client,
+    { prefix = "", includeParent = false }: CatalogOptions = {},
+    onRead?: (bytes: number) => void,
+  ) {
     super();
     this.prefix = prefix;
     this.#instances = new InstancesByService(
@@ -81,7 +87,10 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     this.#range = new ListWatch(client, {
       range: { prefix },
       codec: bytes,
-      select: mayBeEntry,
+      select: (value) => {
+        onRead?.(value.length);
+        return mayBeEntry(value);
+      },
       onBatch: (batch) => this.#apply(batch),
       onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
@@ -174,6 +183,6 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     const isFirst = this.#revision === 0n;
     this.#revision = batch.revision;
     if (services.size === 0 && !isFirst) return;
-    safeEmit(() => this.emit("change", { revision: batch.revision, services }));
+    safeEmit(() => this.emit("change", { revision: batch.revision, services, isFullState: batch.isFullState }));
   }
 }

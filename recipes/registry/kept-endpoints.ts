@@ -2,7 +2,7 @@
 // and about to register again. If a process has died instead, another service can take its address, so the other
 // services are watched meanwhile.
 import type { Client } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { monotonicMs, onAbort } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/sleep.ts";
 import { Catalog, type CatalogChange } from "./catalog.ts";
 import type { Endpoint } from "./endpoint.ts";
@@ -11,6 +11,8 @@ import type { Endpoint } from "./endpoint.ts";
 const watchAfterMs = 200;
 /** Every client would read the store at the same time after an outage, so a larger one is not read. */
 const maxWatchedKeys = 10_000;
+/** For the same reason, reading stops once the listed and the changed values add up to this size. */
+const maxWatchedBytes = 4 * 1024 * 1024;
 /** The limit if reuse cannot be detected. A live process reconnects within about a second. */
 const unwatchedKeepMs = 5000;
 
@@ -54,8 +56,10 @@ export class KeptEndpoints<M> {
     await this.#sleep(watchAfterMs);
     if (signal.aborted) return;
     let catalog: Catalog | undefined;
-    void this.#sleep(unwatchedKeepMs).then(() => this.drop(() => catalog === undefined));
-    catalog = await acquireCatalog(client, signal);
+    const { loading, ending } = acquireCatalog(client, signal);
+    const dropAll = (): void => this.drop(() => true);
+    void this.#sleep(unwatchedKeepMs).then(() => (catalog === undefined ? dropAll() : onAbort(ending.signal, dropAll)));
+    catalog = await loading;
     if (catalog === undefined || signal.aborted) return;
     const check = (services: readonly string[]): void =>
       this.drop((endpoint) => catalog.isAddressUsed(endpoint, services));
@@ -75,9 +79,9 @@ interface SharedCatalog {
 const catalogs = new WeakMap<Client, SharedCatalog>();
 
 /** Returns the catalog that the resolvers of a client share. It is closed once the signals of all users have aborted. */
-function acquireCatalog(client: Client, signal: AbortSignal): Promise<Catalog | undefined> {
+function acquireCatalog(client: Client, signal: AbortSignal): SharedCatalog {
   const ending = new AbortController();
-  const shared = catalogs.get(client) ?? { users: 0, ending, loading: loadCatalog(client, ending.signal) };
+  const shared = catalogs.get(client) ?? { users: 0, ending, loading: loadCatalog(client, ending) };
   catalogs.set(client, shared);
   shared.users += 1;
   signal.addEventListener("abort", () => {
@@ -86,14 +90,21 @@ function acquireCatalog(client: Client, signal: AbortSignal): Promise<Catalog | 
     catalogs.delete(client);
     shared.ending.abort();
   });
-  return shared.loading;
+  return shared;
 }
 
 /** Returns `undefined` if the store is too large or cannot be read, usually because the role covers only some services. */
-async function loadCatalog(client: Client, signal: AbortSignal): Promise<Catalog | undefined> {
+async function loadCatalog(client: Client, ending: AbortController): Promise<Catalog | undefined> {
+  const { signal } = ending;
+  let readBytes = 0;
+  const onRead = (bytes: number): void => {
+    readBytes += bytes;
+    // The watch must not be closed from within its own callback.
+    if (readBytes > maxWatchedBytes) queueMicrotask(() => ending.abort());
+  };
   try {
     if ((await client.kv.count({ prefix: "" }, { signal })) > maxWatchedKeys || signal.aborted) return undefined;
-    const catalog = new Catalog(client).setMaxListeners(0);
+    const catalog = new Catalog(client, {}, onRead).setMaxListeners(0);
     signal.addEventListener("abort", () => void catalog.close());
     await catalog.start({ signal });
     return catalog;

@@ -35,8 +35,8 @@ import type { PickStrategy } from "./pick.ts";
  * drained or closed ones, are always removed immediately. A lost connection never changes the list.
  * - `{ keepLast }` (default, 60 s): keep those instances for at most this long; {@link Resolver.staleForMs} reports the
  *   age. All are dropped when an instance registers, and each one when it is unreachable or any service registers its
- *   address. Detecting that needs read permission on the client's whole namespace, with at most 10,000 keys in it.
- *   Otherwise the instances are kept for at most 5 s.
+ *   address. Detecting that needs read permission on the client's whole namespace, with at most 10,000 keys and 4 MiB
+ *   of values in it, counting those written meanwhile. Otherwise the instances are kept for at most 5 s.
  * - `empty`: empty the list immediately.
  * - `error`: empty the list immediately, and throw `NO_ENDPOINTS` when `endpoints` is read.
  */

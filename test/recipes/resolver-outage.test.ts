@@ -26,7 +26,7 @@ eachTarget((world) => {
     const namespace = world.prefix();
     const client = await world.connect({ namespace });
     const cut = await connectThroughProxy(world, { namespace, ...lenientLiveness });
-    return { ...cut, direct: new Registry(client), expire: await registerMortals(client, ...all) };
+    return { ...cut, writer: client, direct: new Registry(client), expire: await registerMortals(client, ...all) };
   }
 
   test("instances that expire on a healthy cluster are removed from the list and the cache", async (t) => {
@@ -54,6 +54,25 @@ eachTarget((world) => {
     await direct.register({ service: "billing", address: "e:1" });
     await waitFor("the replacement is the only one", () => addresses(resolver) === "e:1");
   });
+
+  for (const when of ["before", "after"]) {
+    test(`a resolver stops reading a store that gets large values ${when} the outage`, async () => {
+      await using context = await setUp("a:1", "b:1");
+      const { direct, proxy, expire } = context;
+      const fill = async (): Promise<void> => {
+        for (const key of "12345") await context.writer.kv.put(`blobs/${key}`, "x".repeat(1_000_000));
+      };
+      if (when === "before") await fill();
+      await using resolver = await new Registry(context.client).resolve("billing", { whenEmpty });
+      await outage(proxy, resolver, expire);
+      if (when === "after") {
+        await direct.register({ service: "mailer", address: "a:1" });
+        await waitFor("the store is watched", () => addresses(resolver) !== "a:1 b:1");
+        await fill();
+      }
+      await waitFor("the instances are dropped, because reuse cannot be detected", () => addresses(resolver) === "");
+    });
+  }
 
   test("an old cache omits addresses that another cached service took, and is not kept after the outage", async (t) => {
     const cacheDir = tempDir(t);
