@@ -237,7 +237,7 @@ export class RegistryView {
     this.#logger.log("warn", "failed to watch the registry; serving the cached instances", { error });
   }
 
-  #onChange(catalog: Catalog, { services }: CatalogChange): void {
+  #onChange(catalog: Catalog, { services, isFullState }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     const { isAfterOutage } = catalog;
     if (!isAfterOutage && !this.#guard.hasLosses) {
@@ -246,7 +246,9 @@ export class RegistryView {
     }
     const expired = new Set<Instance>();
     for (const [name, { vanished, removed }] of services) {
-      this.#guard.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
+      // What a restore brings back is older than what it loses, and replaces nothing.
+      if (!isFullState)
+        this.#guard.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
       if (!isAfterOutage || vanished.size === 0) continue;
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
       const gone = this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));

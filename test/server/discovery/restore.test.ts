@@ -1,7 +1,10 @@
 // Discovery across a snapshot restore, which rolls values back and raises the revision to trillions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Registry } from "../../../recipes/index.ts";
+import { connect } from "../../../sdk/index.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
 import type { Store } from "../../support/each-store.ts";
 import { outage } from "../../support/outage.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -12,6 +15,24 @@ import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-su
 
 const path = "/v1/kv/config/color";
 const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-index")!);
+
+test("running readers keep the instances that a restore loses, also beside older ones that it brings back", async (t) => {
+  await using site = await startLocalSite(tempDir(t));
+  await using client = await connect({ ...site.clientOptions, ...lenientLiveness });
+  await client.kv.put("web/old", goValue("old:80"));
+  await quorate("snapshot", "save", site.snapshot, `--endpoints=${site.endpoint}`, "--user=root:secret");
+  await client.kv.delete("web/old");
+  const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+  for (const key of ["web/a", "web/b", "db/c"]) await client.kv.put(key, goValue(`${key.at(-1)}:80`), { leaseId });
+  await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
+  await using resolver = await new Registry(client).resolve("db");
+  const { revision } = resolver;
+  const hosts = (service: string): string[] => discovery.view.instances(service).map(({ host }) => host);
+  await site.destroy();
+  await site.restore(["--max-session-ttl=0s"]);
+  await waitFor("both read the restored store", () => hosts("web").includes("old") && resolver.revision > revision);
+  assert.deepEqual([hosts("web"), hosts("db"), resolver.endpoints.length], [["a", "b", "old"], ["c"], 1]);
+});
 
 test("Consul indexes across a restore", async (t) => {
   await using site = await startLocalSite(tempDir(t));
