@@ -255,3 +255,20 @@ testEachStore(
     }
   },
 );
+
+testEachStore(
+  "another service's instance that claims a registration's ID does not block its requests",
+  async (store) => {
+    await using world = await startConsul(store, { idScope: "global" });
+    await world.put("/v1/agent/service/register", { Name: "web", Address: "10.0.0.1", Port: 80 });
+    await new Registry(world.client).persistent.add({
+      ...{ service: "other", id: "x", address: "10.0.0.2:80" },
+      checks: Array.from({ length: 16 }, (_, index) => ({ id: `check${index}`, ttl: "1h" })),
+      annotations: { consulId: "web", consulScope: "consul" },
+    });
+    await waitFor("it is known", () => world.discovery.view.allInstances("other").length === 1);
+    const reply = await world.put("/v1/agent/check/register", { Name: "sealed", ServiceID: "web", TTL: "1h" });
+    assert.equal(reply.status, 200, reply.text);
+    await world.waitForChecks("web", "critical");
+  },
+);

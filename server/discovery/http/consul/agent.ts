@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../recipes/index.ts";
 import { isLoopback } from "../../../../recipes/registry/address.ts";
 import { needsRunOn, warningWeightAnnotation } from "../../../../recipes/registry/check-options.ts";
-import { ClientError } from "../../../../sdk/index.ts";
+import { ClientError, InvalidArgumentError } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { annotationsOf, type Instance } from "../../instance.ts";
@@ -242,15 +242,18 @@ export class ConsulAgent {
       await this.#waitFor(request, unknownIdWaitMs, () => find().length > 0);
       const changed = new Set<string>();
       let failure: unknown = new HttpError(404, `Unknown ${subject}; register the service again`);
+      let invalid: Error | undefined;
       for (const instance of find()) {
         try {
           if (await change(instances, refOf(instance), instance)) changed.add(instance.service);
         } catch (error) {
-          if (!isDenied(error)) throw error;
-          failure = error;
+          // A change can be invalid for one instance only, such as a check too many.
+          if (error instanceof InvalidArgumentError) invalid = error;
+          else if (isDenied(error)) failure = error;
+          else throw error;
         }
       }
-      if (changed.size === 0) throw failure;
+      if (changed.size === 0) throw invalid ?? failure;
       return changed;
     });
   }
