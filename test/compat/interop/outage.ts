@@ -1,4 +1,4 @@
-// Queries every interface of `quorate discovery` while an instance dies and while the whole cluster is unavailable.
+// Queries every interface of `quorate discovery` while instances die and while the cluster is unavailable.
 // Uses real processes and real time.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
@@ -29,6 +29,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   await using _second = register("web", 2);
   await using dying = register("web", 3);
   await using _only = register("db", 4);
+  await using dyingOnly = register("mail", 6);
 
   const count = counterAt(dnsPort, httpPort);
   const untilAllFind = (service: string, instances: number): Promise<void> =>
@@ -42,12 +43,12 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
     }
   };
   type Step = (member: ServerUnderTest) => unknown;
-  const outage = async (begin: Step, end: Step): Promise<void> => {
-    await Promise.all(members.map(begin));
+  const outage = async (begin: Step, end: Step, affected = members): Promise<void> => {
+    await Promise.all(affected.map(begin));
     try {
       await expectNoChange("meanwhile", outageMs);
     } finally {
-      await Promise.all(members.map(end));
+      await Promise.all(affected.map(end));
     }
     await expectNoChange("afterwards", aftermathMs);
     // Register another instance, because a frozen cache would also have passed the checks above.
@@ -58,12 +59,29 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   };
   await untilAllFind("db", 1);
   await untilAllFind("web", 3);
+  await untilAllFind("mail", 1);
   return [
     // The duration is reported, not asserted.
     await outcomeOf(`gone from every answer after a kill (TTL ${ttlSeconds} s)`, async () => {
       await dying.kill();
       await untilAllFind("web", 2);
     }),
+    await outcomeOf("the last instance is not preserved on a healthy cluster", async () => {
+      await dyingOnly.kill();
+      const url = `http://127.0.0.1:${httpPort}/v1/health/service/mail`;
+      await waitFor("it expires", async () => {
+        const { text } = await ask(url);
+        assert.doesNotMatch(text, /preserved since/);
+        return text.trim() === "[]";
+      });
+    }),
+    await outcomeOf("no quorum for a minute", () =>
+      outage(
+        (member) => member.kill(),
+        (member) => member.restart(),
+        members.slice(1),
+      ),
+    ),
     await outcomeOf("all members dead for a minute", () =>
       outage(
         (member) => member.kill(),
