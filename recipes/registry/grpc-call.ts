@@ -11,7 +11,7 @@ import type { Endpoint } from "./endpoint.ts";
 import type { MethodTraits } from "./grpc-methods.ts";
 import type { CallListener, GrpcCall, GrpcMetadata, GrpcStatus, InstanceChannel, WriteContext } from "./grpc-pool.ts";
 import { grpcStatus, grpcVerdict } from "./outlier-detection.ts";
-import type { CallPolicy, ServiceCaller } from "./service-caller.ts";
+import { type CallPolicy, callerLimitedTimeoutMs, type ServiceCaller } from "./service-caller.ts";
 
 export interface CallContext {
   readonly caller: ServiceCaller;
@@ -106,19 +106,22 @@ export class BalancedCall implements GrpcCall {
     return !this.#target.requestStream && !this.#target.responseStream;
   }
 
-  /** A call ends before the deadline that its caller chose only if `attemptTimeout` is set and allows a retry. */
-  get #hasAttemptTimeout(): boolean {
-    const { deadlineMs, isIdempotent } = this.#target;
-    const isSet = this.#context.policy.options.attemptTimeout !== undefined;
-    return this.#isUnary && (deadlineMs === Number.POSITIVE_INFINITY || (isIdempotent && isSet));
+  /** A call ends before the limit that its caller chose only if `attemptTimeout` is set and allows a retry. */
+  get #timeoutMs(): number {
+    const { deadlineMs, isIdempotent, mayHaveSignal } = this.#target;
+    const { attemptTimeoutMs, options } = this.#context.policy;
+    const isSet = options.attemptTimeout !== undefined;
+    if (!this.#isUnary) return Number.POSITIVE_INFINITY;
+    if (Number.isFinite(deadlineMs)) return isIdempotent && isSet ? attemptTimeoutMs : Number.POSITIVE_INFINITY;
+    return mayHaveSignal && !isSet ? callerLimitedTimeoutMs : attemptTimeoutMs;
   }
 
   async #run(metadata: GrpcMetadata): Promise<void> {
     const { signal } = this.#canceled;
     const { isIdempotent, requestStream } = this.#target;
     const attempt = (endpoint: Endpoint, gate: ConnectionGate) => this.#attempt(endpoint, gate, metadata);
-    const suspectAfterMs =
-      this.#isUnary && !this.#hasAttemptTimeout ? this.#context.policy.attemptTimeoutMs : undefined;
+    const { attemptTimeoutMs } = this.#context.policy;
+    const suspectAfterMs = this.#isUnary && this.#timeoutMs > attemptTimeoutMs ? attemptTimeoutMs : undefined;
     for (let round = 1; ; round++) {
       const last = await this.#context.caller
         .run({ isRepeatable: isIdempotent && !requestStream, signal, suspectAfterMs, attempt })
@@ -165,7 +168,7 @@ export class BalancedCall implements GrpcCall {
     };
     if (signal.aborted || !gate.connected(abandon)) return fail("the attempt was canceled");
     const sent = await new Promise<GrpcAttempt>((end) =>
-      this.#send(instance, metadata, startMs + attemptTimeoutMs, end),
+      this.#send(instance, metadata, startMs + this.#timeoutMs, end),
     );
     return isAbandoned && sent.end === "reset" ? { ...sent, end: "timeout" } : sent;
   }
@@ -173,7 +176,7 @@ export class BalancedCall implements GrpcCall {
   #send(instance: InstanceChannel, metadata: GrpcMetadata, timeoutAtMs: number, end: (of: GrpcAttempt) => void): void {
     const { path, host, deadlineMs, requestStream } = this.#target;
     const isUnary = this.#isUnary;
-    const hasTimeout = this.#hasAttemptTimeout && timeoutAtMs < deadlineMs;
+    const hasTimeout = timeoutAtMs < deadlineMs;
     const child = instance.createCall(path, hasTimeout ? timeoutAtMs : deadlineMs, host);
     this.#child = child;
     this.#lastChild = child;

@@ -33,8 +33,9 @@ export interface ServiceCallOptions
    * Includes connecting. `Infinity` disables it.
    *
    * Default: `"10s"`, unless the caller limits the call itself: with a `signal`, which every `Request` object has, or
-   * with a gRPC deadline. Such a call keeps waiting, a request for at most 5 minutes. Its instance is ejected after 10 s
-   * if no other call succeeds there. An idempotent call is then retried once the instance's registration expires.
+   * with a gRPC deadline. A call with a generic definition of nice-grpc is assumed to have a signal. Such a call keeps
+   * waiting, without a deadline for at most 5 minutes. Its instance is ejected after 10 s if no other call succeeds
+   * there. An idempotent call is then retried once the instance's registration expires.
    */
   readonly attemptTimeout?: Duration | undefined;
   /** How long it may take to connect to an instance, including TLS. `Infinity` disables it. Default: `"5s"`. */
@@ -119,6 +120,9 @@ export function toTimeoutMs(timeout: Duration, name: string): number {
   if (ms === 0) throw new InvalidArgumentError(`invalid ${name}: expected more than 0; Infinity disables it`);
   return Math.min(ms, maxTimerMs);
 }
+
+/** As in the global fetch. It limits an attempt whose signal never aborts. */
+export const callerLimitedTimeoutMs = 300_000;
 
 /** The default `connectionAttemptDelay` is twice the recent connection time, within these bounds. */
 const attemptDelayMs = { min: 250, max: 1000 } as const;

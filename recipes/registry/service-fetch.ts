@@ -17,6 +17,7 @@ import { checkedService } from "./endpoint-record.ts";
 import { httpVerdict } from "./outlier-detection.ts";
 import {
   type CallPolicy,
+  callerLimitedTimeoutMs,
   type ResolverFactory,
   ServiceCaller,
   type ServiceCallOptions,
@@ -76,8 +77,6 @@ export interface ServiceFetch extends AsyncDisposable {
 const idempotentMethods = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
 /** The limit of the Fetch Standard. */
 const maxRedirects = 20;
-/** As in the global fetch. It limits a request whose signal never aborts. */
-const headersTimeoutMs = 300_000;
 
 export function createServiceFetch(createResolver: ResolverFactory, options: FetchOptions): ServiceFetch {
   const client = new FetchClient(createResolver, options);
@@ -217,7 +216,9 @@ class FetchClient {
     const chosen = init?.attemptTimeout ?? options.attemptTimeout;
     // A signal does not reveal its deadline, and the default must not end a request that its caller gave more time.
     const isCallerLimited = chosen === undefined && signal !== undefined;
-    const timeoutMs = isCallerLimited ? headersTimeoutMs : toTimeoutMs(chosen ?? attemptTimeoutMs, "attemptTimeout");
+    const timeoutMs = isCallerLimited
+      ? callerLimitedTimeoutMs
+      : toTimeoutMs(chosen ?? attemptTimeoutMs, "attemptTimeout");
     const startMs = monotonicMs();
     let attempts = 0;
     let address: string | undefined;

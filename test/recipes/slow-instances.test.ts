@@ -193,6 +193,22 @@ eachTarget((world) => {
       pending[0]!();
       assert.equal(await limited, "slow");
     });
+
+    test("a slow call with a generic definition, whose signal the channel cannot see, runs once", async () => {
+      const pending: (() => void)[] = [];
+      using slow = await startGrpc((_, reply) => void pending.push(() => reply(null, "slow")));
+      using other = await startGrpc((_, reply) => reply(null, "other"));
+      const [, fullName, name] = ledgerDefinition.get.path.split("/");
+      const definition = { fullName, methods: { get: { ...ledgerDefinition.get, name } } };
+      const [addresses, options] = [[slow.address, other.address], { connectionAttemptDelay: "1m" }] as const;
+      using generic = await setUpGrpc(addresses, { ...options, definition });
+      using plain = await setUpGrpc(addresses, options);
+      const limited = generic.nice.get(["x"], { signal: AbortSignal.timeout(60_000) });
+      await waitFor("it arrives", () => pending.length === 1);
+      assert.equal(await callUnary(plain.client, "get"), "other", "the default has elapsed");
+      pending[0]!();
+      assert.equal(await limited, "slow");
+    });
   });
 
   describe("after the headers", { concurrency: true }, () => {
