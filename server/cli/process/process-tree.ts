@@ -82,6 +82,13 @@ function readSession(session: number): ProcessInfo[] {
   return found;
 }
 
+/** Whether a process passes SIGTERM and SIGINT on to its child, and exits when the child does. */
+function repeatsSignals({ pid, name }: ProcessInfo): boolean {
+  if (/^(npm|pnpm|tini)( |$)/.test(name)) return true;
+  const [runtime = "", script = ""] = readProcFile(pid, "cmdline").split("\0");
+  return /(^|\/)node$/.test(runtime) && /(^|\/)(yarn|pnpm)(\.c?js)?$/.test(script);
+}
+
 /** Returns whether the process or, for a negative ID, the group exists. */
 function send(id: number, signal: NodeJS.Signals | 0): boolean {
   try {
@@ -110,9 +117,9 @@ export class ProcessTree {
   signal(name: NodeJS.Signals): void {
     if (!hasProcessTable) return void send(this.#group, name);
     const members = this.#members();
-    // npm passes these signals on to its script, and many programs take a second one as the order to exit at once.
-    const isForwarder = ({ name: title, pid }: ProcessInfo): boolean =>
-      (name === "SIGTERM" || name === "SIGINT") && /^npm( |$)/.test(title) && members.some((it) => it.parent === pid);
+    // Many programs take a second signal as the order to exit at once.
+    const isForwarder = (info: ProcessInfo): boolean =>
+      (name === "SIGTERM" || name === "SIGINT") && members.some((it) => it.parent === info.pid) && repeatsSignals(info);
     // A signal to a group also reaches a process that was started after the scan.
     const targets =
       this.#id.shared === undefined && !members.some(isForwarder)

@@ -106,6 +106,25 @@ for (const script of ["node app.js; true", "exec node app.js"]) {
   });
 }
 
+// Unlike npm, these keep the process name of Node.js.
+for (const manager of ["yarn", "pnpm.cjs"]) {
+  test(`${manager}, which would repeat the signal, is left to exit after its script`, async (t) => {
+    const { quorate, write } = project(t);
+    const source = `
+      const child = require("node:child_process").spawn("node", ["app.js"], { stdio: "inherit" });
+      process.on("SIGTERM", () => (console.log("repeated"), child.kill()));`;
+    write(manager, source);
+    const child = quorate(["lock", manager, "--", "node", `./${manager}`]);
+    await appPid(child);
+    child.signal("SIGTERM");
+    await child.waitForOutput("got SIGTERM");
+    write("finish");
+    await child.closed;
+    assert.match(child.stdout, /app finished/);
+    assert.doesNotMatch(child.stdout, /repeated/);
+  });
+}
+
 test("service run stops what a crashed wrapper leaves behind", async (t) => {
   const { quorate, write, has } = project(t);
   const wrapper = "node app.js & read line; exit 3";
