@@ -201,7 +201,14 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     };
     // First in line, so that other one-time listeners are still there to be counted.
     for (const signal of signals) process.prependOnceListener(signal, onSignal);
+    // NestJS ignores the message that PM2 can send instead of a signal. The application's own handler goes first.
+    const onMessage = (message: unknown): void => {
+      if (message === "shutdown")
+        setImmediate(() => this.#service.signal.aborted || process.emit(signals[0]!, signals[0]!));
+    };
+    if (signals.length > 0 && this.#service.expectsShutdownMessage) process.on("message", onMessage);
     this.#removeSignalHandlers = () => {
+      process.off("message", onMessage);
       for (const signal of signals) process.off(signal, onSignal);
     };
   }

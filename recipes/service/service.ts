@@ -30,6 +30,7 @@ import {
   type ShutdownOptions,
   toDrainDelayMs,
 } from "../registry/graceful-shutdown.ts";
+import { pm2SendsMessage } from "../registry/pm2.ts";
 import type { RegisterOptions, Registration } from "../registry/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import type { FetchOptions, ServiceFetch } from "../registry/service-fetch.ts";
@@ -237,6 +238,11 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   get hasCompleteAddress(): boolean {
     const address = configuredAddress(this.#options.address);
     return address !== undefined && isComplete(address);
+  }
+
+  /** @internal Whether the process manager sends the IPC message `shutdown` instead of a signal. */
+  get expectsShutdownMessage(): boolean {
+    return pm2SendsMessage();
   }
 
   /** @internal Applies an explicit `gracePeriod` to a shutdown that another signal handler has started. */

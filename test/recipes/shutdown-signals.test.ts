@@ -46,6 +46,23 @@ eachTarget((world) => {
     await app.waitForOutput(/cannot finish with a drain delay of 5000 ms: PM2 kills the process 4000 ms/);
   });
 
+  for (const hasHooks of [false, true]) {
+    test(`PM2's shutdown message stops a NestJS application ${hasHooks ? "with" : "without"} enableShutdownHooks`, async () => {
+      const options = { name: `${world.prefix()}nest`, connection: { endpoints: world.server.endpoint } };
+      const body = `
+        const [{ NestFactory }, { QuorateModule }] = [await import("@nestjs/core"), await import(${urlOf("nestjs/index.js")})];
+        const app = await NestFactory.create(QuorateModule.forRoot(${JSON.stringify(options)}), { logger: false });
+        if (${hasHooks}) app.enableShutdownHooks();
+        app.get(quorate.QuorateService).addWorker(() => console.log("worker stopped"));
+        await app.listen(0, "127.0.0.1")`;
+      await using app = start(body, { pm_id: "0", shutdown_with_message: "true" });
+      await app.waitForOutput("ready");
+      app.child.send("shutdown");
+      await app.waitForOutput("worker stopped");
+      assert.deepEqual(await app.exited, hasHooks ? [null, "SIGTERM"] : [0, null]);
+    });
+  }
+
   test("gracePeriod limits a shutdown that NestJS's enableShutdownHooks has started", async () => {
     await using app = start(`
       const [{ NestFactory }, { QuorateModule }] = [await import("@nestjs/core"), await import(${urlOf("nestjs/index.js")})];
