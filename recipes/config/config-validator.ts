@@ -36,7 +36,10 @@ export interface Slot {
 
 type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
 
-/** Every combination of this many ambiguous values is tried when an issue names only their parent, as a union's does. */
+/**
+ * Every combination of this many ambiguous values is tried when an issue names only their parent, as a union's does.
+ * If there are more, only the reading with all of them as numbers is.
+ */
 const maxCombinedValues = 6;
 
 export class ConfigValidator<T> {
@@ -126,9 +129,15 @@ export class ConfigValidator<T> {
       .flatMap(({ texts = {} }) => Object.keys(texts).filter((id) => !reread.has(id)))
       .map((id) => JSON.parse(id) as Path)
       .filter((path) => issues.some((issue) => isWithin(path, issue.path)));
-    for (let choice = 1; nested.length <= maxCombinedValues && choice < 2 ** nested.length; choice++) {
+    const isText = (path: Path): boolean => typeof valueAt(states[supplierOf(states, path)]?.tree, path) === "string";
+    const subset = (choice: number): Path[] => nested.filter((_, bit) => choice & (1 << bit));
+    const choices =
+      nested.length > maxCombinedValues
+        ? [nested.filter(isText)]
+        : Array.from({ length: 2 ** nested.length - 1 }, (_, index) => subset(index + 1));
+    for (const paths of choices) {
       const attempt = [...states];
-      for (const path of nested.filter((_, bit) => choice & (1 << bit))) await useOtherReading(attempt, path);
+      for (const path of paths) await useOtherReading(attempt, path);
       const outcome = await this.#check(attempt);
       if ("value" in outcome) return outcome;
     }

@@ -93,6 +93,9 @@ test("file: a number keeps its text, unless the schema requires a number", async
   assert.equal(await load('{"a": 1.10}', z.number()), 1.1);
   assert.deepEqual(await load("a: [0x1F, 0.50, 1e3]", z.array(z.number())), [31, 0.5, 1000]);
   await assert.rejects(load("a: 0.50", z.number().min(1)), /a: Too small/);
+  // A union's issue does not name the value, and there are too many values to try each combination.
+  const union = z.union([z.array(z.number()), z.array(z.boolean())]);
+  assert.deepEqual(await load("a: [0.50, 1.0, 2, 3, 4, 5, 6, 7]", union), [0.5, 1, 2, 3, 4, 5, 6, 7]);
 });
 
 eachTarget((world) => {
