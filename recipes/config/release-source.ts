@@ -90,13 +90,15 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
   };
 
   const stateOf = async (current: Current, revision: bigint): Promise<SourceState> => {
+    const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
     async function* earlier(signal: AbortSignal | undefined): AsyncIterable<SourceState> {
-      if (options.fallback === false) return;
+      // No later release repairs a missing key, so an instance that publishers cannot see would stay behind unnoticed.
+      if (options.fallback === false || (!report && decoded.problems.length > 0)) return;
       for await (const { version, values } of earlierReleases(client, keys, current, signal)) {
         yield await decode(version, values, revision);
       }
     }
-    const stable = { ...(await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision)), earlier };
+    const stable = { ...decoded, earlier };
     const own = report ? releaseFor(current, id) : current.stable;
     if (own === undefined || own === current.stable) return stable;
     // A canary is not cached: it may have been rolled back by the time the cache is used.

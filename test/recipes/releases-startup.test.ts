@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, cluster, loadConfig } from "../../recipes/index.ts";
+import { ConfigReleases, type ConfigTree, cluster, generateConfigKey, loadConfig } from "../../recipes/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
@@ -50,6 +50,18 @@ eachTarget((world) => {
     await shop.promote({ force: true });
     await using started = await startInstance(client, name, "a");
     assert.deepEqual(started.current, { n: 1 });
+  });
+
+  test("an instance that lacks a key falls back only if publishers can see that", async () => {
+    const { client, name, shop } = await setUp();
+    await shop.publish({ n: 1 });
+    await new ConfigReleases(client, name, { keys: generateConfigKey() }).publish(
+      { n: 2, token: "t" },
+      { secrets: ["token"] },
+    );
+    await assertFails(startInstance(client, name, "a", { report: false }), "CONFIG_INVALID", /not in `keys`/);
+    await using config = await startInstance(client, name, "a");
+    assert.deepEqual([config.current, (await shop.status()).instances[0]?.state], [{ n: 1 }, "rejected"]);
   });
 
   test("plain keys emit `recovered` once when they return to the values in effect", async () => {
