@@ -297,6 +297,9 @@ export class ConfigReleases {
    *
    * There is no default timeout. A canary that has not passed within `timeout` is rolled back; after promotion, the
    * call rejects with {@link WaitTimeoutError} instead. Aborting `signal` leaves the rollout unfinished.
+   *
+   * @throws {ConfigError} `CONFIG_INVALID` if the values to restore have a secret in plain text and there are no `keys`
+   *   to encrypt it. The rollout stays unfinished.
    */
   async finish(options: FinishOptions = {}): Promise<PublishResult> {
     checkOptions(options, finishNames, "finish");
@@ -356,9 +359,14 @@ export class ConfigReleases {
     const complete = await store.read({ forDraft: true });
     if (complete.revision !== snapshot.revision) return undefined;
     const previous = stable?.previous ? (await store.requireRelease(stable.previous)).release : nothing;
-    const { draft, exposed } = await draftUndo(this.#contextOf(store, complete), previous.values);
-    const note = `; failed to encrypt ${exposed.join(", ")}, which version ${previous.version} has in plain text`;
-    return this.#restore(store, complete, previous, draft, exposed.length > 0 ? reason + note : reason);
+    const { draft, unreadable } = await draftUndo(this.#contextOf(store, complete), previous.values);
+    if (draft.problems.length > 0) {
+      const subject = `failed to roll back ${this.name}, so version ${stable?.version} is still stable (${reason})`;
+      throw ConfigError.of(draft.problems, subject);
+    }
+    const remedy = `deploy the key, or roll back to version ${previous.version} with \`plainText\` (--plain-text)`;
+    const note = `; some instances cannot decrypt ${unreadable.join(", ")} in the restored values either; ${remedy}`;
+    return this.#restore(store, complete, previous, draft, unreadable.length > 0 ? reason + note : reason);
   }
 
   async #restore(

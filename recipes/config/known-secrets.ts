@@ -102,7 +102,8 @@ const shapeOf = (path: Path): string =>
  * nothing new. Any other one is suspect if it contains a secret, or if it has a new path that is named like a secret's.
  *
  * With `sinceVersion`, a secret that a release had since then, and that `values` lacks, may also have been renamed. A
- * new string next to it is then suspect, and so is any new string if the secret cannot be decrypted for a comparison.
+ * new string next to it is then suspect, and so is a changed string with its name. If the secret cannot be decrypted for
+ * a comparison, any new or changed string is.
  */
 export function findMoved(
   values: ConfigTree,
@@ -122,7 +123,12 @@ export function findMoved(
     const [value, old] = [valueAt(values, path), valueAt(base, path)];
     if (isEncrypted(value) || value === old || value === masked || value === "") return undefined;
     const copied = secrets.find(({ texts = [] }) => quotesAny(value, texts));
-    if (copied !== undefined || old !== undefined) return copied;
+    if (copied !== undefined) return copied;
+    if (old !== undefined) {
+      const mayBeHere = (secret: RevealedSecret): boolean =>
+        secret.texts === undefined || (!isIndex(path.at(-1)) && lastName(secret.path) === lastName(path));
+      return typeof value === "string" ? renamed.find(mayBeHere) : undefined;
+    }
     const namesakes = path.map((_, depth) => path.slice(0, depth + 1)).filter((at) => valueAt(base, at) === undefined);
     const named = namesakes.flatMap(
       (at) => byShape.get(shapeOf(at)) ?? (isIndex(at.at(-1)) ? undefined : byName.get(lastName(at))) ?? [],

@@ -144,24 +144,26 @@ export async function draftStored(context: DraftContext, values: ConfigTree, opt
 }
 
 /**
- * Drafts the values that were stable before a failed rollout. This must not fail, so a new secret stays in plain text if
- * the publisher or an instance lacks its key. That discloses nothing: it was stored so until the rollout began.
- * `exposed` lists these paths.
+ * Drafts the values that were stable before a failed rollout. The only `problems` are those of a value that has become a
+ * secret since and cannot be encrypted. `unreadable` lists such paths that are encrypted with a key that an instance lacks.
  */
 export async function draftUndo(
   context: DraftContext,
   values: ConfigTree,
-): Promise<{ readonly draft: Draft; readonly exposed: readonly string[] }> {
+): Promise<{ readonly draft: Draft; readonly unreadable: readonly string[] }> {
   const draft = await draftStored(context, values, {});
   // The instances can read the old ciphertext, but may have rejected the release for its key.
   const old = encryptedPaths(values);
   const restored = old
     .filter((path) => isEncrypted(valueAt(draft.values, path)))
     .reduce((tree, path) => withValueAt(tree, path, valueAt(values, path)), draft.values);
-  const failed = [...draft.problems, ...missingKeys(context.snapshot, restored)].map(({ path }) => path);
-  const harmless = new Set(old.map(pathText));
-  const exposed = [...new Set(failed)].filter((path) => !harmless.has(path)).map((path) => path || "the secrets");
-  return { draft: { ...draft, values: exposed.length > 0 ? values : restored }, exposed };
+  const oldPaths = new Set(old.map(pathText));
+  const isNew = ({ path }: ConfigIssue): boolean => !oldPaths.has(path);
+  const unreadable = missingKeys(context.snapshot, restored).filter(isNew);
+  return {
+    draft: { ...draft, values: restored, problems: draft.problems.filter(isNew) },
+    unreadable: [...new Set(unreadable.map(({ path }) => path))],
+  };
 }
 
 async function draftOf(

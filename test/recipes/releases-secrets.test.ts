@@ -63,6 +63,20 @@ eachTarget((world) => {
     await assertHidden();
   });
 
+  test("a secret that moves to a path which already has a value is rejected", async () => {
+    const { shop, keyless, assertHidden } = await setUp();
+    const others = { url: "postgres://db", database: { password: "" } };
+    await shop.publish({ db, ...others }, { secrets });
+    const url = `postgres://shop:${db.password}@db`;
+    await assertFails(keyless.publish({ ...others, url }), "CONFIG_INVALID", /shop: url: the value may be/);
+    await assertFails(keyless.publish({ ...others, db: url }), "CONFIG_INVALID", /shop: db: the value may be/);
+    const filled = { ...others, database: { password: "hunter2/changed" } };
+    await assertFails(shop.publish(filled), "CONFIG_INVALID", /shop: database.password: the value may be/);
+    await keyless.publish({ ...others, db: { password: "***" }, url: "postgres://replica" });
+    await shop.publish({ ...others, url: "postgres://other" });
+    await assertHidden();
+  });
+
   test("plainText stores a secret unencrypted and forgets it, or fails if it cannot take effect", async () => {
     const { shop, keyless } = await setUp();
     await shop.publish({ db }, { secrets });
@@ -91,19 +105,29 @@ eachTarget((world) => {
     assert.deepEqual((await keyless.get())?.values, old);
   });
 
-  test("an automatic rollback encrypts too, and without keys reports what it returns to plain text", async () => {
-    for (const hasKeys of [true, false]) {
-      const { client, keys, name, shop, keyless } = await setUp();
-      await shop.publish({ db });
-      await using _a = await startInstance(client, name, "a", { keys });
-      await using _b = await startInstance(client, name, "b", { keys });
-      await shop.publish({ db, breaks: "b" }, { secrets, canary: { instances: ["a"] }, bakeTime: 0 });
-      const { outcome, reason = "" } = await (hasKeys ? shop : keyless).finish();
-      assert.deepEqual([outcome, (await shop.get())?.secrets], ["rolledBack", hasKeys ? secrets : []]);
-      assert.equal(reason.endsWith("failed to encrypt db.password, which version 1 has in plain text"), !hasKeys);
-      await shop.publish({ db, n: 1 });
-      assert.deepEqual((await shop.get())?.secrets, secrets);
-    }
+  test("an automatic rollback encrypts too, and fails without keys", async () => {
+    const { client, keys, name, shop, keyless, assertHidden } = await setUp();
+    await shop.publish({ db });
+    await using _a = await startInstance(client, name, "a", { keys });
+    await using _b = await startInstance(client, name, "b", { keys });
+    await shop.publish({ db, breaks: "b" }, { secrets, canary: { instances: ["a"] }, bakeTime: 0 });
+    await assertFails(keyless.finish(), "CONFIG_INVALID", /is still stable.*b rejected it.*db.password: failed to enc/);
+    assert.equal((await shop.status()).rollout?.verdict, "failed");
+    await assertHidden(`${name}/current`);
+    assert.deepEqual([(await shop.finish()).outcome, (await shop.get())?.secrets], ["rolledBack", secrets]);
+    await assertHidden(`${name}/current`);
+  });
+
+  test("an automatic rollback encrypts even if an instance lacks the key, and says so", async () => {
+    const { client, name, shop, assertHidden } = await setUp();
+    await shop.publish({ db });
+    await using config = await startWith(anything, client, name);
+    const { outcome, reason = "" } = await shop.publish({ db, n: 1 }, { secrets, force: true, wait: true });
+    await assertHidden(`${name}/current`);
+    assert.deepEqual([outcome, config.current], ["rolledBack", { db }]);
+    assert.match(reason, /cannot decrypt db.password.*roll back to version 1 with `plainText`/);
+    await shop.rollback({ to: 1, plainText: secrets, wait: true });
+    assert.equal((await shop.status()).instances[0]?.state, "applied");
   });
 
   test("a secret stays masked when the schema moves it or a message escapes it", async () => {

@@ -261,7 +261,9 @@ eachServer(
       const [header, ...rest] = stored.db.password.$jwe.split(".");
       const forged = { ...JSON.parse(Buffer.from(header!, "base64url").toString()), path: ["note"] };
       const $jwe = [Buffer.from(JSON.stringify(forged)).toString("base64url"), ...rest].join(".");
-      assert.match((await keyless.publish({ note: { $jwe } }, { wait: true })).reason ?? "", /rejected it: .*note/);
+      // The path now counts as a secret, so only a publisher with keys can restore its earlier value.
+      await assertFails(keyless.publish({ note: { $jwe } }, { wait: true }), "CONFIG_INVALID", /rejected it: .*note/);
+      assert.equal((await shop.finish()).outcome, "rolledBack");
       assert.equal(config.current.note, "edited");
     });
 
