@@ -18,7 +18,7 @@ export function createHostFilter(
     if (head === undefined) return undefined;
     const text = head + chunk.toString("latin1");
     // TLS and the HTTP/2 preface begin differently.
-    const isHttp1 = /^[A-Z]+ \//.test(text);
+    const isHttp1 = /^[!-~]+ \//.test(text);
     const end = text.indexOf("\r\n\r\n");
     head = isHttp1 && end === -1 && text.length <= maxHeadBytes ? text : undefined;
     if (!isHttp1 || head !== undefined) return undefined;

@@ -85,6 +85,7 @@ test("with default flags, listeners reject foreign web pages and serve other cli
   for (const address of [client, proxy])
     assert.equal(await statusOf(`http://${address}/health`, { host: "own.example" }), 200);
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }), 421, "the gateway's own check");
+  assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }, "M-SEARCH"), 421);
   assert.equal(await statusOf(`http://${console}/ui/`, { host }), 421);
   assert.equal(await statusOf(`http://${console}/ui/api/session`, { origin, "quorate-console": "1" }), 403);
   await assert.rejects(send(`http://${peer}/members`, { origin }), "the peer port does not speak HTTP");
