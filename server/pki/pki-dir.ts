@@ -218,14 +218,14 @@ export class PkiDir {
     return this.leaf(name)?.verify(this.authority(issuers[name]).certificate.publicKey) === true;
   }
 
-  #isFresh(name: LeafName, { hosts }: LeafProfile, nowMs: number): boolean {
+  #isFresh(name: LeafName, { hosts, commonName = "" }: LeafProfile, nowMs: number): boolean {
     const certificate = this.leaf(name);
     if (certificate === undefined || !this.isSignedByCurrentCa(name)) return false;
-    const { dnsNames, ipAddresses } = certificateNames(certificate);
+    const { dnsNames, ipAddresses, commonName: ownName } = certificateNames(certificate);
+    // The certificate with which the member joined has another name, and its expiry is by another member's clock.
+    if (ownName !== commonName) return false;
     const hasHosts = hosts.every((host) => dnsNames.includes(host) || ipAddresses.includes(host));
-    const remainingMs = expiryMsOf(certificate) - nowMs;
-    // A clock that was ahead also makes a certificate last longer than it should.
-    const isMisdated = isNotYetValid(certificate, nowMs) || remainingMs > leafTtlMs + dayMs;
-    return hasHosts && !isMisdated && remainingMs > leafRenewalMs;
+    // One that lasts too long stays: if this clock is behind, its replacement would have expired for everyone else.
+    return hasHosts && !isNotYetValid(certificate, nowMs) && expiryMsOf(certificate) - nowMs > leafRenewalMs;
   }
 }

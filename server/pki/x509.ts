@@ -63,7 +63,10 @@ export async function createAuthority(name: string, nowMs: number): Promise<Auth
   return { key, certificate: await signAuthority(subject, key, publicKey, undefined, nowMs) };
 }
 
-/** Makes a CA valid from now for ten years, at least. The name and the key stay the same, so the old and the new certificate verify the same leaves. */
+/**
+ * Makes a CA valid from now for at least ten years. The name and the key stay the same, so the old and the new
+ * certificate verify the same leaves.
+ */
 export const extendAuthority = ({ certificate, key }: Authority, nowMs: number): Promise<X509Certificate> =>
   signAuthority(certificate, key, certificate.publicKey, certificate, nowMs);
 

@@ -95,18 +95,17 @@ export async function loadOrCreateSelfSigned(
 }
 
 /**
- * Replaces a self-signed certificate that was generated while the clock was ahead. The key, the hosts and the lifetime
- * stay the same, so one rename replaces it.
+ * Replaces a self-signed certificate that was generated while the clock was ahead. The key and the hosts stay the same,
+ * so one rename replaces it. So does the expiry: the clock may be wrong now, and an expired certificate prevents a start.
  */
 export async function reissueIfNotYetValid(
   { keyFile, certFile }: { readonly keyFile: string; readonly certFile: string },
   nowMs: number,
 ): Promise<void> {
   const current = new X509Certificate(await readFile(certFile));
-  const fromMs = Date.parse(current.validFrom);
-  if (fromMs <= nowMs) return;
+  if (Date.parse(current.validFrom) <= nowMs) return;
   const { dnsNames, ipAddresses } = certificateNames(current);
-  const validYears = (Date.parse(current.validTo) - fromMs - dayMs) / (365 * dayMs);
+  const validYears = (Date.parse(current.validTo) - nowMs) / (365 * dayMs);
   const options = { hosts: [...dnsNames, ...ipAddresses], validYears, nowMs };
   const { certificatePem } = await createSelfSigned(options, createPrivateKey(await readFile(keyFile)));
   await writeFile(`${certFile}.tmp`, certificatePem, { mode: 0o600, flush: true });

@@ -7,9 +7,10 @@ import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { certificatesOf } from "../../../server/member/certificates.ts";
-import { expiryMsOf, PkiDir } from "../../../server/pki/pki-dir.ts";
-import { caNames } from "../../../server/pki/pki-paths.ts";
-import { dayMs } from "../../../server/pki/x509.ts";
+import { enrolledName } from "../../../server/pki/join-token.ts";
+import { expiryMsOf, PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";
+import { caNames, leafFileOf, leafNames } from "../../../server/pki/pki-paths.ts";
+import { dayMs, generateKeys, keyPem, signLeaf } from "../../../server/pki/x509.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -39,17 +40,34 @@ for (const when of ["while it runs", "at its next start"]) {
   });
 }
 
-test("a wrong clock neither prolongs a certificate nor shortens a CA", async (t) => {
+test("a clock that is behind shortens neither a valid certificate nor a CA", async (t) => {
   const dir = new PkiDir(tempDir(t));
   const renewAt = (offsetMs: number) =>
     dir.renew({ peer: ["a"], server: ["a"] }, Date.now() + offsetMs, () => undefined);
-  await dir.createAuthorities(Date.now());
+  await dir.createAuthorities(Date.now() - 2 * aheadMs);
   const caExpiryMs = expiryMsOf(dir.authority("peer").certificate);
-  await renewAt(aheadMs);
   await renewAt(0);
-  assert(expiryMsOf(dir.leaf("root")!) <= Date.now() + 90 * dayMs);
+  await renewAt(-aheadMs);
+  assert(leafNames.every((leaf) => isValid(dir.leaf(leaf)!)));
+  const { certificate: trusted } = dir.authority("client");
   await renewAt(-Date.now() + 2 * dayMs);
   assert.equal(expiryMsOf(dir.authority("peer").certificate), caExpiryMs);
+  await renewAt(0);
+  const server = dir.leaf("server")!;
+  assert(isValid(server) && server.checkIssued(trusted) && server.verify(trusted.publicKey));
+});
+
+test("a member replaces the certificate for joining, also if its issuer's clock was ahead", async (t) => {
+  const dir = new PkiDir(tempDir(t));
+  await dir.createAuthorities(Date.now());
+  const { privateKey, publicKey } = generateKeys();
+  const commonName = enrolledName("0123456789ab", 1);
+  const profile = { unit: "peer", commonName, hosts: ["a"], isClientOnly: true, ttlMs: dayMs };
+  const enrolled = await signLeaf(dir.authority("peer"), publicKey, profile, Date.now() + 70 * dayMs);
+  await writePrivateFile(leafFileOf(dir.path, "peer"), enrolled + keyPem(privateKey));
+  await dir.renew({ peer: ["a"], server: ["a"] }, Date.now(), () => undefined);
+  assert.doesNotMatch(dir.leaf("peer")!.subject, /join-token/);
+  await dir.renew({ peer: ["a"], server: ["a"] }, Date.now(), ({ file }) => assert.fail(`issued ${file} again`));
 });
 
 test("`cert issue` and `cert rotate-ca` do not pass on a CA that is not yet valid", async (t) => {
@@ -80,7 +98,13 @@ test("a self-signed certificate is reissued at the next start, and while it is i
   await waitFor("the listener has a valid certificate", () =>
     isValid(new X509Certificate(tls.secureOptions.cert as Buffer)),
   );
+  tls.close();
   const last = read(files.certFile);
   assert.equal(last.subjectAltName, first.subjectAltName);
-  assert.equal(Math.round((expiryMsOf(last) - Date.now()) / dayMs), 365);
+
+  // The clock of a machine may start in the past at every boot.
+  offsetMs = -2 * aheadMs;
+  await load();
+  offsetMs = 0;
+  assert(isValid(read((await load()).certFile)));
 });
