@@ -260,7 +260,7 @@ async function buildMember(
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
         onRemoved: (url) => {
-          pki?.retire(url, core.replica);
+          pki?.retire(url, identity, core.replica.machine.members);
           peerHandler().onRemoved();
         },
       });

@@ -3,6 +3,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
+import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -41,6 +42,7 @@ import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
+import { rejoinFileOf } from "./system-membership.ts";
 
 export interface ManagedPkiOptions {
   readonly env: Pick<Env, "clock" | "disk" | "openStore">;
@@ -221,13 +223,29 @@ export class ManagedPki {
    *
    * @param witnessUrl The peer URL at which the removal was reported. A report without TLS could be anyone's.
    */
-  retire(witnessUrl: string, { machine, memberId }: Replica): void {
+  retire(witnessUrl: string, identity: Identity, members: MemberTable): void {
     if (this.#isRetiring || !witnessUrl.startsWith("https://")) return;
     this.#isRetiring = true;
     this.#closed.abort();
-    const others = machine.members.list().filter(({ id }) => id !== memberId);
+    const others = members.list().filter(({ id }) => id !== identity.memberId);
     const urls = [...new Set([witnessUrl, ...others.flatMap(({ peerUrls }) => peerUrls)])];
-    this.#tasks.push(this.#retire(urls));
+    if (!this.#hasSuccessor(identity, members)) this.#tasks.push(this.#retire(urls));
+  }
+
+  /** Whether this is an old data directory of a member that has since rejoined under a new ID, and owns the keys now. */
+  #hasSuccessor({ clusterId, memberId }: Identity, members: MemberTable): boolean {
+    const file = rejoinFileOf(this.#options.env, this.#options.config);
+    try {
+      const record = file && readRejoinFile(file);
+      if (record?.clusterId !== clusterId.toString(16)) return false;
+      const id = BigInt(`0x${record.memberId}`);
+      if (id === memberId || members.wasRemoved(id)) return false;
+    } catch {
+      // No member can rejoin with an unreadable file.
+      return false;
+    }
+    this.#logger.log("warn", "keeping the CA keys, because this member has rejoined with another data directory");
+    return true;
   }
 
   async #retire(urls: readonly string[]): Promise<void> {
@@ -245,7 +263,7 @@ export class ManagedPki {
         isCaHeldElsewhere({ dir, urls, clock: this.#options.env.clock }),
       );
       if (isDeleted) this.#logger.log("info", "deleted the CA keys and certificates of this removed member", fields);
-      else keep("no other member has confirmed that it has a copy");
+      else keep("the other members have not confirmed that they have their own copies");
     } catch (error) {
       keep((error as Error).message);
     }
@@ -265,7 +283,9 @@ export class ManagedPki {
     });
     return {
       name: enrollmentProtocol,
-      serve: (socket, verification) => server.serve(socket, verification),
+      // Another removed member would keep its keys if this one reported that it lacks them.
+      serve: async (socket, verification) =>
+        this.#isRetiring ? void socket.destroy() : server.serve(socket, verification),
       check: (commonName, isForJoining) => server.check(commonName, isForJoining),
     };
   }

@@ -53,7 +53,10 @@ const firstContactMs = 15_000;
 
 export const randomId = (): bigint => randomBytes(8).readBigUInt64BE();
 
-function rejoinFileOf({ disk }: Env, { rejoinFile, defaultRejoinFile }: MemberConfig): RejoinFile | undefined {
+export function rejoinFileOf(
+  { disk }: Pick<Env, "disk">,
+  { rejoinFile, defaultRejoinFile }: MemberConfig,
+): RejoinFile | undefined {
   const path = rejoinFile ?? defaultRejoinFile;
   return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
 }

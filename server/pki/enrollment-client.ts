@@ -1,5 +1,5 @@
 // The joining member's side of the enrollment protocol.
-import { once, setMaxListeners } from "node:events";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
@@ -28,7 +28,7 @@ export interface EnrollmentOptions {
   readonly signal: AbortSignal;
 }
 
-type CallOptions = Pick<EnrollmentOptions, "clock" | "signal">;
+type CallOptions = { readonly clock: Clock; readonly signal?: AbortSignal };
 
 /** A rejection that a retry cannot fix. */
 export class EnrollmentError extends Error {
@@ -95,25 +95,21 @@ export function isManagedMember(url: string, options: CallOptions, timeoutMs: nu
   );
 }
 
-/** Resolves to whether a member at one of the URLs, verified with the peer CA, reports that it has the CA keys. */
+/**
+ * Resolves to whether the members at the URLs, verified with the peer CA, have the CA keys: at least one responds, and
+ * none lacks them. One that lacks them may share the caller's files.
+ */
 export async function isCaHeldElsewhere({
   dir,
   urls,
   clock,
 }: Omit<EnrollmentOptions, "logger" | "signal">): Promise<boolean> {
   const tls = { ca: readFileSync(caFileOf(dir.path, "peer")) };
-  const done = new AbortController();
-  setMaxListeners(0, done.signal);
-  const confirm = async (url: string): Promise<boolean> => {
-    const response = await call(url, { kind: "ca" }, tls, { clock, signal: done.signal }, confirmTimeoutMs);
-    if (response.ca === undefined || response.lacksCaKeys === true) throw new EnrollmentError("it has no CA keys");
-    return true;
-  };
-  try {
-    return await Promise.any(urls.map(confirm)).catch(() => false);
-  } finally {
-    done.abort();
-  }
+  const results = await Promise.allSettled(
+    urls.map((url) => call(url, { kind: "ca" }, tls, { clock }, confirmTimeoutMs)),
+  );
+  const responses = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+  return responses.length > 0 && responses.every(({ ca, lacksCaKeys }) => ca !== undefined && lacksCaKeys !== true);
 }
 
 /** Tries each URL in turn. Fails once all have rejected the request permanently: one may be stale, and the others right. */

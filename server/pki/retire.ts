@@ -13,8 +13,8 @@ const keyFilesOf = (dir: string): string[] => caNames.map((ca) => caKeyFileOf(di
  * Deletes the CA keys and the member's certificates, unless the keys may be the last copy. Returns whether it did. The
  * CA certificates stay, which keeps `init` from creating new CAs.
  *
- * @param isHeldElsewhere Resolves to whether a remaining member has the CA keys. The own keys are renamed meanwhile, so
- *   that neither a member that shares the files nor another one that is being removed counts as a copy.
+ * @param isHeldElsewhere Resolves to whether the remaining members have the CA keys. The own keys are renamed meanwhile,
+ *   so that neither a member that shares the files nor another one that is being removed counts as a copy.
  */
 export async function retireDir(dir: string, isHeldElsewhere: () => Promise<boolean>): Promise<boolean> {
   try {

@@ -1,13 +1,15 @@
 // A removed member deletes its keys, but only on the word of a verified member that has a copy.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
 import { test } from "node:test";
 import { caDirOf, caKeyFileOf, caNames } from "../../../server/pki/pki-paths.ts";
+import { credentialSetting } from "../../../server/replica/membership/records.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
-import { asRoot, ManagedCluster, type Node, untilVoter } from "./managed-cluster.ts";
+import { asRoot, ManagedCluster, mustRunCli, type Node, untilVoter } from "./managed-cluster.ts";
 
 const secretsOf = ({ pki }: Node): string[] =>
   (readdirSync(pki.path, { recursive: true }) as string[]).filter(
@@ -33,9 +35,8 @@ test("member remove with managed certificates", async (t) => {
     return node;
   };
   const untilKept = async (node: Node): Promise<void> => {
-    const isReport = (line: string): boolean =>
-      /failed to delete the CA keys/.test(line) && line.includes(node.pki.path);
-    await waitFor("the member keeps its keys", () => cluster.log.some(isReport));
+    const isReport = (line: string): boolean => line.includes("pki.delete") && line.includes(node.pki.path);
+    await waitFor("the member has decided", () => cluster.log.some(isReport));
     await cluster.stop(node);
     assert(node.pki.canSign);
   };
@@ -87,6 +88,16 @@ test("member remove with managed certificates", async (t) => {
     for (const ca of caNames) founder.pki.authority(ca);
   });
 
+  await t.test("shared files are kept, even if a third member has its own copy", async () => {
+    const [node, third] = [await add(), await add()];
+    rmSync(caDirOf(node.pki.path), { recursive: true });
+    symlinkSync(caDirOf(founder.pki.path), caDirOf(node.pki.path));
+    await remove(founder, node.member!.memberId);
+    await untilKept(node);
+    await remove(founder, third.member!.memberId);
+    await cluster.stop(third);
+  });
+
   await t.test("a report of the removal without TLS deletes nothing", async () => {
     const node = await add();
     let reports = 0;
@@ -104,4 +115,37 @@ test("member remove with managed certificates", async (t) => {
       assert.equal(secretsOf(each).length, 5);
     }
   });
+});
+
+test("a wiped member rejoins during a rotation, and its old data directory does not delete its keys", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder, token } = await cluster.init();
+  const second = await cluster.join(founder, token);
+  const file = join(cluster.dir, "rejoin.json");
+  const node = await cluster.define(`--join=${founder.peerUrl}`, `--token=${token}`, `--rejoin-file=${file}`);
+  const startAndStop = async (): Promise<void> => {
+    await untilVoter(await cluster.start(node));
+    const id = node.member!.memberId.toString(16);
+    await waitFor("the rejoin file is current", () => existsSync(file) && readFileSync(file, "utf8").includes(id));
+    const credential = credentialSetting(node.member!.memberId);
+    const { settings } = founder.member!.replica.machine;
+    await waitFor("the cluster has the credential", () => settings.get(credential) !== undefined);
+    await cluster.stop(node);
+  };
+  await startAndStop();
+  const next = join(cluster.dir, "next");
+  await mustRunCli("cert", "create-ca", next);
+  for (const each of [founder, second, node]) await asRoot(each, "cert", "rotate-ca", "trust", next);
+
+  // The volume is missing at one start, and back at the next.
+  const [old, current] = [join(cluster.dir, "old"), join(cluster.dir, "current")];
+  renameSync(node.dataDir, old);
+  await startAndStop();
+  renameSync(node.dataDir, current);
+  renameSync(old, node.dataDir);
+  await assert.rejects(cluster.start(node), /permanently removed/);
+  assert(node.pki.canSign);
+  rmSync(node.dataDir, { recursive: true });
+  renameSync(current, node.dataDir);
+  await cluster.start(node);
 });
