@@ -3,6 +3,7 @@ import type { ByteString } from "../lib/byte-string.ts";
 import type { LogFields } from "../lib/logger.ts";
 import type { Command, Operation, TxnOperation } from "../state/command.ts";
 import { type KeyRange, rangeEndOf, startOf } from "../state/key-range.ts";
+import type { OperationResult } from "../state/outcome.ts";
 
 /** Longer keys and names are truncated, because clients choose them. */
 export const maxLoggedBytes = 256;
@@ -25,6 +26,14 @@ export const describeRange = (range: KeyRange): LogFields => ({
 export function deletesRange(operation: Operation): boolean {
   if (operation.kind === "txn") return operation.success.some(deletesRange) || operation.failure.some(deletesRange);
   return operation.kind === "delete-range" && operation.range.kind !== "key";
+}
+
+/** Whether an applied operation has deleted at least one key by range. */
+export function hasDeletedRange(operation: Operation, result: OperationResult): boolean {
+  if (result.kind === "delete-range") return result.deleted > 0 && deletesRange(operation);
+  if (result.kind !== "txn" || operation.kind !== "txn") return false;
+  const branch = result.succeeded ? operation.success : operation.failure;
+  return result.results.some((each, index) => hasDeletedRange(branch[index]!, each));
 }
 
 /** Returns the keys and IDs that a command refers to. For a txn, `key` is the first key. */

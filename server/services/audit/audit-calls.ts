@@ -2,7 +2,7 @@
 // read or a write of data, so a new administrative RPC needs no code here.
 import { Status } from "nice-grpc-common";
 import { deletesRange, loggedText } from "../../replica/describe-command.ts";
-import type { CallObserver } from "../../transport/grpc/call-observer.ts";
+import type { CallObserver, ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
@@ -19,8 +19,12 @@ const isDenial = (status: GrpcStatus): boolean =>
   isUnknownCaller(status) ||
   status.details.startsWith("auth: authentication failed");
 
-/** The history names the author of a write only until the next compaction, which a large delete can itself trigger. */
-function isRangeDelete(request: unknown): boolean {
+/**
+ * The history names the author of a write only until the next compaction, which a large delete can itself trigger. A txn
+ * is exempt if it is known to have deleted nothing by range, because every instance that registers sends one.
+ */
+function isRangeDelete({ request, hasDeletedRange }: ObservedCall): boolean {
+  if (hasDeletedRange !== undefined) return hasDeletedRange;
   const operation = operationOf(request);
   return operation !== undefined && deletesRange(operation);
 }
@@ -49,7 +53,7 @@ export function auditCalls(
       observer.afterHandler?.(method, status, call);
       const isOk = status.code === Status.OK;
       const isDenied = !isOk && isDenial(status);
-      if (!isDenied && !isAudited(method) && !isRangeDelete(call.request)) return;
+      if (!isDenied && !isAudited(method) && !isRangeDelete(call)) return;
       const action = method.path.slice(method.path.lastIndexOf(".") + 1);
       const details = requestFieldsOf(call.request);
       // Listing alarms and a read-only txn are reads.

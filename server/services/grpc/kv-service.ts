@@ -6,6 +6,7 @@ import { assert } from "../../lib/assert.ts";
 import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { type Metrics, OutcomeDurations } from "../../lib/metrics.ts";
+import { hasDeletedRange } from "../../replica/describe-command.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { OutcomeWaiter } from "../../replica/proposals/table.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -23,6 +24,7 @@ import { ReadPin } from "../../state/mvcc/pinned-revisions.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
+import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { ClientSendQuota } from "../../transport/send-quota.ts";
 import type { Caller } from "../auth/caller.ts";
@@ -179,8 +181,6 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     new PutWireResponse(header, expectResult(result, "put"));
   const toDeletionResponse = (result: CommandResult): ServiceResponse =>
     toDeleteRangeResponse(header, expectResult(result, "delete-range"));
-  const toWriteTxnResponse = (result: CommandResult): ServiceResponse =>
-    toTxnResponse(header, expectResult(result, "txn"));
 
   async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<ServiceResponse> {
     const startMs = clock.nowMs();
@@ -278,7 +278,12 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       ({ operation, bytes }, reply, context, caller) => {
         if (!isReadOnly(operation)) {
           if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
-          replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnResponse), caller.principal, context.peer);
+          const toResponse = (applied: CommandResult): ServiceResponse => {
+            const result = expectResult(applied, "txn");
+            (context as Partial<ObservedCall>).hasDeletedRange = hasDeletedRange(operation, result);
+            return toTxnResponse(header, result);
+          };
+          replica.submit(operation, bytes, new ReplyWaiter(reply, toResponse), caller.principal, context.peer);
           return;
         }
         readTxn(operation, context, caller).then(

@@ -70,6 +70,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   /** The status has been sent, or the stream was aborted. */
   isFinished = false;
   user: string | undefined = undefined;
+  hasDeletedRange: boolean | undefined = undefined;
   request: unknown = undefined;
   requestBytes = 0;
   responseBytes = 0;

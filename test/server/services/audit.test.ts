@@ -6,7 +6,8 @@ import { connect as connectHttp2, constants } from "node:http2";
 import { join } from "node:path";
 import { test } from "node:test";
 import { methodShapes } from "../../../proto/gen/descriptors.ts";
-import { connect, op } from "../../../sdk/index.ts";
+import { Registry } from "../../../recipes/index.ts";
+import { compare, connect, op } from "../../../sdk/index.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { formatJoinToken, generateJoinToken } from "../../../server/pki/join-token.ts";
@@ -18,6 +19,8 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
+import { callApi } from "../console/api-client.ts";
+import { startConsole } from "../console/console.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";
 
 const eventsIn = (path: string): AuditEvent[] =>
@@ -109,7 +112,7 @@ test("auth, membership and maintenance are audited, without secrets, and a flood
   if (process.platform !== "win32") assert.equal(statSync(path).mode & 0o777, 0o600);
 });
 
-test("range deletes are audited by default with their author, however they arrive", async (t) => {
+test("range deletes are audited by default with their author, however they arrive, but a registration is not", async (t) => {
   const path = join(tempDir(t), "audit.log");
   await using member = await startLocalMember(tempDir(t), undefined, [`--audit-log=${path}`, "--bcrypt-cost=4"]);
   const url = member.clientUrls[0]!;
@@ -125,6 +128,14 @@ test("range deletes are audited by default with their author, however they arriv
   };
   const range = (key: string) => ({ key: btoa(`${key}/`), range_end: btoa(`${key}0`) });
 
+  for (const key of ["single", "txn/a", "nested/a", "gateway-txn/a", "console/a"]) await root.kv.put(key, "");
+  const registration = await new Registry(root).register({ service: "billing", address: "127.0.0.1:1" });
+  await registration.close();
+  await root
+    .txn()
+    .then(op.delete("single"), op.delete({ prefix: "empty/" }))
+    .else(op.delete({ prefix: "txn/" }))
+    .commit();
   await root.kv.delete("single");
   await root
     .txn()
@@ -141,6 +152,7 @@ test("range deletes are audited by default with their author, however they arriv
     .then(
       root
         .txn()
+        .if(compare("txn/a").exists())
         .else(op.delete({ prefix: "nested/" }))
         .asOp(),
     )
@@ -158,6 +170,10 @@ test("range deletes are audited by default with their author, however they arriv
     await (await fetch(`${url}/v3/kv/${name}`, { method: "POST", headers, body: JSON.stringify(body) })).text();
   await v2("PUT", "/v2/keys/dir/file?value=1");
   await v2("DELETE", "/v2/keys/dir?recursive=true");
+  await using web = await startConsole({ endpoints: url });
+  const { cookie } = await callApi(web, "/login", { body: { name: "root", password: "secret" } });
+  const { revision } = (await callApi<{ revision: number }>(web, "/keys/count?prefix=console/", { cookie })).body;
+  await callApi(web, "/keys/delete-batch", { cookie, body: { prefix: "console/", revision } });
 
   const events = eventsIn(path).filter(({ action }) => action.startsWith("KV/"));
   const lastKeyOf = ({ key, writes }: LogFields) => (writes as LogFields[] | undefined)?.at(-1)?.["key"] ?? key;
@@ -171,6 +187,7 @@ test("range deletes are audited by default with their author, however they arriv
       "KV/DeleteRange success root gateway/",
       "KV/Txn success root gateway-txn/",
       "KV/Txn success root /v2/keys/dir/",
+      "KV/Txn success root console/a",
     ],
   );
   for (const { address } of events) assert.match(address ?? "", /^127\.0\.0\.1:\d+$/);
