@@ -58,11 +58,6 @@ export class BackupLedger {
     return last?.identity === this.#read().identity ? last.createdAtMs : undefined;
   }
 
-  /** Whether the cluster has yet to begin an upload, and so cannot recognize the files of a copy by {@link isFromCopy}. */
-  get isNew(): boolean {
-    return this.#options.hasSettings() && this.#read().uploads.length === 0;
-  }
-
   /**
    * Whether this cluster saved the backup.
    *
@@ -71,7 +66,7 @@ export class BackupLedger {
    */
   async isOwn(backup: BackupInfo, revision: number, readLineage: () => Promise<number | undefined>): Promise<boolean> {
     if (backup.revision > revision) return false;
-    if (backup.identity !== undefined) return backup.identity === this.identity && !this.isFromCopy(backup, revision);
+    if (backup.identity !== undefined) return backup.identity === this.identity && !this.isFromCopy(backup);
     return (
       backup.clusterId === this.#options.clusterId &&
       backup.createdAtMs <= this.#read().legacyUntilMs &&
@@ -80,11 +75,11 @@ export class BackupLedger {
   }
 
   /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
-  isFromCopy(backup: BackupInfo, revision: number): boolean {
+  isFromCopy(backup: BackupInfo): boolean {
     if (backup.identity !== this.identity || !this.#options.hasSettings()) return false;
     const { uploads } = this.#read();
     const [oldest] = uploads;
-    if (oldest === undefined) return backup.revision > revision;
+    if (oldest === undefined) return true;
     // Every own backup after the oldest listed upload is listed too. Revisions order them even if a clock was wrong.
     const isLater = (backup.revision - oldest.revision || backup.createdAtMs - oldest.createdAtMs) > 0;
     return isLater && !uploads.some((upload) => isSame(upload, backup));
@@ -96,6 +91,16 @@ export class BackupLedger {
     const ledger: Ledger = { ...this.#read(), identity, uploads: [], legacyUntilMs: 0 };
     await this.#options.setSetting(ledgerSetting, JSON.stringify(ledger));
     this.#unwritten = [];
+  }
+
+  /**
+   * Keeps the identity of an earlier history. A single member that is restarted with `--force-new-cluster` still set
+   * begins a history each time, and would otherwise never prune the backups of its earlier runs. Never rejects.
+   */
+  async takeOverFrom(historyId: bigint): Promise<void> {
+    const stored = this.#parse<Ledger>(ledgerSetting);
+    if (stored?.historyId !== formatIdentity(historyId)) return;
+    await this.#tryWrite(ledgerSetting, { ...stored, historyId: formatIdentity(this.#options.historyId()) });
   }
 
   /** Call before a backup is uploaded. Resolves with whether other members will recognize it. Never rejects. */

@@ -166,7 +166,7 @@ export class BackupScheduler {
     const { location, ledger, clock, logger } = this.#options;
     this.#surveyAtMs = clock.nowMs() + surveyIntervalMs;
     const backups = await location.list(signal).catch(ignoreMissingDir);
-    const fromCopy = backups.find((backup) => ledger.isFromCopy(backup, revision));
+    const fromCopy = backups.find((backup) => ledger.isFromCopy(backup));
     if (fromCopy !== undefined) {
       await ledger.renewIdentity();
       this.#verifiedMs = undefined;
@@ -218,8 +218,7 @@ export class BackupScheduler {
         signal.throwIfAborted();
         logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
       });
-    const earlier = ledger.isNew ? [] : own;
-    const existing = earlier.findLast(
+    const existing = own.findLast(
       ({ identity, createdAtMs }) => identity !== undefined && this.#isCurrent(createdAtMs),
     );
     const isAdopted = existing !== undefined && (await this.#verifyExisting(existing, signal));
@@ -227,7 +226,7 @@ export class BackupScheduler {
     this.#verifiedMs = backup.createdAtMs;
     await ledger.finish(backup);
     // By revision, because backups with times from a fast clock would otherwise outlast all newer ones.
-    const others = earlier.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
+    const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
     await this.#prune(others, signal).catch((error: Error) => {
       if (signal.aborted) return;
       metrics.counter("quorate_backup_failures_total").add(1);

@@ -16,7 +16,7 @@ import { startScheduledBackups } from "./scheduled-backups.ts";
 
 export interface AutoMaintenanceOptions {
   readonly config: Pick<MemberConfig, "autoCompaction" | "autoDefrag" | "backup">;
-  readonly core: Pick<MemberCore, "replica" | "backend">;
+  readonly core: Pick<MemberCore, "replica" | "backend" | "reforcedHistoryId">;
   readonly memory: MemberMemory;
   readonly disk: Disk;
   readonly dirs: MemberDirs;

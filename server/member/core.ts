@@ -108,6 +108,8 @@ export interface MemberCore {
   readonly start: () => Promise<void>;
   readonly backend: Backend;
   readonly hub: WatchHub;
+  /** The history that this start replaced, if it did so only because `--force-new-cluster` was left on. */
+  readonly reforcedHistoryId: bigint | undefined;
 }
 
 /**
@@ -155,6 +157,8 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
   const confState = unfinished?.meta.confState ?? applied;
 
+  const isForcedAgain = options.forceNewCluster && directories.isForced && machine.members.list().length === 1;
+  const reforcedHistoryId = isForcedAgain ? machine.historyId : undefined;
   if (options.forceNewCluster) {
     const force = { ...options, wal, machine, confState, directories, historyId: options.randomId() };
     if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
@@ -238,7 +242,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     },
     openSnapshot: (message) => (hasStarted ? replica.peerHandler.openSnapshot(message) : undefined),
   };
-  return { replica, peerVerifier, transport, peerHandler, start, backend, hub };
+  return { replica, peerVerifier, transport, peerHandler, start, backend, hub, reforcedHistoryId };
 }
 
 /** Returns the initial position and configuration of a new member's WAL and state. */

@@ -11,6 +11,7 @@ import { requiredFeatureVersions } from "../state/feature-version.ts";
 export interface ScheduledBackupsOptions {
   readonly replica: Replica;
   readonly clusterId: bigint;
+  readonly reforcedHistoryId: bigint | undefined;
   readonly spoolDir: string;
   readonly randomId: () => bigint;
   readonly clock: Clock;
@@ -52,6 +53,7 @@ export async function startScheduledBackups(
       if (result.kind === "rejected") throw result.error;
     },
   });
+  if (options.reforcedHistoryId !== undefined) await ledger.takeOverFrom(options.reforcedHistoryId);
   const scheduler = new BackupScheduler({
     ...config,
     ...options,

@@ -19,7 +19,7 @@ export const listCommand: Command = {
   details: "The location is the members' --backup-location. S3 credentials come from the usual AWS_* variables.",
   async run(context) {
     const url = context.onlyArgument("snapshot list expects one argument: a directory or s3://bucket/prefix");
-    const { scheduled, manual, clusters } = await list(url);
+    const { scheduled, manual, clusters } = await list(url, (text) => context.warn(text));
     const backups = scheduled.map(({ createdAtMs, revision, clusterId, identity, sizeBytes, url }) => ({
       created: shortTime(new Date(createdAtMs).toISOString()),
       revision,
@@ -54,13 +54,18 @@ interface Listing {
   readonly clusters: readonly (readonly StoredBackup[])[];
 }
 
-async function list(url: string): Promise<Listing> {
+async function list(url: string, warn: (text: string) => void): Promise<Listing> {
   using stop = onStop();
   try {
     const location = await openBackupLocation(url);
     try {
       const scheduled = await location.list(stop.signal);
-      const clusters = await groupByCluster(location, scheduled, stop.signal);
+      const clusters = await groupByCluster(location, scheduled, stop.signal).catch((error: unknown) => {
+        // Listing needs no permission to read, and archived objects cannot be read at all.
+        if (!(error instanceof BackupLocationError)) throw error;
+        warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
+        return [];
+      });
       return { scheduled, clusters, manual: await location.listManual(stop.signal) };
     } finally {
       location.close();

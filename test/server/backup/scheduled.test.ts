@@ -209,9 +209,8 @@ test("a failed backup is counted and retried, and never costs the last good one"
 
   rmSync(dir);
   mkdirSync(dir);
-  const { clusterId, replica } = cluster.members[0]!;
-  const good = backupNameOf({ clusterId, identity: replica.machine.historyId, createdAtMs: 0, revision: 1 });
-  writeFileSync(join(dir, good), "x");
+  await retry();
+  const good = readdirSync(dir)[0]!;
   cluster.clock.skipWall(100 * 365 * dayMs);
   const read = t.mock.method(DirectoryStore.prototype, "read", async function* () {
     yield Buffer.alloc(4096);

@@ -1,9 +1,10 @@
 // Several clusters with one backup location. Single members with the default peer URL all have the same cluster ID.
 import assert from "node:assert/strict";
-import { readdirSync, rmSync } from "node:fs";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
+import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
@@ -12,7 +13,7 @@ import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { SkippingClock } from "../../support/local-cluster.ts";
-import { copyOf } from "../../support/local-member.ts";
+import { copyOf, startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";
@@ -136,6 +137,30 @@ for (const [name, derive] of Object.entries(derivations)) {
   });
 }
 
+test("a member that keeps restarting with --force-new-cluster prunes the backups of its earlier runs", async (t) => {
+  const [location, dataDir] = [tempDir(t), tempDir(t)];
+  await (await start(dataDir, location))[Symbol.asyncDispose]();
+  const original = filesIn(location);
+  const saved: string[] = [];
+  for (let period = 0; period < 4; period++) {
+    await using member = await start(dataDir, location, period, ["--force-new-cluster"]);
+    saved.push(...member.saved());
+  }
+  assert.deepEqual(filesIn(location), [...original, ...saved.slice(2)].sort());
+});
+
+test("backups of release 0.3 that cannot be read are listed, but not chosen for a restore", async (t) => {
+  const location = tempDir(t);
+  writeFileSync(join(location, "quorate-ab-20300102T000000Z-r1.db"), Buffer.alloc(8192));
+  t.mock.method(DirectoryStore.prototype, "read", () => {
+    throw new Error("access denied");
+  });
+  const listed = await runInProcess(["snapshot", "list", location]);
+  assert.equal(listed.status, 0, listed.stderr);
+  assert.equal(JSON.parse(listed.stdout.toString()).length, 1);
+  for (const { stderr } of [listed, await restore(t, location)]) assert.match(stderr, /failed to read .*access denied/);
+});
+
 test("of two copies of a data directory, the second to save a backup chooses a new identity", async (t) => {
   const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
   await (await start(from, location))[Symbol.asyncDispose]();
@@ -155,4 +180,15 @@ test("of two copies of a data directory, the second to save a backup chooses a n
   assert.deepEqual(filesIn(location), [...kept, ...production.saved(), ...copy.saved().slice(2)].sort());
   for (const cluster of [copy, production]) assert.deepEqual(cluster.logged("chose a new identity"), []);
   assert.match((await restore(t, location)).stderr, /holds backups of 2 clusters/);
+});
+
+test("a copy that was made before the first backup never prunes the original's backups", async (t) => {
+  const [location, from, to] = [tempDir(t), tempDir(t), join(tempDir(t), "data")];
+  await (await startLocalMember(from)).close();
+  copyOf(from, to);
+  await (await start(from, location))[Symbol.asyncDispose]();
+  const original = filesIn(location);
+  await using copy = await start(to, location);
+  for (let period = 0; period < 2; period++) await copy.nextPeriod();
+  assert.deepEqual(filesIn(location), [...original, ...copy.saved().slice(1)].sort());
 });
