@@ -28,7 +28,7 @@ interface Taker {
 
 /** Maximum number of items claimed per read. */
 const maxClaims = 16;
-/** How long the watches stay open after the last taker has left. */
+/** How long the watches stay open after the last taker has left, unless an item is held. */
 const idleMs = 5000;
 /** Maximum random delay before requeuing. All consumers see an expired claim at once, and one of them is enough. */
 const maxSweepDelayMs = 100;
@@ -121,8 +121,14 @@ export class Fetcher {
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #remove(taker: Taker): boolean {
     if (!this.#takers.delete(taker)) return false;
-    if (this.#takers.size === 0) this.#idleTimer = setTimeout(() => this.#stop(), idleMs).unref();
+    if (this.#takers.size === 0) this.#idleTimer = setTimeout(() => this.#onIdle(), idleMs).unref();
     return true;
+  }
+
+  /** A worker that holds an item will ask for the next. Without the watches, it would scan all due items again. */
+  #onIdle(): void {
+    if (this.#held > 0) this.#idleTimer?.refresh();
+    else this.#stop();
   }
 
   readonly #notify = (): void => {

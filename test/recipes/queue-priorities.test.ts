@@ -51,6 +51,28 @@ eachTarget((world) => {
     );
   });
 
+  test("a worker whose items take longer than the idle time does not scan the backlog for each", async (t) => {
+    const [client, name] = [await world.connect(), `${world.prefix()}mails`];
+    await storeDue(client, name, Array(600).fill(100));
+    await using queue = new Queue(client, name);
+    const reads = t.mock.method(client.kv, "keys");
+    const timers = t.mock.method(globalThis, "setTimeout");
+    /** Takes an item, lets the idle time pass while it is held, and returns whether the backlog was scanned for it. */
+    const scans = async (): Promise<boolean> => {
+      reads.mock.resetCalls();
+      const item = await queue.take({ timeout: "60s" });
+      const [onIdle] = timers.mock.calls.findLast(({ arguments: [, ms] }) => ms === 5000)!.arguments;
+      onIdle();
+      await item.done();
+      return reads.mock.calls.some(({ arguments: [, options] }) => options?.limit === 10_000);
+    };
+    assert(await scans());
+    // The start of the watch causes one more scan.
+    let rescans = 0;
+    for (let count = 0; count < 5; count++) if (await scans()) rescans++;
+    assert(rescans <= 1, `${rescans} of 5 items caused a scan`);
+  });
+
   test("an urgent item that is written into a backlog after its scan overtakes it", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}mails`];
     await storeDue(client, name, Array(1100).fill(100));
