@@ -154,8 +154,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/message-read-before-its-time",
     description: "A message is marked as read on delivery, so a crash loses it.",
     file: "recipes/topic/topic-reader.ts",
-    line: "this.#position = kv.createRevision;",
-    broken: "this.#position = kv.createRevision; this.#read = kv.createRevision;",
+    line: "this.#returned = cursor;",
+    broken: "this.#returned = cursor; this.#read = cursor;",
     killedBy: ["topic", "a named reader resumes"],
   },
   {
