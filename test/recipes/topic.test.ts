@@ -202,18 +202,21 @@ eachTarget((world) => {
 
   test("a slow reader warns of messages that expire after it has listed them", async (t) => {
     const { topic, expire, publish } = await expiringTopic();
-    const warn = t.mock.method(process, "emitWarning", () => undefined);
+    // The targets run concurrently in one process, so each picks out the warnings about its own topic.
+    const warnings: string[] = [];
+    const onWarning = ({ message }: Error): void => {
+      if (message.startsWith(`a reader of topic ${topic.name} `)) warnings.push(message);
+    };
+    process.on("warning", onWarning);
+    t.after(() => process.off("warning", onWarning));
     await Promise.all(Array.from({ length: 103 }, () => publish("old")));
     await publish("last");
     await using reader = topic.read({ from: "oldest" });
     await take(reader, 100);
     await expire(103);
     assert.deepEqual(await take(reader, 1), ["last"]);
-    const warnings = warn.mock.calls.map(({ arguments: [text] }) => String(text));
-    assert.match(
-      warnings.filter((text) => text.startsWith(`a reader of topic ${topic.name} `)).join(),
-      /^a reader of topic \S+ missed 3 expired [^,]*, or[^,]*$/,
-    );
+    await waitFor("the warning is emitted", () => warnings.length > 0);
+    assert.match(warnings.join(), /^a reader of topic \S+ missed 3 expired [^,]*, or[^,]*$/);
   });
 
   test("an error of onMissed rejects next(), and the loss is reported again", async () => {
