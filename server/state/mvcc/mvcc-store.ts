@@ -44,6 +44,8 @@ import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 const revisionEnd = 2 ** 48 - 1;
 /** About how many tombstones {@link MvccStore.tryStoredIn} skips before it gives up. */
 const maxSkippedRows = 512;
+/** A step of {@link MvccStore.sweep} copies the events that it covers, with their values, and stops at this size. */
+const maxSweptBytes = 1024 * 1024;
 
 export class MvccStore implements ScanSource {
   readonly backend: Backend;
@@ -464,9 +466,9 @@ export class MvccStore implements ScanSource {
   }
 
   /**
-   * Runs one step of physical compaction, covering about `maxRows` events. Returns true if nothing more can be removed
-   * for now; rows of pinned revisions are left for later. Call it only between commands. A crash between steps is safe,
-   * because the position is flushed atomically with the rows.
+   * Runs one step of physical compaction, covering up to `maxRows` events and about 1 MiB. Returns true if nothing more
+   * can be removed for now; rows of pinned revisions are left for later. Call it only between commands. A crash between
+   * steps is safe, because the position is flushed atomically with the rows.
    */
   sweep(maxRows: number): boolean {
     assert(this.isAtCommandBoundary, "physical compaction started while a command is partially applied");
@@ -477,13 +479,15 @@ export class MvccStore implements ScanSource {
     this.#sweepTarget = target;
     const from = this.#sweepAt ?? eventKeyOf(this.#sweptRevision, 0);
     const rows: Row[] = [];
+    let bytes = 0;
     let next: ByteString | undefined;
     for (const row of this.backend.scan("events", from, eventKeyOf(target + 1, 0))) {
-      if (rows.length === maxRows) {
+      if (rows.length === maxRows || bytes >= maxSweptBytes) {
         next = row.key;
         break;
       }
       rows.push(row);
+      bytes += row.value.length;
     }
     for (const row of rows) this.#sweepEvent(row, target);
     this.#sweepAt = next;

@@ -1,7 +1,11 @@
-// Tests for adaptive step sizes.
+// Tests for the step sizes of incremental work.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { StateMachine } from "../../../server/state/state-machine.ts";
 import { StepSize } from "../../../server/state/work-budget.ts";
+import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { putOf } from "../../bench/micro/store.ts";
 
 /** Returns successive step sizes when each row takes `msPerRow`. */
 function sizesAt(size: StepSize, msPerRow: number, steps: number): readonly number[] {
@@ -21,4 +25,14 @@ test("step sizes start small and converge on the target duration", () => {
 
 test("a maximum below the minimum takes precedence", () => {
   assert.deepEqual(sizesAt(new StepSize(32, 4, 1), 0, 2), [4, 4]);
+});
+
+test("a step of physical compaction is limited by the size of the values that it copies", () => {
+  const machine = new StateMachine(new BufferedBackend(new MemoryStore()));
+  const { mvcc } = machine;
+  for (let index = 1; index <= 12; index++) machine.apply(index, 1, putOf("key", "v".repeat(600_000)));
+  machine.apply(13, 1, { kind: "compact", revision: mvcc.currentRevision, isPhysical: false });
+  let steps = 1;
+  while (!mvcc.sweep(250)) steps++;
+  assert.deepEqual([steps, mvcc.backend.rowCount("events")], [6, 1]);
 });
