@@ -216,7 +216,7 @@ async function buildMember(
   describeMemory(metrics, memory);
   if (env.hasOwnProcess) {
     prepareForTransfers();
-    parts.add(limitGarbage(memory.total.maxBytes * (5 / 8)));
+    parts.add(limitGarbage(memory.total.maxBytes / 2));
   }
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);

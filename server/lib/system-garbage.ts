@@ -1,6 +1,6 @@
 // Triggers garbage collection before the process exceeds its memory budget. V8 schedules collections by heap size, and
 // lets well over 100 MiB of unreachable off-heap buffers accumulate.
-import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
 
@@ -46,34 +46,70 @@ export class HeapGrowth {
 }
 
 /**
- * Runs a full collection whenever the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when
- * the memory is live, they must also have grown by an eighth since the last collection.
+ * Collects garbage when the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when the
+ * memory is live, one of them must also have grown since the last full collection.
+ *
+ * They are limited separately, because the C library keeps the most memory that buffers ever took, and the heap cannot
+ * use it. A minor collection comes first: with thousands of connections, a full one takes thirty times as long.
  * @returns A function that stops the checks.
  */
 export function limitGarbage(maxBytes: number): () => void {
   const growth = new HeapGrowth((percent) => setFlagsFromString(`--heap-growing-percent=${percent}`));
+  const limitYoungGeneration = createYoungGenerationLimit(maxBytes / 8);
   let collect: Collector | undefined;
-  let lowestBytes = 0;
+  let lowest: Usage = { heapBytes: 0, bufferBytes: 0 };
+  const exceeds = ({ heapBytes, bufferBytes }: Usage, allowance: number): boolean =>
+    heapBytes + bufferBytes > maxBytes &&
+    (heapBytes > lowest.heapBytes * (1 + allowance) || bufferBytes > lowest.bufferBytes * (1 + allowance));
   const check = (): void => {
     timer = systemClock.setTimer(checkIntervalMs, check);
-    const usedBytes = measure();
-    growth.observe(usedBytes);
-    lowestBytes = Math.min(lowestBytes, usedBytes);
-    if (usedBytes <= Math.max(maxBytes, lowestBytes * 1.125)) return;
+    limitYoungGeneration();
+    const used = measure();
+    growth.observe(used.heapBytes + used.bufferBytes);
+    lowest = {
+      heapBytes: Math.min(lowest.heapBytes, used.heapBytes),
+      bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
+    };
+    if (!exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
-    collect();
-    // V8 frees buffers in the background, and a minor collection waits for that. A later measurement could include new
-    // garbage, which would raise the threshold with every collection.
+    // V8 frees buffers in the background, and the next minor collection waits for that. A later measurement could
+    // include new garbage, which would raise the threshold with every collection.
     collect({ type: "minor" });
-    lowestBytes = measure();
+    collect({ type: "minor" });
+    if (!exceeds(measure(), 1 / 5)) return;
+    collect();
+    collect({ type: "minor" });
+    lowest = measure();
   };
   let timer = systemClock.setTimer(checkIntervalMs, check);
   return () => timer.cancel();
 }
 
-function measure(): number {
+/**
+ * Returns a function, to be called at every check, that keeps V8 from doubling the young generation beyond `maxBytes`.
+ * V8 sizes it for the machine, not for the budget, and reads `--max-semi-space-size` only at startup.
+ */
+function createYoungGenerationLimit(maxBytes: number): () => void {
+  let factor = 2;
+  return () => {
+    const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === "new_space");
+    // There are two semi-spaces, but `space_size` omits the second while it is not committed.
+    const bytes = space === undefined ? 0 : 2 * (space.space_used_size + space.space_available_size);
+    const wanted = 2 * bytes <= maxBytes ? 2 : 1;
+    // V8 resets a factor of 1 whenever a worker thread starts.
+    if (wanted === 1 || factor === 1) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
+    factor = wanted;
+  };
+}
+
+interface Usage {
+  readonly heapBytes: number;
+  readonly bufferBytes: number;
+}
+
+function measure(): Usage {
   const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
-  return heapBytes + bufferBytes;
+  return { heapBytes, bufferBytes };
 }
 
 type Collector = (options?: { readonly type: "minor" }) => void;

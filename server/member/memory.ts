@@ -17,7 +17,7 @@ export const minMemoryBudgetBytes = 128 * mebibyte;
 
 /** Approximate memory of a connection with one watch or keepalive stream, without buffered messages. */
 const connectionBytes = { plain: 20 * 1024, tls: 32 * 1024 } as const;
-/** The first connections also make V8's young generation, the garbage between collections and the slab pool grow. */
+/** The first connections also make the garbage between collections and the slab pool grow. */
 const runtimeGrowth = { bytesEach: 40 * 1024, maxBytes: 64 * mebibyte } as const;
 
 /**

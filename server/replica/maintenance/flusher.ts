@@ -56,7 +56,9 @@ export class Flusher {
   /** Call after writing rows. Starts or schedules a flush. */
   noteWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
-    if (this.#options.backend.bufferedBytes >= flushBytes) this.#start();
+    const { backend, maxMemoryBytes = memoryBytesMaxDefault } = this.#options;
+    // A flush holds its rows until it ends, and the store's thread holds as much in dirty pages.
+    if (backend.bufferedBytes >= Math.min(flushBytes, maxMemoryBytes / 4)) this.#start();
     else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.#start());
   }
 

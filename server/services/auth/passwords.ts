@@ -2,7 +2,7 @@
 // thread pool is not used, because WAL fsyncs depend on it.
 
 import type { Worker } from "node:worker_threads";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Deferred } from "../../lib/deferred.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system-thread.ts";
@@ -34,6 +34,7 @@ export class Passwords {
   readonly #queue = new PasswordQueue(maxJobs);
   #current: PasswordJob | undefined;
   #worker: Worker | undefined;
+  #idleTimer: Timer | undefined;
   #isClosed = false;
   /** A hash with the configured cost that no password matches. Used for unknown users. */
   readonly #dummyHash: string;
@@ -84,15 +85,29 @@ export class Passwords {
   #next(): void {
     while (this.#current === undefined) {
       const job = this.#queue.shift();
-      if (job === undefined) return;
+      if (job === undefined) {
+        this.#stopWhenIdle();
+        return;
+      }
       const nowMs = this.#options.clock.nowMs();
       if (job.waiters.every(({ signal, deadlineMs }) => signal.aborted || deadlineMs <= nowMs)) {
         reject(job, "timed-out");
         continue;
       }
       this.#current = job;
+      this.#idleTimer?.cancel();
       this.#startedWorker().postMessage(job.request);
     }
+  }
+
+  #stopWhenIdle(): void {
+    this.#idleTimer?.cancel();
+    const worker = this.#worker;
+    if (worker === undefined || this.#isClosed) return;
+    this.#idleTimer = this.#options.clock.setTimer(maxIdleMs, () => {
+      this.#worker = undefined;
+      void worker.terminate();
+    });
   }
 
   #startedWorker(): Worker {
@@ -122,6 +137,7 @@ export class Passwords {
   /** Stops the worker thread and rejects all pending jobs. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#idleTimer?.cancel();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) reject(next, "stopped");
     await this.#worker?.terminate();
   }
@@ -130,6 +146,9 @@ export class Passwords {
 function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped"): void {
   for (const { result } of waiters) result.reject(new ReplicaError(reason));
 }
+
+/** The thread takes about 10 MiB, and most members see logins only when clients start. */
+const maxIdleMs = 5000;
 
 const addressOf = (peer: string): string => peer.replace(/:\d+$/, "");
 

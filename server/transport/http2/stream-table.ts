@@ -174,23 +174,23 @@ type CloseReason =
   /** Both sides sent END_STREAM. */
   | "complete";
 
-const reasons: readonly CloseReason[] = ["by-us", "reset-by-client", "complete"];
 const capacity = 128;
 
 class ClosedStreams {
-  readonly #ids = new Uint32Array(capacity);
-  readonly #reasons = new Uint8Array(capacity);
+  /** They grow on demand, because most of thousands of watching connections never close a stream. */
+  readonly #ids: number[] = [];
+  readonly #reasons: CloseReason[] = [];
   #next = 0;
 
   add(streamId: number, reason: CloseReason): void {
     this.#ids[this.#next] = streamId;
-    this.#reasons[this.#next] = reason === "complete" ? 2 : reason === "by-us" ? 0 : 1;
+    this.#reasons[this.#next] = reason;
     this.#next = (this.#next + 1) % capacity;
   }
 
   /** Returns undefined if the stream was never opened or its record has been evicted. */
   closeReasonOf(streamId: number): CloseReason | undefined {
     const slot = this.#ids.indexOf(streamId);
-    return slot === -1 ? undefined : reasons[this.#reasons[slot]!];
+    return slot === -1 ? undefined : this.#reasons[slot];
   }
 }

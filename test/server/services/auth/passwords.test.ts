@@ -1,8 +1,10 @@
 // Tests the fairness of the bcrypt queue during a brute-force attack.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
 import { Passwords } from "../../../../server/services/auth/passwords.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 interface Here {
   readonly passwords: Passwords;
@@ -82,4 +84,19 @@ test("a job is dropped when all its callers have cancelled", async () => {
   leaving.abort();
   await assert.rejects(gone, { code: "timed-out" });
   assert.deepEqual(await Promise.all([busy, left, stays]), [false, false, false]);
+});
+
+test("the thread stops when it is idle, and starts again for the next password", async (t) => {
+  const clock = new VirtualClock();
+  const passwords = new Passwords({ clock, cost: 4, timeoutMs: 60_000 });
+  t.after(() => passwords.close());
+  const caller = { peer: "10.0.0.1:1", signal };
+  const started = once(process, "worker");
+  const passwordHash = await passwords.hash("alice", "right", caller);
+  const [worker] = await started;
+  const exited = once(worker, "exit");
+  await clock.advance(5000);
+  const verified = passwords.verify("alice", "right", passwordHash, caller);
+  await exited;
+  assert.equal(await verified, true);
 });
