@@ -1,6 +1,6 @@
 // Tells apart the clusters that have saved backups in one location, without asking any of them.
 import { lineageOf } from "../state/cluster/lineage.ts";
-import { type BackupLocation, formatIdentity, type StoredBackup } from "./location.ts";
+import { type BackupLocation, BackupLocationError, formatIdentity, type StoredBackup } from "./location.ts";
 
 /**
  * Returns the backups of each cluster, in the given order. A backup of release 0.3 has no identity, so it belongs to the
@@ -26,12 +26,37 @@ export async function groupByCluster(
   return [...clusters.values()];
 }
 
-/** Returns one indented line per cluster, with its latest backup. */
-export function describeClusters(clusters: readonly (readonly StoredBackup[])[]): string {
-  const lines = clusters.map((backups) => {
+/**
+ * Describes the latest backup of each cluster, so that an operator can choose one. It reads only a few pages of each.
+ *
+ * @throws The signal's abort reason.
+ */
+export async function describeClusters(
+  location: BackupLocation,
+  clusters: readonly (readonly StoredBackup[])[],
+  signal: AbortSignal,
+): Promise<string> {
+  const lines: string[] = [];
+  for (const backups of clusters) {
+    const latest = backups.at(-1);
+    if (latest === undefined) continue;
     const identity = backups.find((backup) => backup.identity !== undefined)?.identity;
     const cluster = identity === undefined ? "No identity (release 0.3)" : `Identity ${formatIdentity(identity)}`;
-    return `  ${cluster}: the latest of ${backups.length} is ${backups.at(-1)?.url}`;
-  });
-  return lines.join("\n");
+    const peerUrls = await location.readOrigin(latest, signal).then(
+      (origin) => origin?.peerUrls.join(", ") || "unknown",
+      (error: unknown) => {
+        // Listing needs no permission to read, and archived objects cannot be read at all.
+        if (error instanceof BackupLocationError) return `unknown (${error.message})`;
+        throw error;
+      },
+    );
+    const time = new Date(latest.createdAtMs).toISOString().replace(".000", "");
+    const size = `${(latest.sizeBytes / 1_000_000).toFixed(1)} MB`;
+    lines.push(
+      `  ${cluster}: the latest of ${backups.length} is ${latest.url}`,
+      // Another cluster wrote the URLs, so they must not control the terminal.
+      `    saved ${time} at revision ${latest.revision}, ${size}, peer URLs: ${peerUrls.replace(/\p{C}/gu, "?")}`,
+    );
+  }
+  return [...lines, "`quorate snapshot status FILE` shows the number of keys in a local file."].join("\n");
 }

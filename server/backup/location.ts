@@ -8,7 +8,7 @@ import { pipeline } from "node:stream/promises";
 import { BboltReader, CorruptFileError } from "../bbolt/file-reader.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { Chunks, ObjectStore, S3Address, StoredFile, Verify } from "./object-store.ts";
-import { readOrigin } from "./snapshot-origin.ts";
+import { readOrigin, type SnapshotOrigin } from "./snapshot-origin.ts";
 
 export interface BackupInfo {
   /** Derived from flags, so unrelated clusters can have the same one. */
@@ -158,10 +158,15 @@ export class BackupLocation {
   }
 
   /**
-   * Reads the lineage ID from a few pages of a backup, which is how those of release 0.3 are told apart. Resolves with
-   * undefined if the file is corrupt or has none.
+   * Reads the lineage ID of a backup, which is how those of release 0.3 are told apart. Resolves with undefined if the
+   * file is corrupt or has none.
    */
-  readLineage({ name, url, sizeBytes }: StoredBackup, signal: AbortSignal): Promise<number | undefined> {
+  async readLineage(backup: StoredBackup, signal: AbortSignal): Promise<number | undefined> {
+    return (await this.readOrigin(backup, signal))?.lineageId || undefined;
+  }
+
+  /** Reads the origin from a few pages of a backup. Resolves with undefined if the file is corrupt. */
+  readOrigin({ name, url, sizeBytes }: StoredBackup, signal: AbortSignal): Promise<SnapshotOrigin | undefined> {
     return this.#attempt(`read ${url}`, signal, async () => {
       // The reader is synchronous, so it is run again after each range that it lacked has been fetched.
       const fetched = new Map<string, Buffer>();
@@ -172,13 +177,13 @@ export class BackupLocation {
           if (bytes === undefined && offset < sizeBytes && length <= originLimits.bytes) missing ??= [offset, length];
           return bytes ?? Buffer.alloc(0);
         };
-        let lineageId = 0;
+        let origin: SnapshotOrigin | undefined;
         try {
-          ({ lineageId } = readOrigin(new BboltReader({ read, sizeBytes: () => sizeBytes })));
+          origin = readOrigin(new BboltReader({ read, sizeBytes: () => sizeBytes }));
         } catch (error) {
           if (!(error instanceof CorruptFileError)) throw error;
         }
-        if (missing === undefined) return lineageId || undefined;
+        if (missing === undefined) return origin;
         const [start, length] = missing;
         fetched.set(missing.join(), await buffer(this.#store.read(name, signal, { start, end: start + length - 1 })));
       }

@@ -62,10 +62,10 @@ async function choose(url: string, backups: readonly StoredBackup[], signal: Abo
     async (location) => [await location.listManual(signal), await groupByCluster(location, backups, signal)] as const,
   );
   // Even a cluster that began after another had ended need not be its successor: it may be a staging copy.
-  if (clusters.length > 1)
-    throw fail(
-      `${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${describeClusters(clusters)}`,
-    );
+  if (clusters.length > 1) {
+    const choices = await withLocation(url, (location) => describeClusters(location, clusters, signal));
+    throw fail(`${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${choices}`);
+  }
   const [manual, latest] = [manuals.at(-1), backups.at(-1)];
   if (latest === undefined) {
     if (manual === undefined) throw fail(`there is none in ${url}`);

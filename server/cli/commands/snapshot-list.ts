@@ -19,7 +19,7 @@ export const listCommand: Command = {
   details: "The location is the members' --backup-location. S3 credentials come from the usual AWS_* variables.",
   async run(context) {
     const url = context.onlyArgument("snapshot list expects one argument: a directory or s3://bucket/prefix");
-    const { scheduled, manual, clusters } = await list(url, (text) => context.warn(text));
+    const { scheduled, manual, clusters, choices } = await list(url, (text) => context.warn(text));
     const backups = scheduled.map(({ createdAtMs, revision, clusterId, identity, sizeBytes, url }) => ({
       created: shortTime(new Date(createdAtMs).toISOString()),
       revision,
@@ -37,8 +37,7 @@ export const listCommand: Command = {
     if (backups.length === 0) context.warn(`There are no backups in ${url}.`);
     if (clusters.length > 1) {
       context.warn(
-        `Warning: ${url} holds backups of ${clusters.length} clusters, so a restore has to name its file.\n` +
-          describeClusters(clusters),
+        `Warning: ${url} holds backups of ${clusters.length} clusters, so a restore has to name its file.\n${choices}`,
       );
     }
     for (const file of manual)
@@ -52,6 +51,8 @@ interface Listing {
   readonly scheduled: readonly StoredBackup[];
   readonly manual: readonly ManualSnapshot[];
   readonly clusters: readonly (readonly StoredBackup[])[];
+  /** Describes the clusters if there are several. */
+  readonly choices: string;
 }
 
 async function list(url: string, warn: (text: string) => void): Promise<Listing> {
@@ -66,7 +67,8 @@ async function list(url: string, warn: (text: string) => void): Promise<Listing>
         warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
         return [];
       });
-      return { scheduled, clusters, manual: await location.listManual(stop.signal) };
+      const choices = clusters.length > 1 ? await describeClusters(location, clusters, stop.signal) : "";
+      return { scheduled, clusters, choices, manual: await location.listManual(stop.signal) };
     } finally {
       location.close();
     }

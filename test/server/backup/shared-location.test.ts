@@ -95,6 +95,8 @@ test("clusters with one cluster ID save and prune only their own backups, and re
   assert.equal(rejected.status, 1);
   for (const { stderr } of [listed, rejected]) {
     assert.match(stderr, /holds backups of 2 clusters/);
+    assert.equal(stderr.match(/saved \S+Z at revision 4, [\d.]+ MB, peer URLs: http:\/\/localhost:2380$/gm)?.length, 2);
+    assert.match(stderr, /`quorate snapshot status FILE`/);
     for (const cluster of [production, staging]) assert(stderr.includes(cluster.saved().at(-1)!));
   }
   assert.equal((await restore(t, production.saved().at(-1)!)).status, 0);
