@@ -47,17 +47,28 @@ const add: Command = {
   },
 };
 
+const readSize = method(MembershipDefinition, MembershipDefinition.methods.resize, "read");
+
 const remove: Command = {
   name: "member remove",
   usage: "<id>",
   summary: "Removes a member from the cluster",
   async run(context) {
     const ID = onlyId(context);
-    // Sent first, because the endpoint may be the member that is removed. etcd does not have this call.
+    // Sent first, because the endpoint may be the member that is removed. etcd does not have these calls.
     const listing = context.call(tokenList, {}).catch(() => undefined);
+    const sizing = context.call(readSize, { size: 0 }).catch(() => undefined);
     const response = await context.call(methods.cluster.memberRemove, { ID });
     const text = `Member ${idText(ID)} removed from cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
+    const size = (await sizing)?.size ?? 0;
+    const voters = response.members.filter(({ isLearner }) => !isLearner).length;
+    if (size > voters) {
+      context.warn(
+        `The configured size is still ${size}, so --auto-remove-members-after removes a dead member only if more than ` +
+          `${size} voters exist. Unless you replace this member, run \`quorate member resize ${voters}\`.`,
+      );
+    }
     const { hasManagedCertificates = false, tokens = [] } = (await listing) ?? {};
     if (!hasManagedCertificates) return;
     context.warn(removalAdvice);

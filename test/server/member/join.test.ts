@@ -314,3 +314,24 @@ test("changes that cannot work are rejected with the remedy", async (t) => {
   assert.doesNotMatch(a.log, /ignoring --initial-advertise-peer-urls/);
   await assert.rejects(a.cli("member", "add", "m2", `--peer-urls=${b.spec.peerUrl}`), /192.0.2.1:2380 cannot reach/);
 });
+
+test("`member remove` advises `member resize` only while the configured size exceeds the voters", async (t) => {
+  const [a, b, c] = await planHosts(t);
+  await a.start();
+  for (const host of [b, c]) await host.start(`--join=${a.spec.peerUrl}`);
+  await untilVoters(a, b, c);
+  const remove = async (host: Host): Promise<string> => {
+    const args = [`--endpoints=${a.spec.clientUrl}`, "member", "remove", hex(host)];
+    let stderr = "";
+    // A removal is rejected until the members have been connected for some time.
+    await waitFor("the member is removed", async () => {
+      const result = await runInProcess(args);
+      stderr = result.stderr;
+      return result.status === 0;
+    });
+    return stderr;
+  };
+  assert.match(await remove(c), /size is still 3, .* `quorate member resize 2`/);
+  await a.cli("member", "resize", "1");
+  assert.doesNotMatch(await remove(b), /resize/);
+});
