@@ -29,7 +29,8 @@ export class ConfigError extends RecipeError {
   /** Creates a `CONFIG_INVALID` error whose message lists `issues`. */
   static of(issues: readonly ConfigIssue[], source?: string): ConfigError {
     const texts = issues.map(({ path, message, source: origin }) => {
-      const from = origin === undefined ? "" : ` (in ${origin})`;
+      // The name of a source cannot be reworded itself, because it identifies the source in `lastGood` files.
+      const from = origin === undefined ? "" : ` (in ${origin.replace(/^releases /, "the release of ")})`;
       return (path === "" ? message : `${path}: ${message}`) + from;
     });
     const where = source === undefined ? "" : `${source}: `;

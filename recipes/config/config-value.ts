@@ -158,8 +158,13 @@ const maxListedScalars = 20;
 export async function parseConfigDocument(text: string): Promise<ConfigTree> {
   const { tree, scalars } = await readDocument(text);
   const issues = scalars.filter(isLossy).map(({ path, value }) => {
-    const form = typeof value === "number" ? "a number in its shortest decimal form" : "true, false or null";
-    return { path: pathText(path), message: `the value would lose its text; quote it, or write ${form}` };
+    // The value may be a secret, so the message shows an example instead.
+    const [reading, form] =
+      typeof value === "number"
+        ? ["a number and change, as 007 becomes 7", "the number in its shortest decimal form"]
+        : [value === null ? "null" : "a boolean", "true, false or null"];
+    const message = `the unquoted value would be read as ${reading}; quote it to keep it as a string, or write ${form}`;
+    return { path: pathText(path), message };
   });
   if (issues.length > 0) throw ConfigError.of(issues.slice(0, maxListedScalars));
   return tree;

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
+import { ConfigError } from "../../recipes/config/config-error.ts";
 import { cluster, defaults, env, file, loadConfig, parseConfigDocument } from "../../recipes/index.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
@@ -69,7 +70,10 @@ test("a document to publish is rejected if a value would lose its text", async (
     ...["1.10", "1234e56", "3.14159265358979323846"].map((text) => `{"a": [${text}]}`),
   ];
   for (const text of documents) {
-    await assert.rejects(parseConfigDocument(text), { message: /^a\.0: the value would lose its text[^\d]*$/ }, text);
+    // The value may be a secret, so the only digits are those of the example.
+    const message =
+      /^a\.0: the unquoted value would be read as (a number and change, as 007 becomes 7|a boolean|null); quote it\D*$/;
+    await assert.rejects(parseConfigDocument(text), { message }, text);
   }
   const id = "9223372036854775808";
   const yaml = `base: &base { id: &id ${id} }\n007: { <<: *base, 1.10: *id }\nrest: [1.5, -3, "1.10", !!float 1.10, ~, true]`;
@@ -139,4 +143,9 @@ eachTarget((world) => {
     await waitFor("it is refused", () => refused.length > 0);
     assert.match(refused[0]!, /empty path segment/);
   });
+});
+
+test("an issue names the release that it comes from", () => {
+  const { message } = ConfigError.of([{ path: "a", message: "must be odd", source: "releases releases/shop" }]);
+  assert.equal(message, "a: must be odd (in the release of releases/shop)");
 });

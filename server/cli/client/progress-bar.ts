@@ -36,7 +36,8 @@ export class ProgressBar {
       const line = `${this.#title} ${progressLine(fraction, detail, nowMs - this.#startMs)}`;
       // A wrapped line could not be erased.
       this.#stream.write(eraseLine + line.slice(0, (columns || 100) - 1));
-    } else if (!this.#isTerminalOnly) this.#stream.write(`${this.#title}: ${Math.floor(fraction * 100)} % ${detail}\n`);
+    } else if (!this.#isTerminalOnly)
+      this.#stream.write(`${this.#title}: ${Math.floor(fraction * 100)} %, ${detail}\n`);
   }
 
   /** Prints a permanent line above the bar. */

@@ -145,7 +145,7 @@ for (const target of targets()) {
 
       const passed = await publish(name, { limit: 2 }, ["--canary-labels=id=a", "--bake-time=0s", "--wait"]);
       assert.equal(passed.status, 0, passed.stderr);
-      assert.match(passed.stderr, /Rolling out version 3 to the canaries\nInstances: \d+ % [01] of 1 applied/);
+      assert.match(passed.stderr, /Rolling out version 3 to the canaries\nInstances: \d+ %, [01] of 1 applied/);
       assert.deepEqual(events, [{ limit: 2 }]);
     });
 
