@@ -119,3 +119,31 @@ export const checkedRequestOf = ({ headers, socket }: NodeRequest): CheckedReque
   isTls: socket.encrypted === true,
   localAddress: socket.localAddress,
 });
+
+/** An entry of an allow list in the form that requests have, or what to write instead if no request can match it. */
+export type ParsedSite = string | { readonly expected: string; readonly example: string };
+
+/** Parses a URL whose scheme may be missing. A pattern is not a URL. */
+function looseUrlOf(text: string): URL | undefined {
+  const url = text.includes("://") ? text : `http://${text}`;
+  return URL.canParse(url) && !text.includes("*") ? new URL(url) : undefined;
+}
+
+/** Parses an entry of {@link AllowedSites.origins}. A path is an error, because the whole origin would be allowed. */
+export function parseOrigin(text: string): ParsedSite {
+  // Sandboxed pages and local files send the last two.
+  if (["*", "null", "file://"].includes(text)) return text;
+  const url = looseUrlOf(text);
+  const origin = url?.host ? `${url.protocol}//${url.host}` : undefined;
+  if (origin !== undefined && /^[^/]+:\/\/[^/?#@]+\/?$/.test(text)) return origin;
+  const expected = "* or an origin with a scheme and without a path or wildcard";
+  return { expected, example: origin ?? "https://app.example.com" };
+}
+
+/** Parses an entry of {@link AllowedSites.hosts}. A port is an error, because only the name is compared. */
+export function parseHost(text: string): ParsedSite {
+  const host = text.replace(/^\[(.*)\]$/, "$1");
+  if (host === "*" || isIP(host) !== 0 || /^[\w.-]+$/.test(host)) return host;
+  const expected = "* or an ASCII host name without a scheme, port, path or wildcard";
+  return { expected, example: looseUrlOf(text)?.hostname || "etcd.example.com" };
+}

@@ -91,5 +91,6 @@ export function guardMemberHttp(config: MemberConfig, handler: HttpHandler): Htt
     .map((url) => parseListenUrl(url).target)
     .flatMap((target) => (target.kind === "tcp" ? [target.host] : []));
   const hosts = [...httpAccess.hostWhitelist, ...ownHosts, hostname()];
-  return guardHttp({ origins: httpAccess.corsOrigins, hosts }, handler, "--host-whitelist");
+  // The advice is not --host-whitelist, which also rejects every host that it does not list, such as that of a probe.
+  return guardHttp({ origins: httpAccess.corsOrigins, hosts }, handler, "--advertise-client-urls, as a URL");
 }

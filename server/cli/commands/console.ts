@@ -1,8 +1,10 @@
 // `console`: runs the web console (server/console).
 
 import { fileURLToPath } from "node:url";
+import { parseHost } from "../../lib/foreign-requests.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { productVersion } from "../../version.ts";
+import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -42,6 +44,7 @@ async function run(context: CommandContext): Promise<void> {
     throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
   const { host, port } = parseHostPort(flags.string("listen-addr"), "--listen-addr");
+  const hostNames = new Set(readSites(flags, "allowed-hosts", parseHost));
   const tls = readListenerTls(flags);
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(flags, io);
@@ -60,7 +63,7 @@ async function run(context: CommandContext): Promise<void> {
       host,
       port,
       tls,
-      hostNames: new Set(flags.list("allowed-hosts").map((name) => name.toLowerCase())),
+      hostNames,
       canWrite: flags.boolean("console-write"),
       assetsDir,
       version: productVersion,

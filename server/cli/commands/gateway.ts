@@ -53,12 +53,13 @@ async function run(context: CommandContext): Promise<void> {
   const connectTimeoutMs = flags.durationMs("connect-timeout");
   const retryDelayMs = flags.durationMs("retry-delay");
   if (retryDelayMs <= 0) throw badArguments("invalid --retry-delay: expected a positive duration, such as 1m");
+  const allowedHosts = readAllowedHosts(flags, "listen-addr");
   const endpoints = await findMembers(flags, connectTimeoutMs);
   await runService(context, async (logger) => {
     const gateway = await TcpGateway.start({
       listen,
       endpoints,
-      allowedHosts: readAllowedHosts(flags, "listen-addr"),
+      allowedHosts,
       retryDelayMs,
       connectTimeoutMs,
       // Each proxied connection uses two file descriptors.

@@ -98,6 +98,7 @@ async function run(context: CommandContext): Promise<void> {
     throw badArguments(
       `invalid resolver-ttl ${ttlSeconds}: --resolver-prefix requires a positive TTL, such as --resolver-ttl=60`,
     );
+  const allowedSites = readAllowedSites(flags, "listen-addr", "metrics-addr", "advertise-client-url");
   const memberTls = readTls(flags, "");
   const endpoints = await findEndpoints(flags);
   const { GrpcProxy } = await import("../../proxy/grpc-proxy.ts");
@@ -120,7 +121,7 @@ async function run(context: CommandContext): Promise<void> {
         listenUrl: `${tls === undefined ? "http" : "https"}://${flags.string("listen-addr")}`,
         tls,
         metricsUrl: metricsUrl === "" ? undefined : metricsUrl,
-        allowedSites: readAllowedSites(flags, "listen-addr", "metrics-addr", "advertise-client-url"),
+        allowedSites,
         advertiseAddress: flags.string("advertise-client-url"),
         resolver: prefix === "" ? undefined : { prefix, ttlSeconds },
         namespace: toBytes(flags.string("namespace")),

@@ -5,6 +5,7 @@ import { isIP } from "node:net";
 import { totalmem } from "node:os";
 import type { MemberConfig } from "../../config.ts";
 import { defaultApiVersion, defaultQuotaBytes } from "../../config.ts";
+import { type ParsedSite, parseHost, parseOrigin } from "../../lib/foreign-requests.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
 import type { AutoCompaction } from "../../replica/maintenance/auto-compactor.ts";
 import { maintenanceIntervals } from "../../replica/maintenance/maintenance-intervals.ts";
@@ -201,7 +202,7 @@ function resolveMember(
     snapshotCatchUpEntries: table.integer("snapshot-catchup-entries"),
     enableGrpcGateway: table.boolean("enable-grpc-gateway"),
     enableV2: table.boolean("enable-v2"),
-    httpAccess: { corsOrigins: table.list("cors"), hostWhitelist: table.list("host-whitelist") },
+    httpAccess: resolveHttpAccess(table, problems),
     clientTls: resolveTls(table, "client", problems),
     peerTls: resolveTls(table, "peer", problems),
     verifyPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
@@ -267,6 +268,21 @@ function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluste
     const expected = `the URLs of --initial-advertise-peer-urls, ${advertised.join(",")}`;
     report(`${own.peerUrls.join(",")} for this member`, expected);
   }
+}
+
+function resolveHttpAccess(table: SettingsTable, problems: Problem[]): MemberConfig["httpAccess"] {
+  const read = (name: string, parse: (text: string) => ParsedSite): string[] =>
+    table
+      .list(name)
+      .filter(Boolean)
+      .flatMap((text) => {
+        const site = parse(text);
+        if (typeof site === "string") return [site];
+        const label = table.label(name);
+        problems.push({ label, found: `"${text}"`, expected: site.expected, type: typedAs(label, site.example) });
+        return [];
+      });
+  return { corsOrigins: read("cors", parseOrigin), hostWhitelist: read("host-whitelist", parseHost) };
 }
 
 const listenFlags = ["listen-client-urls", "listen-peer-urls", "listen-client-http-urls", "listen-metrics-urls"];

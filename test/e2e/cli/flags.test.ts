@@ -532,3 +532,26 @@ test("a byte size with a unit is rejected with the expected form and a usable ex
   assert.match(problem!.expected, /bytes without a unit/);
   assert.equal(problem!.type, "--memory-budget-bytes=536870912");
 });
+
+test("origins and host names are normalized, or rejected if no request can match them", async () => {
+  const { member } = await configOf([
+    "--cors=http://localhost:5173/,HTTPS://App.example:443,capacitor://localhost,null,*",
+    "--host-whitelist=a.example,[::1],fd00::1,*",
+  ]);
+  assert.deepEqual(member.httpAccess, {
+    corsOrigins: ["http://localhost:5173", "https://app.example", "capacitor://localhost", "null", "*"],
+    hostWhitelist: ["a.example", "::1", "fd00::1", "*"],
+  });
+  for (const [given, advised] of [
+    ["--cors=localhost:5173", "--cors=http://localhost:5173"],
+    ["--cors=https://a.example/app", "--cors=https://a.example"],
+    ["--cors=https://*.a.example", "--cors=https://app.example.com"],
+    ["--host-whitelist=http://a.example", "--host-whitelist=a.example"],
+    ["--host-whitelist=a.example:2379", "--host-whitelist=a.example"],
+    ["--host-whitelist=a.example/v3", "--host-whitelist=a.example"],
+    ["--host-whitelist=*.a.example", "--host-whitelist=etcd.example.com"],
+  ] as const) {
+    const advice = (await problemsOf([given])).map(({ type }) => type);
+    assert.deepEqual(advice, [advised]);
+  }
+});

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { checkRequest, noOtherSites } from "../../../server/lib/foreign-requests.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
@@ -84,6 +85,9 @@ test("with default flags, listeners reject foreign web pages and serve other cli
   }
   for (const address of [client, proxy])
     assert.equal(await statusOf(`http://${address}/health`, { host: "own.example" }), 200);
+  // --host-whitelist would lock out probes, so the advice is the flag that has allowed own.example.
+  const [rejection] = await once(request(`http://${client}/health`, { headers: { host } }).end(), "response");
+  assert.match(await text(rejection), /add it to --advertise-client-urls/);
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }), 421, "the gateway's own check");
   assert.equal(await statusOf(`http://${gateway}/health`, { host: "own.example" }, "M-SEARCH"), 421);
   assert.equal(await statusOf(`http://${console}/ui/`, { host }), 421);
@@ -107,7 +111,7 @@ test("with default flags, listeners reject foreign web pages and serve other cli
 });
 
 test("flags allow an origin and a host name on every listener", async (t) => {
-  const [cors, hosts] = [`--cors=${origin}`, "--allowed-hosts=rebound.example"];
+  const [cors, hosts] = [`--cors=${origin}/`, "--allowed-hosts=rebound.example"];
   const member = [cors, "--host-whitelist=127.0.0.1,rebound.example"];
   const { urls } = await startAll(t, { member, proxy: [cors, hosts], gateway: [hosts] });
   for (const url of urls) {
@@ -130,4 +134,20 @@ test("on other addresses than loopback and with TLS, unknown host names are reje
   assert.equal(check(false, "::ffff:127.0.0.1", {}), 421);
   assert.equal(check(true, "127.0.0.1", { ...browser, origin: `https://${host}` }), undefined);
   assert.equal(check(true, "127.0.0.1", { origin }), 403);
+});
+
+test("commands reject an origin or a host name that no request can match", { timeout: 60_000 }, async () => {
+  const cors = ["--cors=localhost:5173", /invalid --cors .* such as http:\/\/localhost:5173/] as const;
+  const hosts = ["--allowed-hosts=http://a.example", /invalid --allowed-hosts .* such as a\.example/] as const;
+  for (const [command, [flag, message]] of [
+    ["discovery", cors],
+    ["discovery", hosts],
+    ["grpc-proxy start", cors],
+    ["gateway start", hosts],
+    ["console", hosts],
+  ] as const) {
+    const { status, stderr } = await runInProcess([...command.split(" "), "--endpoints=127.0.0.1:1", flag]);
+    assert.notEqual(status, 0);
+    assert.match(stderr, message);
+  }
 });
