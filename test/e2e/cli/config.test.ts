@@ -64,7 +64,12 @@ for (const target of targets()) {
       const cases: readonly (readonly [args: readonly string[], input: string, status: number, message: RegExp])[] = [
         [[], "", 3, /stdin: it is empty/],
         [[], "a: [hunter2", 3, /^(?!.*hunter2).*failed to parse stdin/s],
-        [[], "pwd: 000415\nversion: 1.10\ncommit: 1234e56", 3, /pwd: .*quote it.*; version: .*; commit: [^\d]*$/],
+        [
+          [],
+          "pwd: 000415\nversion: 1.10\ncommit: 1234e56",
+          3,
+          /pwd: .*quote it.*; version: .*; commit: \D*as 007 becomes 7\D*$/,
+        ],
         [["--create=false"], "a: 1", 7, /it has no release.*--create/],
         [[], "[1]", 3, /failed to parse stdin/],
         [["--canary-instances="], "a: 1", 128, /--canary-instances: the value is empty/],
