@@ -64,16 +64,16 @@ testEachStore("omits records that exceed DNS limits and serves the others", asyn
 testEachStore("invalidates a cached response when its name maps to another service", async (member) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "10.0.0.1:80", { tags: ["v2"] });
-  await put(client, "shop/web", "10.0.0.1:80");
+  await put(client, "web.shop", "10.0.0.1:80");
   await using dns = await startDns(client);
   await waitFor("the registry is known", () => dns.view.isReady);
   const find = async (name: string): Promise<unknown[]> =>
     dataOf(await ask(dns.port, `${name}.service.quorate`, "A")).sort();
   assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.1"], ["10.0.0.1"]]);
   await put(client, "web/v2", "10.0.0.2:80");
-  await put(client, "web.shop", "10.0.0.2:80");
-  await waitFor("both are known", () => dns.view.has("web/v2") && dns.view.has("web.shop"));
-  assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.2"], ["10.0.0.1", "10.0.0.2"]]);
+  await put(client, "shop/web", "10.0.0.2:80");
+  await waitFor("both are known", () => dns.view.has("web/v2") && dns.view.has("shop/web"));
+  assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.2"], ["10.0.0.2"]]);
 });
 
 testEachStore("does not return a CNAME for a service that has addresses of the other family", async (member) => {
