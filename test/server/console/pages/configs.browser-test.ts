@@ -56,7 +56,9 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await page.getByRole("region", { name: "Values of version 2" }).getByText("***").waitFor();
   await click("Publish");
   await review("limit: many");
-  await dialog.getByRole("alert").getByText("limit:").waitFor();
+  await dialog.getByRole("alert").getByText("limit: invalid value").waitFor();
+  // The secret is gone, and without keys the console cannot tell whether it is the new text.
+  await dialog.getByRole("alert").getByText("limit: the value may be").waitFor();
   assert(await dialog.getByRole("button", { name: "Publish" }).isDisabled());
   await confirm("Back");
   await review('{ "limit": 13, "token": "***", "timeot": 1 }');
