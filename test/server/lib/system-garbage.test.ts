@@ -1,10 +1,9 @@
 // Tests of the V8 flags that adapt the heap to the load and the budget. A changed flag disables code caches, so the heap
 // growth flag must be set only under load.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { test } from "node:test";
-import { promisify } from "node:util";
 import { HeapGrowth } from "../../../server/lib/system-garbage.ts";
+import { mustRun } from "../../support/process.ts";
 
 const mebibyte = 1024 * 1024;
 
@@ -41,6 +40,6 @@ test("the young generation stays in proportion to the budget, also after a threa
       maxBytes = Math.max(maxBytes, getHeapSpaceStatistics().find((space) => space.space_name === "new_space").space_size);
     }
     console.log(maxBytes);`;
-  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script]);
+  const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
   assert(Number(stdout) > 0 && Number(stdout) <= 8 * mebibyte, stdout);
 });
