@@ -55,8 +55,12 @@ export class Convergence {
     } while (missing !== undefined);
     await this.#world.joinScenario?.probe();
     await runScenario(this.#world, this.#random);
-    await this.#useEach();
-    await checkLiveness(this.#world, this.#random.fork("liveness"), this.#belonging());
+    // A scenario can end during an election. The members come from the leader, so the checks would then cover none.
+    for (const endMs = scheduler.nowMs + recoveryMsMax; this.#belonging().length === 0; await scheduler.sleep(pollMs))
+      if (scheduler.nowMs > endMs) throw new Error("no leader was elected after the scenario");
+    const checked = this.#belonging();
+    await this.#useEach(checked);
+    await checkLiveness(this.#world, this.#random.fork("liveness"), checked);
     await scheduler.sleep(deliverMs);
     this.#compare();
     const { electionTimeoutMs } = this.#world.profile;
@@ -131,8 +135,8 @@ export class Convergence {
   }
 
   /** Writes and reads through each member. */
-  async #useEach(): Promise<void> {
-    for (const member of this.#belonging()) {
+  async #useEach(members: readonly SimMember[]): Promise<void> {
+    for (const member of members) {
       const key = `calm${member.id}`;
       const isLearner = member.core?.replica.isLearner === true;
       await this.#try(member, { kind: "put", key, value: "works", lease: 0n });
