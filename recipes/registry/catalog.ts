@@ -39,7 +39,7 @@ export interface CatalogChange {
   readonly revision: bigint;
   /** The affected services, by name. */
   readonly services: ReadonlyMap<string, ServiceDelta>;
-  /** @internal Whether the list was read anew, as after a restore. An added instance may then be an old one. */
+  /** @internal Whether the change comes from a full resync, as after a restore. Added instances may then be stale. */
   readonly isFullState?: boolean;
 }
 
