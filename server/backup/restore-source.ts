@@ -57,15 +57,15 @@ export async function openRestoreSource(
 /** A newer manual snapshot may be from any cluster or revision, so it is neither chosen nor ignored. */
 async function choose(url: string, backups: readonly StoredBackup[], signal: AbortSignal): Promise<StoredBackup> {
   const fail = (cause: string): Error => new BackupLocationError(`failed to choose a backup: ${cause}`);
-  const [manuals, clusters] = await withLocation(
-    url,
-    async (location) => [await location.listManual(signal), await groupByCluster(location, backups, signal)] as const,
-  );
-  // Even a cluster that began after another had ended need not be its successor: it may be a staging copy.
-  if (clusters.length > 1) {
-    const choices = await withLocation(url, (location) => describeClusters(location, clusters, signal));
-    throw fail(`${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${choices}`);
-  }
+  const manuals = await withLocation(url, async (location) => {
+    const clusters = await groupByCluster(location, backups, signal);
+    // Even a cluster that began after another had ended need not be its successor: it may be a staging copy.
+    if (clusters.length > 1) {
+      const choices = await describeClusters(location, clusters, signal);
+      throw fail(`${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${choices}`);
+    }
+    return location.listManual(signal);
+  });
   const [manual, latest] = [manuals.at(-1), backups.at(-1)];
   if (latest === undefined) {
     if (manual === undefined) throw fail(`there is none in ${url}`);

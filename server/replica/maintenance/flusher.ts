@@ -30,10 +30,11 @@ const flushBytes = 8 * 1024 * 1024;
 const flushDelayMs = 5000;
 /** Delay between retries on a full disk. */
 const retryMs = 1000;
-const memoryBytesMaxDefault = 256 * 1024 * 1024;
+const defaultMaxMemoryBytes = 256 * 1024 * 1024;
 
 export class Flusher {
   readonly #options: FlusherOptions;
+  readonly #maxMemoryBytes: number;
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
   #isDiskFull = false;
@@ -41,6 +42,7 @@ export class Flusher {
 
   constructor(options: FlusherOptions) {
     this.#options = options;
+    this.#maxMemoryBytes = options.maxMemoryBytes ?? defaultMaxMemoryBytes;
   }
 
   /** Whether the last flush found the disk full. No data is lost, but requests that add data should be rejected. */
@@ -50,15 +52,14 @@ export class Flusher {
 
   /** Whether the buffer is so large that applying should pause until {@link FlusherOptions.onFlushed} is called. */
   get isOverfull(): boolean {
-    return this.#options.backend.memoryBytes > (this.#options.maxMemoryBytes ?? memoryBytesMaxDefault);
+    return this.#options.backend.memoryBytes > this.#maxMemoryBytes;
   }
 
   /** Call after writing rows. Starts or schedules a flush. */
   noteWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
-    const { backend, maxMemoryBytes = memoryBytesMaxDefault } = this.#options;
     // A flush holds its rows until it ends, and the store's thread holds as much in dirty pages.
-    if (backend.bufferedBytes >= Math.min(flushBytes, maxMemoryBytes / 4)) this.#start();
+    if (this.#options.backend.bufferedBytes >= Math.min(flushBytes, this.#maxMemoryBytes / 4)) this.#start();
     else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.#start());
   }
 
