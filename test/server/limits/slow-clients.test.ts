@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { assertWithinBudget } from "./limited-member.ts";
+import { assertWithinBudget, credentials } from "./limited-member.ts";
 import { linuxOnly, mebibyte } from "./process-usage.ts";
 import { field, frame, responseOf } from "./raw-grpc.ts";
 import {
@@ -118,6 +118,28 @@ test("slow readers of large responses do not stop other clients", linuxOnly, asy
       assert.equal(await scene.list("large/"), 70);
     } finally {
       clearInterval(timer);
+      call.destroy();
+    }
+  });
+
+  await t.test("a v2 listing that is not read gives up its memory", async () => {
+    await untilFree();
+    const url = `${scene.member.endpoint}/v2/keys/listed`;
+    const headers = { authorization: `Basic ${btoa(`${credentials.username}:${credentials.password}`)}` };
+    const body = new URLSearchParams({ value: "x".repeat(1_000_000) });
+    for (let i = 0; i < 30; i++) {
+      const response = await fetch(`${url}/${i}`, { method: "PUT", headers, body });
+      await response.arrayBuffer();
+      assert.equal(response.status, 201);
+    }
+    const call = request(url, { headers }).end();
+    const [response] = await once(call, "response");
+    try {
+      assert.equal(response.statusCode, 200);
+      assert((await scene.pool("large_responses")) >= 30_000_000, "the listing is not charged");
+      assert.equal(await scene.list("large/"), 70);
+    } finally {
+      response.on("error", () => undefined);
       call.destroy();
     }
   });

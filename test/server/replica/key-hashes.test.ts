@@ -1,10 +1,12 @@
 // Key-value hashes are equal across members, regardless of concurrent work.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { isAbortError } from "../../../server/lib/abort.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { KeyHashes } from "../../../server/replica/maintenance/key-hashes.ts";
+import { ManualClock } from "../transport/support/memory-link.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 
 /** Tiny steps, so that commands are applied incrementally. */
@@ -60,6 +62,25 @@ test("a hash waits for an incremental delete and pins revisions against compacti
   assert.deepEqual({ revision, compactRevision }, { revision: 20, compactRevision: -1 });
   await world.value(sweep);
   assert.equal(member.replica.machine.mvcc.position.sweptRevision, 42);
+  await world.close();
+});
+
+test("a hash that loses its pin starts again on the compacted store", async () => {
+  const world = await World.start(1);
+  const [member] = world.members as [WorldMember];
+  await world.value(Promise.all(Array.from({ length: 100 }, (_, i) => member.put(`a${i % 10}`, `${i}`))));
+  const { machine, maintenance } = member.replica;
+  // This hash makes no progress until the test runs its steps.
+  const clock = new ManualClock();
+  const options = { clock, metrics: noMetrics, waitForCommandBoundary: () => undefined, onDamaged: assert.fail };
+  const keyHashes = new KeyHashes({ ...options, mvcc: machine.mvcc });
+  const stalled = keyHashes.at(0);
+  await nextTurn();
+  await world.value(compact(member, 90));
+  await world.value(maintenance.waitForSweep(90));
+  clock.advance(1000);
+  assert.deepEqual(await stalled, await world.value(maintenance.keyHashes.at(0)));
+  keyHashes.close();
   await world.close();
 });
 

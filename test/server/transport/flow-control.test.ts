@@ -389,3 +389,20 @@ test("random flow control windows are never exceeded, and all data arrives in or
     );
   }
 });
+
+test("a blocked socket is closed after the stall timeout, which starts again when the client reads", async () => {
+  const link = MemoryLink.open({ limits: { sendStallTimeoutMs: 20_000 } }, addEcho);
+  const block = async (id: number): Promise<void> => {
+    link.socket.isStuck = true;
+    ask(link, id, { sizeBytes: 10_000 });
+    await link.settle();
+    link.advance(15_000);
+  };
+  await block(1);
+  link.socket.unstick();
+  await block(3);
+  assert.equal(link.socket.isDestroyed, false);
+  // The whole response is in the socket, so no stream is left that could time out.
+  link.advance(7_000);
+  assert.equal(link.socket.isDestroyed, true);
+});
