@@ -25,7 +25,10 @@ export interface RestoreRecord {
 }
 
 export const restoreRecordName = "restore.json";
-const probeTimeoutMs = 1500;
+/** A running member that is missed could share a lock with this cluster, so this allows for two lost SYNs on a slow link. */
+const connectTimeoutMs = 5000;
+/** How long a port forwarder has to close an accepted connection. */
+const closeTimeoutMs = 1500;
 const reminderMs = 10_000;
 
 /** Allows for clock drift, and for clients that check their deadlines once a second, as etcd's does. */
@@ -131,7 +134,12 @@ function isListening(url: string, clock: Clock): Promise<boolean> {
       resolve(result);
     };
     // After an event loop stall, pending socket events are handled first.
-    const timer = clock.setTimer(probeTimeoutMs, () => clock.nextTurn(() => end(!socket.connecting)));
+    const decideIn = (delayMs: number) => clock.setTimer(delayMs, () => clock.nextTurn(() => end(!socket.connecting)));
+    let timer = decideIn(connectTimeoutMs);
+    socket.once("connect", () => {
+      timer.cancel();
+      timer = decideIn(closeTimeoutMs);
+    });
     socket.on("error", () => end(false)).on("close", () => end(false));
     socket.resume();
   });

@@ -5,6 +5,7 @@ import { mkdirSync, readdirSync, utimesSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { Mutex } from "../../../recipes/index.ts";
 import { StoreGuard } from "../../../sdk/call/store-guard.ts";
 import { connect, StoreMismatchError } from "../../../sdk/index.ts";
@@ -23,6 +24,7 @@ import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startProxy } from "../proxy/support.ts";
 import { finish } from "../state/finish.ts";
+import { ManualClock } from "../transport/support/memory-link.ts";
 import { emptySnapshot, openState } from "./restored.ts";
 
 const noWait = "--max-session-ttl=0s";
@@ -263,4 +265,20 @@ test("a port forwarder without a backend is not a running member", async (t) => 
   // Without a timer, only the closed connection can end the check.
   const clock = { ...systemClock, setTimer: () => ({ cancel: () => undefined }) };
   assert.deepEqual(await findListening([url, "http://127.0.0.1:1", "not a URL"], clock), []);
+});
+
+test("a member that takes seconds to accept a connection is running", async (t) => {
+  const server = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const clock = new ManualClock();
+  const check = findListening([url], clock);
+  // The event loop does not run meanwhile, so the socket is still connecting, as after two lost SYNs on a slow link.
+  clock.advance(3600);
+  await Promise.race([check, once(server, "connection")]);
+  await nextTurn();
+  await nextTurn();
+  clock.advance(60_000);
+  assert.deepEqual(await check, [url]);
 });
