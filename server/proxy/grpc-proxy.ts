@@ -6,6 +6,7 @@ import { ClientError } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type AllowedSites, noOtherSites } from "../lib/foreign-requests.ts";
 import type { Logger } from "../lib/logger.ts";
+import { MemoryBudget } from "../lib/memory-budget.ts";
 import { type HttpTlsOptions, httpGetText } from "../lib/system-http-get.ts";
 import { guardHttp } from "../services/http/http-access.ts";
 import { proxyDescriptions } from "../services/metric-descriptions.ts";
@@ -15,7 +16,7 @@ import { createCallMetrics } from "../transport/grpc/call-metrics.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";
 import { type HttpHandler, type HttpResponse, readBody, textResponse } from "../transport/http/http-handler.ts";
 import type { KeepaliveOptions } from "../transport/http2/keepalive.ts";
-import type { TransportLimits } from "../transport/limits.ts";
+import { completeLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { createNamespace } from "./grpc/namespace.ts";
 import { listProxies, memberListPath, register, withMembers } from "./grpc/registration.ts";
@@ -83,7 +84,8 @@ export class GrpcProxy implements AsyncDisposable {
     const rewrites = namespace?.rewrites ?? new Map();
     const { request: rangeThere = same, response: rangeHere = same } = rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
-    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes });
+    const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
+    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
     const keepAlives = new KeepAliveService(upstream);
     metrics.beforeScrape(() => {
       const { hits, misses, inFlight } = reads.counts;

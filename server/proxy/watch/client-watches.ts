@@ -4,16 +4,17 @@
 
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
-import type { TransportCallContext } from "../../transport/call-context.ts";
+import { isTransportContext, type TransportCallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
 import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
 import type { WatchCoalescer } from "./watch-coalescer.ts";
-import type { EventBatch, UpstreamResponse } from "./watch-message.ts";
+import type { EventBatch, SharedCharge, UpstreamResponse } from "./watch-message.ts";
 import { messageOf } from "./watch-message.ts";
 
 export interface ClientWatchesOptions {
@@ -24,6 +25,8 @@ export interface ClientWatchesOptions {
   readonly toMember: (spec: WatchSpec) => WatchSpec;
   /** Responses above this size are fragmented for clients that allow it. */
   readonly fragmentBytes: number;
+  /** The queued events of all clients. */
+  readonly queuePool: MemoryBudget;
   readonly onEnd: () => void;
 }
 
@@ -35,6 +38,8 @@ type Step =
 
 /** Watches are detached when the client's send queue exceeds this size. */
 const maxQueueBytes = 4 * 1024 * 1024;
+/** The limit while the pool of all queues is full. A client that exceeds it and reads too slowly loses its stream. */
+const maxReducedQueueBytes = 64 * 1024;
 /** The proxy stops reading from a client that has this many queued responses and pending requests. */
 const maxWaiting = 10_000;
 const everyWatch = -1n;
@@ -45,7 +50,7 @@ export class ClientWatches {
   readonly #options: ClientWatchesOptions;
   readonly #watches = new Map<bigint, ClientWatch>();
   readonly #steps: Step[] = [];
-  readonly #queue: EncodedMessage[] = [];
+  readonly #queue: { readonly message: EncodedMessage; readonly charge: SharedCharge | undefined }[] = [];
   #queueBytes = 0;
   /** Detached watches, which resume when the send queue drains. */
   readonly #held = new Set<ClientWatch>();
@@ -59,6 +64,9 @@ export class ClientWatches {
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
     const { sendQuota } = options.context as Partial<TransportCallContext>;
+    if (isTransportContext(options.context)) {
+      options.context.holdsContendedMemory = () => options.queuePool.isFull && this.#queueBytes > maxReducedQueueBytes;
+    }
     let isDelayed = false;
     const endDelay = (): void => {
       isDelayed = false;
@@ -68,14 +76,15 @@ export class ClientWatches {
       signal: options.context.signal,
       next: () => {
         // Queued events are shared between clients, but sending copies them or charges them to each client.
-        const bytes = this.#queue[0]?.sizeBytes ?? 0;
+        const bytes = this.#queue[0]?.message.sizeBytes ?? 0;
         if (sendQuota !== undefined && bytes > 0) {
           isDelayed ||= sendQuota.shouldDelay(bytes, endDelay) || sendQuota.shouldYield(bytes, endDelay);
         }
         if (isDelayed) return undefined;
-        const message = this.#queue.shift();
-        this.#queueBytes -= message?.sizeBytes ?? 0;
-        return message;
+        const queued = this.#queue.shift();
+        this.#queueBytes -= bytes;
+        queued?.charge?.release(options.queuePool);
+        return queued?.message;
       },
       onSent: () => this.#onSent(),
       onEnd: () => this.#onEnd(),
@@ -102,9 +111,13 @@ export class ClientWatches {
     return this.#queue.length + this.#steps.length < maxWaiting;
   }
 
+  get #maxQueueBytes(): number {
+    return this.#options.queuePool.isFull ? maxReducedQueueBytes : maxQueueBytes;
+  }
+
   #onSent(): void {
     if (this.#hasCapacity()) this.#requestStream?.resume();
-    if (this.#held.size === 0 || this.#queueBytes > maxQueueBytes / 2) return;
+    if (this.#held.size === 0 || this.#queueBytes > this.#maxQueueBytes / 2) return;
     const held = [...this.#held];
     this.#held.clear();
     for (const watch of held) this.#release(watch);
@@ -122,11 +135,14 @@ export class ClientWatches {
     this.#steps.length = 0;
     this.#watches.clear();
     this.#held.clear();
+    for (const { charge } of this.#queue.splice(0)) charge?.release(this.#options.queuePool);
+    this.#queueBytes = 0;
     this.#options.onEnd();
   }
 
-  #send(message: EncodedMessage): void {
-    this.#queue.push(message);
+  #send(message: EncodedMessage, charge?: SharedCharge): void {
+    charge?.retain(this.#options.queuePool);
+    this.#queue.push({ message, charge });
     this.#queueBytes += message.sizeBytes;
     this.responseStream.wake();
   }
@@ -148,8 +164,8 @@ export class ClientWatches {
       onDecided: () => this.#advance(),
       onEvents: (watch, batch) => {
         const partBytes = request.fragment ? this.#options.fragmentBytes : Number.POSITIVE_INFINITY;
-        for (const message of batch.messagesFor(watch.id!, partBytes)) this.#send(message);
-        if (this.#queueBytes <= maxQueueBytes) return;
+        for (const message of batch.messagesFor(watch.id!, partBytes)) this.#send(message, batch.charge);
+        if (this.#queueBytes <= this.#maxQueueBytes) return;
         watch.hold();
         this.#held.add(watch);
       },
@@ -306,7 +322,8 @@ class ClientWatch implements Receiver {
   }
 
   onEvents(batch: EventBatch): void {
-    if (batch.last < this.next) return;
+    // A broadcast iterates over a copy of its receivers, so a watch may have ended since.
+    if (batch.last < this.next || this.isOver) return;
     // Created responses are sent in request order. Until this one is sent, detach and replay the events later.
     if (this.id === undefined) {
       this.hold();

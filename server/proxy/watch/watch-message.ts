@@ -2,6 +2,7 @@
 // watch ID.
 
 import { type ResponseHeader, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { maxVarintBytes } from "../../lib/wire-put.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
@@ -63,11 +64,30 @@ function revisionOfEvent(event: Uint8Array): number {
   return 0;
 }
 
+/** The memory of one batch, which counts once for as long as any client's queue holds it. */
+export class SharedCharge {
+  readonly #bytes: number;
+  #holders = 0;
+
+  constructor(bytes: number) {
+    this.#bytes = bytes;
+  }
+
+  retain(pool: MemoryBudget): void {
+    if (this.#holders++ === 0) pool.reserve(this.#bytes);
+  }
+
+  release(pool: MemoryBudget): void {
+    if (--this.#holders === 0) pool.release(this.#bytes);
+  }
+}
+
 /** Events for many clients. Their bytes are concatenated only once. */
 export class EventBatch {
   readonly header: ResponseHeader | undefined;
   readonly events: readonly WireEvent[];
   #body: Uint8Array | undefined;
+  #charge: SharedCharge | undefined;
 
   constructor(header: ResponseHeader | undefined, events: readonly WireEvent[]) {
     this.header = header;
@@ -85,6 +105,11 @@ export class EventBatch {
   get body(): Uint8Array {
     this.#body ??= Buffer.concat(this.events.map(({ bytes }) => bytes));
     return this.#body;
+  }
+
+  get charge(): SharedCharge {
+    this.#charge ??= new SharedCharge(this.body.length);
+    return this.#charge;
   }
 
   /** Returns the events at or after a revision. */

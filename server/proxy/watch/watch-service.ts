@@ -3,6 +3,7 @@ import type { CallContext } from "nice-grpc-common";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";
@@ -17,6 +18,8 @@ export interface WatchServiceOptions {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly fragmentBytes: number;
+  /** The queued events of all clients. */
+  readonly queuePool: MemoryBudget;
 }
 
 /** Clients with the same credentials. */
@@ -39,7 +42,7 @@ export class WatchService {
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const { upstream, namespace, fragmentBytes } = this.#options;
+    const { upstream, namespace, fragmentBytes, queuePool } = this.#options;
     const { hasleader: _, ...metadata } = metadataOf(context);
     const credentialsKey = credentialsKeyOf(metadata);
     const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata);
@@ -50,6 +53,7 @@ export class WatchService {
       context,
       toMember: (spec) => (namespace === undefined ? spec : { ...spec, ...namespace.toMemberWatch(spec) }),
       fragmentBytes,
+      queuePool,
       onEnd: () => {
         group.clients.delete(client);
         if (group.clients.size > 0) return;

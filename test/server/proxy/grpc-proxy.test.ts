@@ -1,5 +1,6 @@
 // Tests the gRPC proxy's coalescing, its isolation of credentials, and its upstream failover.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { hostname } from "node:os";
 import { type TestContext, test } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -20,6 +21,8 @@ import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { RawGrpc } from "../limits/raw-grpc.ts";
+import { watchOf, watchPath } from "../limits/slow-loads.ts";
 import { startProxy } from "./support.ts";
 
 async function startMemberHere(t: TestContext): Promise<Member> {
@@ -184,6 +187,28 @@ test("a slow client does not block others and later receives all events", async 
   await waitFor("all events arrive", async () => seen.length >= expected.length);
   assert.deepEqual(seen, expected);
   call.cancel();
+});
+
+test("when the watch queues are full, stalled clients are dropped and a reading one is served", async (t) => {
+  const member = await startMemberHere(t);
+  // The queues get a quarter of this, 16 MiB. Stalled responses do not time out.
+  const limits = { maxServerSendBufferBytes: 64 * 1024 * 1024, sendStallTimeoutMs: 600_000 };
+  const proxy = await startProxy(t, member.clientUrls[0]!, { limits });
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  using raw = new RawGrpc(proxy.url);
+  const stalled = Array.from({ length: 8 }, () => raw.open(watchPath));
+  for (const [index, stream] of stalled.entries()) {
+    stream.write(watchOf(`a/${index}/`));
+    await once(stream, "response");
+  }
+  const reader = (await connectTo(t, proxy.url)).watch({ prefix: "a/" }, { codec: bytes, resync: "error" });
+  await reader.ready;
+  for (let index = 0; index < 8 * stalled.length; index++) {
+    const key = `a/${index % stalled.length}/key`;
+    const { revision } = await direct.kv.put(key, new Uint8Array(400_000), { codec: bytes });
+    assert.deepEqual(await read(reader, 1), [`put ${key} ${revision}`]);
+  }
+  await waitFor("a stalled stream is reset", () => stalled.some(({ closed }) => closed), 30_000);
 });
 
 test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
