@@ -322,6 +322,7 @@ async function buildMember(
   const serving = new ServingState();
   const waitingCalls = new WaitingCalls(
     new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") }),
+    memory.waitingCallsBytes,
   );
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());

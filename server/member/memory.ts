@@ -38,6 +38,8 @@ export class MemberMemory {
   readonly watchPool: MemoryBudget;
   readonly watchLimits: WatchLimits;
   readonly replica: ReplicaMemory;
+  /** The part of the pools for requests that waiting Lock and Campaign calls may hold. */
+  readonly waitingCallsBytes: number;
   readonly walCacheBytes: number;
   readonly rangeCacheBytes: number;
   readonly #usage = new Map<string, () => number>();
@@ -103,6 +105,7 @@ export class MemberMemory {
       // A write's response is dropped if it does not fit, so always allow room for one value.
       responseBytesMax: () => Math.max(maxMessageBytes, largeResponses.spareBytes),
     };
+    this.waitingCallsBytes = this.transportPools.requests.maxBytes / 4;
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);
     this.rangeCacheBytes = share(1 / 16, 32 * mebibyte);
   }

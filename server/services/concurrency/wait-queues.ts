@@ -115,7 +115,7 @@ export class WaitQueues {
 
   /** Waits until the caller owns the name. On failure, the caller's key is deleted in the background. */
   own(claim: Claim, context: CallContext): Promise<Owned> {
-    return this.#options.calls.run(context, async (caller) => {
+    return this.#options.calls.run(context, claim.name.length, async (caller) => {
       const waiter = await this.#createWaiter(claim, caller, await this.#options.principalOf(context));
       const local = this.#localWaiters.get(waiter.prefix) ?? { size: 0, last: undefined };
       this.#localWaiters.set(waiter.prefix, local);

@@ -2,13 +2,14 @@
 // may block indefinitely, so they are cancelled first, while there is still time to delete their keys.
 
 import type { CallContext } from "nice-grpc-common";
-import { Metadata } from "nice-grpc-common";
+import { Metadata, ServerError } from "nice-grpc-common";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { AbortError } from "../../lib/abort.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { ReplicaError } from "../../replica/errors.ts";
@@ -16,27 +17,45 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import { decodeTxn } from "../../state/request-codec.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
+import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
+import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import type { RequestKind } from "../quota/rate-limiter.ts";
 import { createTicket } from "../quota/request-kinds.ts";
 
+/** A waiter holds its name in its key, its queue's range and its watchers. */
+const nameCopies = 8;
+/** Smaller calls are not counted, because the limits for streams and watchers bound their memory. */
+const minCountedBytes = 1024;
+
 export class WaitingCalls {
   readonly cleanup: WaiterCleanup;
+  readonly #pool: MemoryBudget;
+  readonly #connectionBudgets = new WeakMap<ConnectionInfo, MemoryBudget>();
   readonly #cancels = new Set<() => void>();
   #isStopped = false;
   #onEmpty: (() => void) | undefined;
 
-  constructor(cleanup: WaiterCleanup) {
+  /**
+   * @param maxBytes The limit for the memory of all calls. They hold the pools for requests and watchers for as long as
+   *   they wait, so it must be a fraction of those. Calls within a connection's guarantee may use as much again.
+   */
+  constructor(cleanup: WaiterCleanup, maxBytes: number) {
     this.cleanup = cleanup;
+    this.#pool = new MemoryBudget(maxBytes);
   }
 
   /**
    * Runs `work` with a signal that is aborted when the client cancels or the member stops.
    *
-   * @throws ReplicaError `stopped`, or any error from `work`.
+   * @param nameBytes The length of the lock's or election's name.
+   * @throws ReplicaError `stopped`, ServerError RESOURCE_EXHAUSTED before `work` starts, or any error from `work`.
    */
-  async run<T>(context: CallContext, work: (caller: LocalCaller) => Promise<T>): Promise<T> {
+  async run<T>(context: CallContext, nameBytes: number, work: (caller: LocalCaller) => Promise<T>): Promise<T> {
     if (this.#isStopped) throw new ReplicaError("stopped");
+    const caller = callerOf(context, "write");
+    const { requestBytes = 0 } = context as { readonly requestBytes?: number };
+    const release = this.#reserve(caller.connection, requestBytes, nameBytes);
     // Avoid AbortSignal.any with a member-wide signal, which would retain a reference for every call.
     const controller = new AbortController();
     const cancel = (): void => controller.abort(new AbortError());
@@ -45,14 +64,28 @@ export class WaitingCalls {
     else signal.addEventListener("abort", cancel);
     this.#cancels.add(cancel);
     try {
-      return await work({ ...callerOf(context, "write"), signal: controller.signal });
+      return await work({ ...caller, signal: controller.signal });
     } catch (error) {
       throw this.#isStopped && !signal.aborted ? new ReplicaError("stopped") : error;
     } finally {
+      release?.();
       this.#cancels.delete(cancel);
       if (this.#cancels.size === 0) this.#onEmpty?.();
       signal.removeEventListener("abort", cancel);
     }
+  }
+
+  /** Returns a function that releases the memory, or undefined if the call is not counted. */
+  #reserve(connection: ConnectionInfo, requestBytes: number, nameBytes: number): (() => void) | undefined {
+    if (requestBytes < minCountedBytes) return undefined;
+    // One call always fits into an empty pool.
+    const bytes = Math.min(requestBytes + nameCopies * nameBytes, this.#pool.maxBytes);
+    const budget =
+      this.#connectionBudgets.get(connection) ??
+      new MemoryBudget(Number.POSITIVE_INFINITY, this.#pool, guaranteedConnectionBytes);
+    this.#connectionBudgets.set(connection, budget);
+    if (!budget.tryReserve(bytes)) throw new ServerError(noReceiveMemory.code, noReceiveMemory.details);
+    return () => budget.release(bytes);
   }
 
   /** Cancels all waiting calls and rejects new ones. Resolves when their keys are deleted, or after `timeoutMs`. */

@@ -4,12 +4,13 @@ import { once } from "node:events";
 import { request } from "node:http";
 import type { Socket } from "node:net";
 import { test } from "node:test";
+import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, credentials } from "./limited-member.ts";
 import { linuxOnly, mebibyte } from "./process-usage.ts";
-import { field, frame, responseOf } from "./raw-grpc.ts";
+import { field, frame, type RawGrpc, responseOf } from "./raw-grpc.ts";
 import {
   listOf,
   logIn,
@@ -172,6 +173,70 @@ test("unfinished uploads give up their memory to other clients", async (t) => {
       () => false,
     );
   await waitFor("a large put is applied", isApplied, 30_000, 200);
+});
+
+test("waiting Lock and Campaign calls leave memory for other clients", async (t) => {
+  const scene = await Scene.start(t);
+  const other = scene.connect();
+  const headers = { token: scene.token };
+  const campaignPath = "/v3electionpb.Election/Campaign";
+  /** Without a value, this is also a Lock request. */
+  const campaignOf = (name: string, bytes: number, lease = 0n): Buffer =>
+    frame(CampaignRequest.encode({ name: Buffer.from(name), lease, value: Buffer.alloc(bytes) }).finish());
+  const grant = async (): Promise<bigint> => (await scene.wire.lease.leaseGrant({ TTL: 3600n }, scene.call)).ID;
+  const count = (prefix: string): Promise<number> => scene.root.kv.count({ prefix });
+  /** Makes calls one at a time. Each one queues, or is rejected before it writes. Returns the number of rejections. */
+  const enqueue = async (prefix: string, calls: number, call: (lease: bigint) => Promise<string>): Promise<number> => {
+    const rejections: string[] = [];
+    assert.match(await call(await grant()), /^(0|200) /);
+    for (let made = 1; made <= calls; made++) {
+      void call(await grant()).then(
+        (outcome) => rejections.push(outcome),
+        () => undefined,
+      );
+      await waitFor("the call has settled", async () => (await count(prefix)) + rejections.length === made + 1);
+    }
+    await scene.put("value", 1_400_000);
+    await using watch = scene.root.watch("w".repeat(100_000));
+    await watch.ready;
+    for (const outcome of rejections) assert.match(outcome, /^(8|429) .*too many request bytes waiting/);
+    return rejections.length;
+  };
+  const overGrpc =
+    (raw: RawGrpc, path: string, name: string, bytes: number) =>
+    async (lease: bigint): Promise<string> => {
+      const { status, message } = await raw.call(path, campaignOf(name, bytes, lease), headers);
+      return `${status} ${message}`;
+    };
+  const untilLeft = (prefix: string) => waitFor("only the owner is left", async () => (await count(prefix)) === 1);
+
+  await t.test("large values", async () => {
+    using raw = scene.connect();
+    assert((await enqueue("values/", 32, overGrpc(raw, campaignPath, "values", 700_000))) > 0);
+    assert.equal((await other.call(campaignPath, campaignOf("modest", 60_000), headers)).status, 0);
+    raw.session.destroy();
+    await untilLeft("values/");
+    assert.equal((await other.call(campaignPath, campaignOf("later", 700_000), headers)).status, 0);
+  });
+
+  await t.test("long names", async () => {
+    using raw = scene.connect();
+    const name = `names/${"n".repeat(100_000)}`;
+    assert((await enqueue("names/", 60, overGrpc(raw, "/v3lockpb.Lock/Lock", name, 0))) > 0);
+    raw.session.destroy();
+    await untilLeft("names/");
+  });
+
+  await t.test("through the JSON gateway", async (subtest) => {
+    const value = Buffer.alloc(700_000).toString("base64");
+    const post = async (lease: bigint): Promise<string> => {
+      const body = JSON.stringify({ name: btoa("json"), lease: String(lease), value });
+      const init = { method: "POST", body, headers: { authorization: scene.token }, signal: subtest.signal };
+      const response = await fetch(`${scene.member.endpoint}/v3/election/campaign`, init);
+      return `${response.status} ${await response.text()}`;
+    };
+    assert((await enqueue("json/", 24, post)) > 0);
+  });
 });
 
 test("stalled watchers share their events, and do not delay one that reads", linuxOnly, async (t) => {

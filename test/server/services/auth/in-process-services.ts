@@ -113,7 +113,7 @@ export class InProcessServices {
     closers.push(() => snapshots.close());
     const accounts = await createAuthComponents({ ...config, replica, clock });
     closers.push(() => accounts.passwords.close());
-    const waitingCalls = new WaitingCalls(new WaiterCleanup({ replica, clock, logger }));
+    const waitingCalls = new WaitingCalls(new WaiterCleanup({ replica, clock, logger }), 64 * 1024 * 1024);
     closers.push(() => waitingCalls.stop(2000));
     const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics: noMetrics });
     closers.push(() => quotaMonitor.close());
