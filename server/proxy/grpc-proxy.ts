@@ -149,7 +149,7 @@ export class GrpcProxy implements AsyncDisposable {
         },
       ],
     ]);
-    const services = createPassedServices(upstream, own, rewrites);
+    const services = createPassedServices(upstream, own, rewrites, queuePool);
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
     const tls = options.tls === undefined ? {} : { tls: options.tls };

@@ -4,8 +4,10 @@
 import type { CompatServiceDefinition, MethodDefinition } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { serviceDefinitions } from "../../services/auth/rpc-path.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
+import { isTransportContext } from "../../transport/call-context.ts";
 import type { Rewrites } from "./namespace.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
@@ -23,11 +25,15 @@ export interface PassedService {
 
 const same = <Bytes>(bytes: Bytes): Bytes => bytes;
 
-/** @param own Handlers keyed by gRPC path. All other methods are forwarded. */
+/**
+ * @param own Handlers keyed by gRPC path. All other methods are forwarded.
+ * @param queuePool The queued messages of all streams.
+ */
 export function createPassedServices(
   upstream: Upstream,
   own: ReadonlyMap<string, OwnCall>,
   rewrites: ReadonlyMap<string, Rewrites>,
+  queuePool: MemoryBudget,
 ): readonly PassedService[] {
   // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
   const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."));
@@ -50,7 +56,7 @@ export function createPassedServices(
       };
       if (handled !== undefined) implementation[key] = handled.answer;
       else if (responseStream) {
-        implementation[key] = (message, context) => passStream(upstream, path, message, context, response);
+        implementation[key] = (message, context) => passStream(upstream, path, message, context, response, queuePool);
       } else {
         implementation[key] = async (message, context) => response(await upstream.unary(path, message, context));
       }
@@ -64,27 +70,38 @@ export function createPassedServices(
 /** The upstream call is paused when this many messages are buffered. */
 const maxWaiting = 8;
 
-export function passStream(
+function passStream(
   upstream: Upstream,
   path: string,
   request: Uint8Array,
   context: CallContext,
   rewrite: (message: Uint8Array) => Uint8Array,
+  queuePool: MemoryBudget,
 ): AsyncIterable<Uint8Array> {
   const waiting: Uint8Array[] = [];
   let call: StreamCall | undefined;
   let isPaused = false;
   let failure: CallFailure | undefined;
+  let isEnded = false;
+  if (isTransportContext(context)) context.holdsContendedMemory = () => queuePool.isFull && waiting.length > 0;
+  const take = (): Uint8Array | undefined => {
+    queuePool.release(waiting[0]?.length ?? 0);
+    return waiting.shift();
+  };
   const responseStream: ResponseStream<Uint8Array> = new ResponseStream({
     signal: context.signal,
-    next: () => waiting.shift(),
+    next: take,
     onSent: () => {
       if (failure !== undefined && waiting.length === 0) responseStream.end(toServerError(failure));
       if (!isPaused || waiting.length > maxWaiting / 2) return;
       isPaused = false;
       call?.resume();
     },
-    onEnd: () => call?.cancel(),
+    onEnd: () => {
+      isEnded = true;
+      call?.cancel();
+      while (waiting.length > 0) take();
+    },
   });
   const onEnd = (ended: CallFailure | undefined): void => {
     // Deliver the buffered messages before the error.
@@ -93,7 +110,10 @@ export function passStream(
     else if (waiting.length === 0) responseStream.end(toServerError(ended));
   };
   const onMessage = (message: Uint8Array): void => {
-    waiting.push(rewrite(message));
+    if (isEnded) return;
+    const rewritten = rewrite(message);
+    queuePool.reserve(rewritten.length);
+    waiting.push(rewritten);
     responseStream.wake();
     if (waiting.length < maxWaiting || isPaused) return;
     isPaused = true;

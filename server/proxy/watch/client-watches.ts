@@ -25,7 +25,7 @@ export interface ClientWatchesOptions {
   readonly toMember: (spec: WatchSpec) => WatchSpec;
   /** Responses above this size are fragmented for clients that allow it. */
   readonly fragmentBytes: number;
-  /** The queued events of all clients. */
+  /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;
   readonly onEnd: () => void;
 }

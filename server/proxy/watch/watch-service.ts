@@ -18,7 +18,7 @@ export interface WatchServiceOptions {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly fragmentBytes: number;
-  /** The queued events of all clients. */
+  /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;
 }
 

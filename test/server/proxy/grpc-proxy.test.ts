@@ -21,8 +21,8 @@ import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { RawGrpc } from "../limits/raw-grpc.ts";
-import { watchOf, watchPath } from "../limits/slow-loads.ts";
+import { frame, RawGrpc } from "../limits/raw-grpc.ts";
+import { listOf, rangeStreamPath, watchOf, watchPath } from "../limits/slow-loads.ts";
 import { startProxy } from "./support.ts";
 
 async function startMemberHere(t: TestContext): Promise<Member> {
@@ -209,6 +209,22 @@ test("when the watch queues are full, stalled clients are dropped and a reading 
     assert.deepEqual(await read(reader, 1), [`put ${key} ${revision}`]);
   }
   await waitFor("a stalled stream is reset", () => stalled.some(({ closed }) => closed), 30_000);
+});
+
+test("stalled range streams are dropped when the queues are full", async (t) => {
+  const member = await startMemberHere(t);
+  const limits = { maxServerSendBufferBytes: 64 * 1024 * 1024, sendStallTimeoutMs: 600_000 };
+  const proxy = await startProxy(t, member.clientUrls[0]!, { limits });
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  for (let index = 0; index < 10; index++) await direct.kv.put(`a/${index}`, "v".repeat(900_000));
+  using raw = new RawGrpc(proxy.url);
+  const request = frame(listOf("a/"));
+  // Each queues about 7 MB of the 16 MiB.
+  const stalled = Array.from({ length: 4 }, () => raw.open(rangeStreamPath).end(request));
+  const open = (): number => stalled.filter(({ closed }) => !closed).length;
+  await waitFor("the streams above the limit are reset", () => open() <= 2, 30_000);
+  const { status, sizeBytes } = await raw.call(rangeStreamPath, request);
+  assert.deepEqual([status, sizeBytes > 9e6], [0, true]);
 });
 
 test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
