@@ -250,6 +250,16 @@ test("stalled watchers share their events, and do not delay one that reads", lin
   assert((await scene.pool("small_responses")) < 20 * mebibyte);
 });
 
+test("a fan-out to 5,000 connections stays within the budget", linuxOnly, async (t) => {
+  const scene = await Scene.start(t, [longTimeouts]);
+  // With 2,000 connections, even a copy of every event for each connection fits into the budget.
+  const watchers = await scene.watchFromMany("watched/", 5000, "reading");
+  await assertWithinBudget(t, [scene.member], scene.root, async () => {
+    await scene.fill("watched/", 5, 15_000);
+    await received(watchers, 75_000);
+  });
+});
+
 test(
   "with all loads at once, a member stays within its budget and serves a well-behaved client",
   linuxOnly,
