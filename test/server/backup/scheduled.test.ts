@@ -187,6 +187,8 @@ test("a cluster that cannot record its uploads saves backups on the retry, and k
     cluster.clock.skip(10 * 60_000);
     await settle(cluster);
     assert.equal(saved(cluster).length, count);
+    // The first attempt gives up, because the next leader would take an unrecorded upload for that of a copy.
+    assert.equal(await cluster.metric(0, "quorate_backup_failures_total"), count - 1);
   }
   assert.deepEqual(
     readdirSync(dir).map((name) => parseBackupName(name)?.identity),
