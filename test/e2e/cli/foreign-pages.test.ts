@@ -136,7 +136,7 @@ test("on other addresses than loopback and with TLS, unknown host names are reje
   assert.equal(check(true, "127.0.0.1", { origin }), 403);
 });
 
-test("commands reject an origin or a host name that no request can match", { timeout: 60_000 }, async () => {
+test("commands reject an origin or a host name that no request can match", async () => {
   const cors = ["--cors=localhost:5173", /invalid --cors .* such as http:\/\/localhost:5173/] as const;
   const hosts = ["--allowed-hosts=http://a.example", /invalid --allowed-hosts .* such as a\.example/] as const;
   for (const [command, [flag, message]] of [
@@ -146,7 +146,8 @@ test("commands reject an origin or a host name that no request can match", { tim
     ["gateway start", hosts],
     ["console", hosts],
   ] as const) {
-    const { status, stderr } = await runInProcess([...command.split(" "), "--endpoints=127.0.0.1:1", flag]);
+    // Without endpoints, a command that accepts the flag exits with another error instead of running forever.
+    const { status, stderr } = await runInProcess([...command.split(" "), "--endpoints=", flag]);
     assert.notEqual(status, 0);
     assert.match(stderr, message);
   }

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
 import { Passwords } from "../../../../server/services/auth/passwords.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
+import { waitFor } from "../../../support/wait.ts";
 
 interface Here {
   readonly passwords: Passwords;
@@ -94,9 +95,10 @@ test("the thread stops when it is idle, and starts again for the next password",
   const started = once(process, "worker");
   const passwordHash = await passwords.hash("alice", "right", caller);
   const [worker] = await started;
-  const exited = once(worker, "exit");
+  let hasExited = false;
+  worker.once("exit", () => (hasExited = true));
   await clock.advance(5000);
   const verified = passwords.verify("alice", "right", passwordHash, caller);
-  await exited;
+  await waitFor("the idle thread has exited", () => hasExited);
   assert.equal(await verified, true);
 });
