@@ -78,10 +78,10 @@ export {
   UnconfirmedError,
   WaitTimeoutError,
 } from "./errors.ts";
-export { ServiceFetchError, type ServiceFetchErrorCode } from "./fetch/fetch-error.ts";
 export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
+export type { RemovalResult } from "./internal/leased-key/presence.ts";
 export { type HolderInfo, type LockContender, parseHolder } from "./internal/ownership/contenders.ts";
 export { Ownership, type OwnershipState, type ReleaseResult } from "./internal/ownership/ownership.ts";
 export type { WaitOptions } from "./internal/waiting.ts";
@@ -121,42 +121,58 @@ export {
   type QueueInspection,
   type QueueOptions,
 } from "./queue/queue.ts";
-export { ProbeAllowList } from "./registry/allow-list.ts";
+export { ServiceFetchError, type ServiceFetchErrorCode } from "./registry/calls/fetch-error.ts";
+export type { GrpcChannelModule, GrpcChannelOptions } from "./registry/calls/grpc-channel.ts";
+export type { RetryBudget, ServiceCallOptions } from "./registry/calls/service-caller.ts";
+export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
 export {
   Catalog,
   type CatalogChange,
   type CatalogEvents,
   type CatalogOptions,
   type ServicesOptions,
-} from "./registry/catalog.ts";
-export type { CheckOptions, CheckStatus } from "./registry/check-options.ts";
-export type { DrainResult, InstanceRef } from "./registry/drain.ts";
-export type { Endpoint } from "./registry/endpoint.ts";
+} from "./registry/catalog/catalog.ts";
+export type { DrainResult, InstanceRef } from "./registry/catalog/drain.ts";
+export type { Endpoint } from "./registry/catalog/endpoint.ts";
+export type { InstanceInspection } from "./registry/catalog/inspection.ts";
+export type { ServiceDelta } from "./registry/catalog/instances-by-service.ts";
+export type { CheckState, InstanceHealth, ServiceInstance } from "./registry/catalog/service-instance.ts";
 export {
-  gracefulShutdown,
-  type ShutdownHandle,
-  type ShutdownOptions,
-} from "./registry/graceful-shutdown.ts";
-export type { GrpcChannelModule, GrpcChannelOptions } from "./registry/grpc-channel.ts";
-export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
+  ServiceList,
+  type ServiceListEvents,
+  type ServiceSummary,
+  type ServicesChange,
+} from "./registry/catalog/service-list.ts";
+export {
+  type GrpcModule,
+  type GrpcResolverOptions,
+  registerGrpcResolver,
+} from "./registry/grpc-resolver/grpc-resolver.ts";
+export { ProbeAllowList } from "./registry/persistent/allow-list.ts";
 export {
   type CheckChange,
   HealthChecker,
   type HealthCheckerEvents,
   type HealthCheckerOptions,
-} from "./registry/health-checker.ts";
-export type { HealthCheck } from "./registry/health-probe.ts";
-export type { InstanceInspection } from "./registry/inspection.ts";
-export type { ServiceDelta } from "./registry/instances-by-service.ts";
-export type { Locality } from "./registry/locality.ts";
-export type { FailureBackoff } from "./registry/outlier-detection.ts";
+} from "./registry/persistent/health-checker.ts";
 export {
   type HeartbeatOptions,
   type PersistentInstanceChange,
   type PersistentInstanceOptions,
   PersistentInstances,
-} from "./registry/persistent-instances.ts";
-export type { PersistentRef } from "./registry/persistent-store.ts";
+} from "./registry/persistent/persistent-instances.ts";
+export type { CheckOptions, CheckStatus } from "./registry/records/check-options.ts";
+export type { PersistentRef } from "./registry/records/persistent-store.ts";
+export type { HealthCheck } from "./registry/registration/health-probe.ts";
+export {
+  type RegisterOptions,
+  Registration,
+  type RegistrationEvents,
+  type RegistrationState,
+} from "./registry/registration/registration.ts";
+export { Registry, type RegistryOptions } from "./registry/registry.ts";
+export type { Locality } from "./registry/resolver/locality.ts";
+export type { FailureBackoff } from "./registry/resolver/outlier-detection.ts";
 export {
   type Candidate,
   leastPending,
@@ -165,15 +181,7 @@ export {
   roundRobin,
   sticky,
   weighted,
-} from "./registry/pick.ts";
-export type { RemovalResult } from "./registry/presence.ts";
-export {
-  type RegisterOptions,
-  Registration,
-  type RegistrationEvents,
-  type RegistrationState,
-} from "./registry/registration.ts";
-export { Registry, type RegistryOptions } from "./registry/registry.ts";
+} from "./registry/resolver/pick.ts";
 export {
   type PickResult,
   type ResolutionChange,
@@ -182,18 +190,14 @@ export {
   type ResolverEvents,
   type RunOptions,
   type WhenEmpty,
-} from "./registry/resolver.ts";
-export type { RetryBudget, ServiceCallOptions } from "./registry/service-caller.ts";
-export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/service-fetch.ts";
-export type { CheckState, InstanceHealth, ServiceInstance } from "./registry/service-instance.ts";
+} from "./registry/resolver/resolver.ts";
 export {
-  ServiceList,
-  type ServiceListEvents,
-  type ServiceSummary,
-  type ServicesChange,
-} from "./registry/service-list.ts";
-export type { Stoppable } from "./registry/stoppable.ts";
+  gracefulShutdown,
+  type ShutdownHandle,
+  type ShutdownOptions,
+} from "./service/graceful-shutdown.ts";
 export { connectService, QuorateService, type ServiceOptions } from "./service/service.ts";
+export type { Stoppable } from "./service/stoppable.ts";
 export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
 export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
 export { collectMetrics, type MetricsOptions, type PrometheusModule } from "./telemetry/metrics.ts";

@@ -168,8 +168,8 @@ const rules: readonly Rule[] = [
     may: [
       "sdk/index.ts",
       "recipes/index.ts",
-      "recipes/registry/address.ts",
-      "recipes/registry/check-options.ts",
+      "recipes/registry/records/address.ts",
+      "recipes/registry/records/check-options.ts",
       "recipes/service/detect-address.ts",
       "server/lib/",
       "node:",
@@ -323,7 +323,7 @@ const modulesWithSubdirs = ["server/transport", "sdk", "recipes"];
 const maxFileLines = 500;
 const longFiles: { readonly [file: string]: string } = {
   "sdk/client.ts": "the public Client class with its docstrings",
-  "recipes/registry/leased-key-reconciler.ts": "one state machine",
+  "recipes/internal/leased-key/leased-key-reconciler.ts": "one state machine",
   "recipes/config/config.ts": "the public Config class with its docstrings",
   "recipes/config/config-releases.ts": "the public ConfigReleases class with its docstrings",
   "server/server.ts": "the composition root: all wiring, in start order",

@@ -15,7 +15,7 @@ import {
   retryDelayMs,
   timeoutSignal,
 } from "../internal/waiting.ts";
-import { type HealthCheck, HealthProbe } from "../registry/health-probe.ts";
+import { type HealthCheck, HealthProbe } from "../registry/registration/health-probe.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import type { SourceOutcome } from "./config-sources.ts";

@@ -5,7 +5,7 @@ import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
-import type { HealthCheck } from "../registry/health-probe.ts";
+import type { HealthCheck } from "../registry/registration/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { type FollowOptions, type LiveFeed, type LiveSource, namespaceOf, type SourceState } from "./config-sources.ts";
 import { type ConfigTree, isTree, valueAt } from "./config-tree.ts";

@@ -2,10 +2,10 @@
 import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import type { Client } from "../../sdk/index.ts";
+import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
+import { Presence, type RemovalResult } from "../internal/leased-key/presence.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
-import type { Authorship } from "../registry/leased-key-reconciler.ts";
-import { Presence, type RemovalResult } from "../registry/presence.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { type Author, checkedMemberId, encodeMember, readMember } from "./member-record.ts";

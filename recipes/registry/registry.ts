@@ -5,17 +5,17 @@ import { AuthError, type Client, type SchemaOutput, type StandardSchema } from "
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
-import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog.ts";
-import { type DrainResult, type InstanceRef, sendRequest } from "./drain.ts";
-import { checkedWeight } from "./endpoint-record.ts";
-import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./grpc-channel.ts";
-import { HealthChecker, type HealthCheckerOptions } from "./health-checker.ts";
-import { type InstanceInspection, inspectInstances } from "./inspection.ts";
-import { PersistentInstances } from "./persistent-instances.ts";
-import { type RegisterOptions, Registration } from "./registration.ts";
-import { type ResolveOptions, Resolver, resolveOptionNames } from "./resolver.ts";
-import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./service-fetch.ts";
-import { ServiceList } from "./service-list.ts";
+import { createBalancedChannel, type GrpcChannelModule, type GrpcChannelOptions } from "./calls/grpc-channel.ts";
+import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./calls/service-fetch.ts";
+import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog/catalog.ts";
+import { type DrainResult, type InstanceRef, sendRequest } from "./catalog/drain.ts";
+import { type InstanceInspection, inspectInstances } from "./catalog/inspection.ts";
+import { ServiceList } from "./catalog/service-list.ts";
+import { HealthChecker, type HealthCheckerOptions } from "./persistent/health-checker.ts";
+import { PersistentInstances } from "./persistent/persistent-instances.ts";
+import { checkedWeight } from "./records/endpoint-record.ts";
+import { type RegisterOptions, Registration } from "./registration/registration.ts";
+import { type ResolveOptions, Resolver, resolveOptionNames } from "./resolver/resolver.ts";
 
 /** Options of {@link Registry}. */
 export interface RegistryOptions {

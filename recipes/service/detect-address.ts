@@ -3,7 +3,7 @@
 import { createSocket } from "node:dgram";
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import { splitAddress } from "../registry/address.ts";
+import { splitAddress } from "../registry/records/address.ts";
 
 /** A documentation address (RFC 5737), which only the default route matches. */
 export const defaultRouteProbe = "192.0.2.1";

@@ -20,8 +20,12 @@ import { RecipeError, reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
 import { Locks } from "../lock/locks.ts";
-import { splitAddress } from "../registry/address.ts";
-import { checkedService } from "../registry/endpoint-record.ts";
+import type { FetchOptions, ServiceFetch } from "../registry/calls/service-fetch.ts";
+import { splitAddress } from "../registry/records/address.ts";
+import { checkedService } from "../registry/records/endpoint-record.ts";
+import type { RegisterOptions, Registration } from "../registry/registration/registration.ts";
+import { Registry, type RegistryOptions } from "../registry/registry.ts";
+import { configuredAddress, detectAddress, isComplete, isLoopback, remoteHosts } from "./detect-address.ts";
 import {
   deregister,
   enforceGracePeriod,
@@ -29,13 +33,9 @@ import {
   type ShutdownHandle,
   type ShutdownOptions,
   toDrainDelayMs,
-} from "../registry/graceful-shutdown.ts";
-import { pm2SendsMessage } from "../registry/pm2.ts";
-import type { RegisterOptions, Registration } from "../registry/registration.ts";
-import { Registry, type RegistryOptions } from "../registry/registry.ts";
-import type { FetchOptions, ServiceFetch } from "../registry/service-fetch.ts";
-import { Connections, ShutdownStep, type Stoppable } from "../registry/stoppable.ts";
-import { configuredAddress, detectAddress, isComplete, isLoopback, remoteHosts } from "./detect-address.ts";
+} from "./graceful-shutdown.ts";
+import { pm2SendsMessage } from "./pm2.ts";
+import { Connections, ShutdownStep, type Stoppable } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
 export interface ServiceOptions<T = unknown>

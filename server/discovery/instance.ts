@@ -1,7 +1,7 @@
 // A service instance as exposed through DNS and HTTP. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
 import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
-import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/check-options.ts";
+import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/records/check-options.ts";
 
 export interface Instance {
   readonly service: string;

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
-import { isLoopback, listInterfaces } from "../../recipes/registry/address.ts";
+import { isLoopback, listInterfaces } from "../../recipes/registry/records/address.ts";
 import {
   defaultRouteProbe,
   isLoopback as isLoopbackListener,

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { createClient, waitForChannelReady } from "nice-grpc";
 import { type GrpcChannelOptions, Registry } from "../../recipes/index.ts";
-import { readMethods } from "../../recipes/registry/grpc-methods.ts";
+import { readMethods } from "../../recipes/registry/calls/grpc-methods.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";

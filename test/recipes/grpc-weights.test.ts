@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { repeatByWeight } from "../../recipes/registry/grpc-weights.ts";
+import { repeatByWeight } from "../../recipes/registry/grpc-resolver/grpc-weights.ts";
 
 const repeated = (...weights: readonly number[]): string =>
   repeatByWeight(weights.map((weight, index) => ({ entry: "abcdefg"[index]!, weight }))).join("");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CheckOptions, Election, Registry } from "../../recipes/index.ts";
-import { changeState } from "../../recipes/registry/persistent-store.ts";
+import { changeState } from "../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { otherResolvers, startHttpTarget, unrouted, untilInstance } from "./health-support.ts";

@@ -10,7 +10,7 @@ import {
   sticky,
   weighted,
 } from "../../recipes/index.ts";
-import { OutlierDetector, type Verdict } from "../../recipes/registry/outlier-detection.ts";
+import { OutlierDetector, type Verdict } from "../../recipes/registry/resolver/outlier-detection.ts";
 
 const candidate = (key: string, weight = 1, pending = 0): Candidate => ({ key, weight, pending });
 

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { createServer, ServerError, Status } from "nice-grpc";
 import { HealthDefinition } from "../../proto/gen/health/v1/health.ts";
 import { type CheckOptions, ProbeAllowList } from "../../recipes/index.ts";
-import { createProbe } from "../../recipes/registry/probes.ts";
+import { createProbe } from "../../recipes/registry/persistent/probes.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { startHttpTarget } from "./health-support.ts";
 

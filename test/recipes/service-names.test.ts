@@ -9,7 +9,7 @@ import {
   parseEndpoint,
   serviceOf,
   sharedKey,
-} from "../../recipes/registry/endpoint-record.ts";
+} from "../../recipes/registry/records/endpoint-record.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
 
 const seed = seedFromEnvironment();

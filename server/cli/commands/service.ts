@@ -2,8 +2,8 @@
 // in `service/manage.ts`.
 
 import { type RegisterOptions, type Registration, Registry, type WaitOptions } from "../../../recipes/index.ts";
-import { checkedService } from "../../../recipes/registry/endpoint-record.ts";
-import { toDrainDelayMs } from "../../../recipes/registry/graceful-shutdown.ts";
+import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
+import { toDrainDelayMs } from "../../../recipes/service/graceful-shutdown.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -154,7 +154,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
 async function withCluster({ member, discovery }: ServeConfig, logger: Logger): Promise<MemberConfig> {
   if (discovery === undefined) return member;
   // Imported lazily, because discovery depends on the SDK.
-  const { discover } = await import("../discovery/discover.ts");
+  const { discover } = await import("./peer-discovery/discover.ts");
   return discover(member, discovery, logger);
 }
 

@@ -1,8 +1,8 @@
 // Arguments, flags and error advice shared by the `service` commands.
 import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
-import { advertisedAddress } from "../../../recipes/registry/address.ts";
-import { checkedId, checkedService } from "../../../recipes/registry/endpoint-record.ts";
+import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
+import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import { ClientError } from "../../../sdk/index.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";

@@ -1,7 +1,7 @@
 // The --check-* flags of `service register`, `service run` and `service add`.
 import type { CheckOptions, HealthCheck } from "../../../recipes/index.ts";
-import { checkedChecks, needsRunOn } from "../../../recipes/registry/check-options.ts";
-import { createProbe } from "../../../recipes/registry/probes.ts";
+import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
+import { checkedChecks, needsRunOn } from "../../../recipes/registry/records/check-options.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

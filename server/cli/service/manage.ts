@@ -6,7 +6,7 @@ import {
   Registry,
   type WaitOptions,
 } from "../../../recipes/index.ts";
-import { checkedService } from "../../../recipes/registry/endpoint-record.ts";
+import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";

@@ -2,7 +2,7 @@
 
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
-import { isRegistration, toEntry } from "../../../recipes/registry/registry-entry.ts";
+import { isRegistration, toEntry } from "../../../recipes/registry/records/registry-entry.ts";
 import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { editDistance } from "../../lib/edit-distance.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
@@ -10,7 +10,7 @@ import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
 import { type ExplainContext, isDenied, type Kind, textOf } from "./explanation.ts";
 
-export { serviceOf } from "../../../recipes/registry/endpoint-record.ts";
+export { serviceOf } from "../../../recipes/registry/records/endpoint-record.ts";
 
 export interface Known {
   readonly kind: Exclude<Kind, "lease">;

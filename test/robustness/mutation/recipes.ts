@@ -185,7 +185,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/wishes-unheard",
     description: "An instance ignores a remote drain request.",
-    file: "recipes/registry/registration.ts",
+    file: "recipes/registry/registration/registration.ts",
     line: "onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),",
     broken: "",
     killedBy: ["drain", "a remotely drained instance"],
@@ -193,7 +193,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/unfenced-checker",
     description: "A deposed health checker can still write.",
-    file: "recipes/registry/persistent-store.ts",
+    file: "recipes/registry/records/persistent-store.ts",
     line: "leadership.commit(txn, { signal })",
     broken: "txn.commit({ signal })",
     killedBy: ["persistent-instances", "a deposed checker cannot write"],
@@ -201,7 +201,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/heartbeat-revives-removed",
     description: "Writes do not compare the record, so a heartbeat in flight revives a removed instance.",
-    file: "recipes/registry/persistent-store.ts",
+    file: "recipes/registry/records/persistent-store.ts",
     line: "      persistentKey(ref.service, ref.id),\n      endpointKey(ref),",
     broken: "      endpointKey(ref),",
     killedBy: ["persistent-instances", "a heartbeat that read the instance"],
@@ -209,7 +209,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/probe-ignores-allow-list",
     description: "A probe connects to every resolved address.",
-    file: "recipes/registry/probes.ts",
+    file: "recipes/registry/persistent/probes.ts",
     line: 'allowList === "any" || allowList.allows(address, port)',
     broken: "address !== String(allowList)",
     killedBy: ["probes", "a probe connects only"],
@@ -217,7 +217,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/sent-post-is-retried",
     description: "A request that is not idempotent is retried after it may have been executed.",
-    file: "recipes/registry/service-caller.ts",
+    file: "recipes/registry/calls/service-caller.ts",
     line: "if (!call.isRepeatable) return false;",
     broken: "",
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
@@ -225,7 +225,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/reused-connection-counts-as-unsent",
     description: "A reset of a keep-alive connection is taken for a request that was not sent, so a POST runs twice.",
-    file: "recipes/fetch/transport.ts",
+    file: "recipes/registry/calls/transport.ts",
     line: "isSent: !isConnecting && !isRefused",
     broken: "isSent: !isConnecting && !isRefused && !request.reusedSocket",
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
@@ -233,7 +233,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/every-grpc-method-is-idempotent",
     description: "A gRPC call is retried after it may have been executed, although its method is not idempotent.",
-    file: "recipes/registry/grpc-call.ts",
+    file: "recipes/registry/calls/grpc-call.ts",
     line: "isRepeatable: isIdempotent && !requestStream",
     broken: "isRepeatable: !requestStream",
     killedBy: ["grpc-channel", "a call that may have been sent is retried only if"],

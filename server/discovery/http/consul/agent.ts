@@ -2,8 +2,8 @@
 // it outlives its TTL, and any discovery server can take its next heartbeat.
 import { createHash } from "node:crypto";
 import { type CheckStatus, type PersistentInstances, RecipeError, Registry } from "../../../../recipes/index.ts";
-import { isLoopback } from "../../../../recipes/registry/address.ts";
-import { needsRunOn, warningWeightAnnotation } from "../../../../recipes/registry/check-options.ts";
+import { isLoopback } from "../../../../recipes/registry/records/address.ts";
+import { needsRunOn, warningWeightAnnotation } from "../../../../recipes/registry/records/check-options.ts";
 import { ClientError, InvalidArgumentError } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";

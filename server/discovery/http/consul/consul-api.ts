@@ -1,6 +1,6 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
 import { hostname } from "node:os";
-import { isLoopback } from "../../../../recipes/registry/address.ts";
+import { isLoopback } from "../../../../recipes/registry/records/address.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";

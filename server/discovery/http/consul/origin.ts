@@ -3,8 +3,8 @@
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
 import type { CheckOptions } from "../../../../recipes/index.ts";
-import { isLoopback, splitAddress } from "../../../../recipes/registry/address.ts";
-import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../recipes/registry/check-options.ts";
+import { isLoopback, splitAddress } from "../../../../recipes/registry/records/address.ts";
+import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../recipes/registry/records/check-options.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";

@@ -2,7 +2,7 @@
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
 import type { CheckOptions, CheckStatus } from "../../../../recipes/index.ts";
-import { maxProbeTimeoutMs } from "../../../../recipes/registry/check-options.ts";
+import { maxProbeTimeoutMs } from "../../../../recipes/registry/records/check-options.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
 import { parseDurationMs } from "./blocking.ts";

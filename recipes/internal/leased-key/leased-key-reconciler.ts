@@ -1,0 +1,521 @@
+// Reconciles one leased key with its desired state: writes it, recreates it after a lost session or an external delete,
+// and deletes it when unpublished. Each write is conditional on the last seen revision, so it cannot undo a newer one,
+// and an unknown outcome is resolved before the next write.
+
+import {
+  bytes,
+  ClientError,
+  ClosedError,
+  compare,
+  type KeyRange,
+  type KeyValue,
+  type Op,
+  op,
+  type Watch,
+} from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { RecipeError, SessionLostError } from "../../errors.ts";
+import type { Session } from "../../session/session.ts";
+import type { Sessions } from "../../session/session-source.ts";
+import { Condition } from "../condition.ts";
+import { type LocalLock, tryAcquireLocalLock } from "../ownership/local-queue.ts";
+import { throwIfNoLease } from "../ownership/session-retry.ts";
+import { anySignal, isFull, isRetryable, raceAbort, retryDelayMs } from "../waiting.ts";
+import { DesiredValue, isPermanent } from "./desired-value.ts";
+
+/** Whether a stored value is our current write, an earlier write of ours, or another process's. */
+export type Authorship = "this" | "earlier" | "foreign";
+
+export interface ReconcilerOptions<C> {
+  readonly sessions: Sessions;
+  readonly key: string;
+  /** Ranges deleted with the first write: keys of processes that may have crashed. Live processes recreate theirs. */
+  readonly others: readonly KeyRange[];
+  /** The initial content. */
+  readonly content: C;
+  /** Encodes the content. `epoch` counts recreations of the key and `version` counts writes. */
+  readonly value: (content: C, epoch: number, version: number) => string;
+  /**
+   * Encodes the value written just before the delete, which marks a graceful removal. It omits the content, which may
+   * already be at the request size limit. Without it, the key is deleted directly.
+   */
+  readonly tombstone: ((epoch: number, version: number) => string) | undefined;
+  readonly authorOf: (value: Uint8Array, epoch: number, version: number) => Authorship;
+  /** Called after each successful write. */
+  readonly onWritten: (session: Session, revision: bigint) => void;
+  /** Called when the key was deleted externally. It is then recreated. */
+  readonly onVanished: (session: Session) => void;
+  /** Called when another client writes the key with our ID. */
+  readonly onExternalWrite: (value: Uint8Array) => void;
+  /** Called when another process has taken over the key. Final. */
+  readonly onReplaced: () => void;
+  /** Called on an error that will be retried. */
+  readonly onError: (error: unknown) => void;
+  /** Called on a permanent error. Final. */
+  readonly onFailed: (error: unknown) => void;
+}
+
+interface Written {
+  readonly session: Session;
+  readonly version: number;
+  readonly modRevision: bigint;
+}
+
+/**
+ * What the reconciler is working towards. `publish` and `unpublish` switch between the first two states.
+ * - `closing`: like `unpublished`, but the key cannot be published again.
+ * - `stopped`: a permanent error occurred or another process took over the key. Final.
+ */
+type State =
+  | { readonly kind: "published" }
+  | { readonly kind: "unpublished" }
+  | { readonly kind: "closing" }
+  | { readonly kind: "stopped"; readonly error: unknown; readonly isClosed: boolean };
+
+export class LeasedKeyReconciler<C> {
+  readonly #options: ReconcilerOptions<C>;
+  readonly #ending = new AbortController();
+  readonly #running: Promise<void>;
+  #state: State = { kind: "unpublished" };
+  /** Serializes content changes, so that a rejection is attributed to the right one. */
+  #updating: Promise<unknown> = Promise.resolve();
+  #refused: { readonly version: number; readonly error: unknown } | undefined;
+  readonly #desired: DesiredValue<C>;
+  #epoch = 1;
+  /** The next write starts a new epoch. */
+  #isNewEpoch = false;
+  #turn: { readonly session: Session; readonly turn: LocalLock } | undefined;
+  #written: Written | undefined;
+  /** Delays revoking the key's lease until the key has moved to a new session. */
+  #retained: { readonly session: Session; readonly release: () => void } | undefined;
+  /** Revision of our last write; `0n` before the first. */
+  #lastRevision = 0n;
+  /** Revision of the last deletion that the watch has delivered since the last write was sent, or `0n`. */
+  #deletedRevision = 0n;
+  #watch: Watch<Uint8Array> | undefined;
+  #wake: (() => void) | undefined;
+  #isChanged = false;
+  readonly #changed = new Condition();
+
+  constructor(options: ReconcilerOptions<C>) {
+    this.#options = options;
+    this.#desired = new DesiredValue(options.content);
+    this.#running = this.#run();
+  }
+
+  get epoch(): number {
+    return this.#epoch;
+  }
+
+  /** The desired content. */
+  get content(): C {
+    return this.#desired.content;
+  }
+
+  get hasBeenOurs(): boolean {
+    return this.#lastRevision > 0n;
+  }
+
+  /** Waits until the key is written, without publishing it. */
+  async untilWritten(signal?: AbortSignal): Promise<void> {
+    await this.#until(() => this.#written !== undefined, signal);
+  }
+
+  /** Publishes or rewrites the key and resolves once it is written. */
+  async publish(signal?: AbortSignal): Promise<void> {
+    this.#throwIfClosing();
+    if (this.#state.kind === "unpublished") this.#state = { kind: "published" };
+    this.#changed.notifyAll();
+    this.#renew();
+    const { version } = this.#desired;
+    await this.#until(() => this.#hasWritten(version), signal);
+  }
+
+  /**
+   * Changes the content. Resolves once it is written, or immediately while unpublished. If the server rejects it, the
+   * previous content is restored. Aborting `signal` does not undo the change.
+   */
+  setValue(change: (content: C) => C, signal?: AbortSignal): Promise<void> {
+    const updating = this.#updating.then(() => this.#setValue(change));
+    this.#updating = updating.catch(() => undefined);
+    return raceAbort(updating, signal);
+  }
+
+  async #setValue(change: (content: C) => C): Promise<void> {
+    this.#throwIfClosing();
+    const content = change(this.#desired.content);
+    // Encode first, so that unserializable content changes nothing.
+    this.#options.value(content, this.#epoch, this.#desired.version);
+    this.#desired.change(content);
+    this.#notify();
+    const { version } = this.#desired;
+    const isRejected = (): boolean => (this.#refused?.version ?? 0) >= version;
+    await this.#until(() => isRejected() || this.#hasWritten(version), undefined);
+    if (isRejected()) throw this.#refused?.error;
+    if ((this.#written?.version ?? 0) < version) this.#throwIfClosing();
+  }
+
+  #throwIfClosing(): void {
+    if (this.#isClosing) throw new ClosedError(`${this.#options.key} is closed`);
+  }
+
+  /** Requests a rewrite of the current content. */
+  #renew(): void {
+    this.#desired.renew();
+    this.#notify();
+  }
+
+  /** An unpublished key has no write to wait for. */
+  #hasWritten(version: number): boolean {
+    return (this.#written?.version ?? 0) >= version || (!this.#isWanted && this.#failure === undefined);
+  }
+
+  /**
+   * Deletes the key. Resolves once it is gone or belongs to another process. Rejects if it is published again first.
+   */
+  async unpublish(signal?: AbortSignal): Promise<void> {
+    if (this.#state.kind === "published") this.#state = { kind: "unpublished" };
+    // Wake callers that are waiting for a write.
+    this.#changed.notifyAll();
+    this.#notify();
+    await this.#until(() => this.#isGone || this.#isWanted, signal);
+    if (this.#isWanted) throw new RecipeError("CONFLICT", `${this.#options.key} was resumed concurrently`);
+  }
+
+  /** Deletes the key and stops. `deadline` only limits the wait; the delete is retried until the session ends. */
+  async close(deadline?: AbortSignal): Promise<void> {
+    this.#state = this.#state.kind === "stopped" ? { ...this.#state, isClosed: true } : { kind: "closing" };
+    try {
+      await this.unpublish(deadline);
+    } finally {
+      if (this.#isGone) await this.#end();
+      else
+        void this.unpublish().then(
+          () => this.#end(),
+          () => undefined,
+        );
+    }
+  }
+
+  get #isWanted(): boolean {
+    return this.#state.kind === "published";
+  }
+
+  get #isClosing(): boolean {
+    return this.#state.kind === "stopped" ? this.#state.isClosed : this.#state.kind === "closing";
+  }
+
+  get #failure(): unknown {
+    return this.#state.kind === "stopped" ? this.#state.error : undefined;
+  }
+
+  get #isGone(): boolean {
+    return this.#written === undefined && (this.#turn === undefined || this.#turn.session.lost !== undefined);
+  }
+
+  async #end(): Promise<void> {
+    this.#retain(undefined);
+    this.#ending.abort();
+    this.#notify();
+    await this.#watch?.close();
+    await this.#running;
+  }
+
+  /** Rejects on a permanent failure or when `signal` aborts. */
+  #until(isReached: () => boolean, signal: AbortSignal | undefined): Promise<void> {
+    return this.#changed.until(isReached, signal, () => this.#failure);
+  }
+
+  #notify(): void {
+    this.#isChanged = true;
+    this.#wake?.();
+  }
+
+  // --- reconciliation ---
+
+  async #run(): Promise<void> {
+    const { signal } = this.#ending;
+    for (let attempt = 1; !signal.aborted; ) {
+      try {
+        this.#isChanged = false;
+        await this.#reconcile();
+        attempt = 1;
+        this.#changed.notifyAll();
+        await this.#untilChanged();
+      } catch (error) {
+        if (signal.aborted) return;
+        if (isPermanent(error)) {
+          this.#fail(error);
+          this.#options.onFailed(error);
+        }
+        if (this.#failure !== undefined) return;
+        this.#options.onError(error);
+        await this.#pause(retryDelayMs(attempt++));
+      }
+    }
+  }
+
+  #retain(session: Session | undefined): void {
+    if (this.#retained?.session === session) return;
+    this.#retained?.release();
+    this.#retained = session === undefined ? undefined : { session, release: session.retain() };
+  }
+
+  #fail(error: unknown): void {
+    this.#retain(undefined);
+    this.#state = { kind: "stopped", error, isClosed: this.#isClosing };
+    this.#written = undefined;
+    this.#turn?.turn.leave();
+    this.#turn = undefined;
+    this.#changed.notifyAll();
+  }
+
+  async #reconcile(): Promise<void> {
+    if (this.#state.kind === "stopped") return;
+    if (!this.#isWanted) return this.#remove();
+    const session = await this.#session();
+    if (!this.#isWanted) return this.#remove();
+    await this.#acquireLocalLock(session);
+    const written = this.#written;
+    if (written?.session === session && written.version >= this.#desired.version) {
+      if (this.#watch === undefined) void this.#follow(session, written.modRevision + 1n);
+      return;
+    }
+    // A new session starts a new epoch, even if the key still exists under the old one.
+    if (written !== undefined && written.session !== session) this.#isNewEpoch = true;
+    const { content, version } = this.#desired;
+    try {
+      await this.#write(session, content, version);
+    } catch (error) {
+      const instead = isPermanent(error) ? this.#desired.withdraw(content) : "none";
+      if (instead === "none") throw error;
+      this.#refused = { version, error };
+      this.#options.onError(error);
+      this.#renew();
+      // The accepted content is still stored, unless the session has changed.
+      const isThere = instead === "accepted" && this.#written?.session === session;
+      if (isThere) this.#written = { ...this.#written!, version: this.#desired.version };
+    }
+  }
+
+  async #session(): Promise<Session> {
+    try {
+      return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
+    } catch (error) {
+      // A fixed session cannot be replaced, so this is permanent.
+      if (error instanceof SessionLostError) throw new RecipeError("SESSION_LOST", error.message, { cause: error });
+      throw error;
+    }
+  }
+
+  /** Allows one reconciler per key and session; two would undo each other's writes. */
+  async #acquireLocalLock(session: Session): Promise<void> {
+    if (this.#turn?.session === session) return;
+    this.#turn?.turn.leave();
+    this.#turn = undefined;
+    const turn = await tryAcquireLocalLock(session, this.#options.key);
+    if (turn === undefined) {
+      throw new RecipeError("CONFLICT", `${this.#options.key} is already registered by this process`);
+    }
+    this.#turn = { session, turn };
+  }
+
+  async #write(session: Session, content: C, version: number): Promise<void> {
+    const { key, value, authorOf, others } = this.#options;
+    const { client } = session;
+    const swept = this.hasBeenOurs ? [] : others.map((range) => op.delete(range));
+    let expected: bigint;
+    if (this.#written !== undefined) expected = this.#written.modRevision;
+    else {
+      // The first write replaces any earlier owner. Later writes yield to a successor.
+      const there = await client.kv.get(key, { codec: bytes, signal: session.signal });
+      if (this.#isSuccessor(there)) return this.#onReplaced();
+      expected = there?.modRevision ?? 0n;
+    }
+    for (;;) {
+      if (this.#isNewEpoch && this.hasBeenOurs) this.#epoch += 1;
+      this.#isNewEpoch = false;
+      const epoch = this.#epoch;
+      const attempt = client
+        .txn()
+        .if(compare(key).modRevision("==", expected))
+        .then(op.put(key, value(content, epoch, version), { leaseId: session.id }), ...swept)
+        .else(op.get(key, { codec: bytes }));
+      this.#deletedRevision = 0n;
+      const result = await this.#send(attempt, session);
+      // The watch may have delivered a successor's write before this response.
+      if (this.#state.kind === "stopped") return;
+      if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
+      this.#written = undefined;
+      const now = result.responses[0];
+      // An earlier attempt with an unknown outcome was applied.
+      if (now !== undefined && authorOf(now.value, epoch, version) === "this") {
+        return this.#onWritten(session, content, version, now.modRevision);
+      }
+      if (this.#isSuccessor(now)) return this.#onReplaced();
+      // Retry against the current revision.
+      expected = now?.modRevision ?? 0n;
+    }
+  }
+
+  /** A foreign value that is older than our last write came back with a snapshot restore and does not replace us. */
+  #isSuccessor(now: KeyValue<Uint8Array> | undefined): boolean {
+    return this.hasBeenOurs && now !== undefined && now.modRevision >= this.#lastRevision && this.#isForeign(now);
+  }
+
+  #isForeign(now: KeyValue<Uint8Array> | undefined): boolean {
+    return now !== undefined && this.#options.authorOf(now.value, this.#epoch, this.#desired.version) === "foreign";
+  }
+
+  /** Writes the tombstone and deletes the key, if it is ours. */
+  async #remove(): Promise<void> {
+    const { key } = this.#options;
+    const held = this.#turn;
+    if (held === undefined) return;
+    const { session, turn } = held;
+    // After an unknown outcome, read the key. The orphan key cleaner handles writes that arrive later.
+    const isOpen = turn.hasUnknownWrite && session.lost === undefined;
+    const known = this.#written?.modRevision ?? (isOpen ? await this.#revisionOfOwn(session) : undefined);
+    await this.#ifOwn(session, await this.#writeTombstone(session, known), op.delete(key));
+    this.#retain(undefined);
+    this.#written = undefined;
+    this.#isNewEpoch = true;
+    this.#turn = undefined;
+    turn.leave();
+  }
+
+  /** Returns the key's new revision, or `undefined` if it is gone or belongs to another process. */
+  async #writeTombstone(session: Session, known: bigint | undefined): Promise<bigint | undefined> {
+    const { key, tombstone } = this.#options;
+    if (tombstone === undefined) return known;
+    try {
+      const text = tombstone(this.#epoch, this.#desired.version);
+      return await this.#ifOwn(session, known, op.put(key, text, { leaseId: session.id }));
+    } catch (error) {
+      // A full store or prefix rejects puts but accepts deletes.
+      if (isFull(error)) return known;
+      throw error;
+    }
+  }
+
+  /**
+   * Applies `step` if the key, last seen at revision `known`, is ours. Returns the new revision, or `undefined` if not.
+   */
+  async #ifOwn(session: Session, known: bigint | undefined, step: Op<unknown>): Promise<bigint | undefined> {
+    const { key } = this.#options;
+    for (let at = known; at !== undefined && session.lost === undefined; ) {
+      const attempt = session.client.txn().if(compare(key).modRevision("==", at)).then(step);
+      const result = await this.#send(attempt.else(op.get(key, { codec: bytes })), session);
+      if (result.succeeded) return result.revision;
+      const now = result.responses[0];
+      at = this.#isForeign(now) ? undefined : now?.modRevision;
+    }
+    return undefined;
+  }
+
+  async #revisionOfOwn(session: Session): Promise<bigint | undefined> {
+    const now = await session.client.kv.get(this.#options.key, { codec: bytes, signal: session.signal });
+    return this.#isForeign(now) ? undefined : now?.modRevision;
+  }
+
+  /** Commits with retries, which is safe because each transaction is conditional on the revision it replaces. */
+  async #send<T>(txn: { commit(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await txn.commit({ signal: session.signal });
+      } catch (error) {
+        if (error instanceof ClientError && error.outcome === "unknown") this.#turn?.turn.markUnknownWrite();
+        throwIfNoLease(session, error);
+        session.throwIfLost();
+        if (!isRetryable(error)) throw error;
+        this.#options.onError(error);
+        await sleep(retryDelayMs(attempt), session.signal, { ref: false });
+      }
+    }
+  }
+
+  #onWritten(session: Session, content: C, version: number, modRevision: bigint): void {
+    this.#desired.accept(content);
+    this.#written = { session, version, modRevision };
+    this.#retain(session);
+    this.#lastRevision = modRevision;
+    this.#options.onWritten(session, modRevision);
+    if (this.#watch === undefined) void this.#follow(session, modRevision + 1n);
+    // Watch events are not ordered with responses, so the deletion of this write may have arrived first.
+    this.#onDeleted(this.#deletedRevision);
+  }
+
+  #onReplaced(): void {
+    this.#options.onReplaced();
+    this.#fail(new RecipeError("REPLACED", `${this.#options.key} was replaced by another process`));
+  }
+
+  // --- watching the key ---
+
+  async #follow(session: Session, startRevision: bigint): Promise<void> {
+    const watch = session.client.watch(this.#options.key, { startRevision, codec: bytes, ref: false });
+    this.#watch = watch;
+    try {
+      for await (const { kind, events, isFullState, revision } of watch) {
+        if (isFullState && events.length === 0) this.#onDeleted(revision);
+        for (const event of events) {
+          // A restore has undone our last write.
+          if (kind === "resync" && event.modRevision < this.#lastRevision) this.#onDeleted(revision);
+          else if (event.type === "put") this.#onPut(event.kv);
+          else this.#onDeleted(event.modRevision);
+        }
+      }
+    } catch (error) {
+      if (this.#ending.signal.aborted) return;
+      // Restart the watch after a delay; without it, external deletes go unnoticed.
+      this.#options.onError(error);
+      void sleep(retryDelayMs(10), this.#ending.signal, { ref: false }).then(() => this.#notify());
+    } finally {
+      this.#watch = undefined;
+    }
+  }
+
+  #onPut(kv: KeyValue<Uint8Array>): void {
+    if (kv.modRevision <= (this.#written?.modRevision ?? 0n)) return;
+    const isForeign = this.#isForeign(kv);
+    if (!isForeign) this.#options.onExternalWrite(kv.value);
+    if (!isForeign || !this.#isWanted) return;
+    this.#onReplaced();
+    this.#notify();
+  }
+
+  #onDeleted(revision: bigint): void {
+    this.#deletedRevision = revision;
+    const written = this.#written;
+    if (written === undefined || revision <= written.modRevision || !this.#isWanted) return;
+    this.#written = undefined;
+    this.#isNewEpoch = true;
+    this.#renew();
+    this.#options.onVanished(written.session);
+    // The lease may have expired unnoticed, which affects all users of the session.
+    void written.session.doubt();
+  }
+
+  async #untilChanged(): Promise<void> {
+    const scope = anySignal(this.#ending.signal, this.#turn?.session.signal);
+    try {
+      await new Promise<void>((resolve) => {
+        if (this.#isChanged || scope.signal.aborted) return resolve();
+        this.#wake = resolve;
+        scope.signal.addEventListener("abort", () => resolve(), { once: true });
+      });
+    } finally {
+      this.#wake = undefined;
+      scope.stop();
+    }
+  }
+
+  async #pause(ms: number): Promise<void> {
+    const woken = new AbortController();
+    this.#wake = () => woken.abort();
+    const scope = anySignal(woken.signal, this.#ending.signal);
+    await sleep(ms, scope.signal, { ref: false });
+    scope.stop();
+    this.#wake = undefined;
+  }
+}

@@ -1,0 +1,155 @@
+// The part shared by registrations and group memberships: combines a leased key with the state of its session, and
+// reports whether the key is present.
+import { type Client, toMs } from "../../../sdk/index.ts";
+import { reasonOf, UnconfirmedError } from "../../errors.ts";
+import type { Session } from "../../session/session.ts";
+import { anySignal, cleanupTimeoutMs, connectionError, timeoutSignal, type WaitOptions } from "../waiting.ts";
+import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
+
+/** Result of deregistering an instance or leaving a group. */
+export type RemovalResult =
+  | { readonly removed: true }
+  /**
+   * The cluster did not confirm the removal in time. It is retried in the background, and the key expires with its
+   * session at the latest. Until then other clients may still see it.
+   */
+  | { readonly removed: false; readonly error: UnconfirmedError };
+
+/**
+ * Why a presence ended.
+ * - `replaced`: another process overwrote the key.
+ * - `failed`: a permanent error occurred.
+ * - `closed`: its owner closed it.
+ */
+export type PresenceEnd = "replaced" | "failed" | "closed";
+
+type Layout<C> = Pick<
+  ReconcilerOptions<C>,
+  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf"
+>;
+
+export interface PresenceOptions<C> extends Layout<C> {
+  readonly client: Client;
+  /** Called when another client writes the key with our instance ID, such as a drain request. */
+  readonly onExternalWrite?: (value: Uint8Array) => void;
+  /** Called when `state` or `end` may have changed, with the error that ended the presence, if any. */
+  readonly onChange: (error: unknown) => void;
+  /** Called when an operation failed and will be retried, or when a content change was rejected. */
+  readonly onError: (error: unknown) => void;
+}
+
+export class Presence<C> {
+  readonly reconciler: LeasedKeyReconciler<C>;
+  readonly #options: PresenceOptions<C>;
+  #session: Session | undefined;
+  /** The last error since the last successful write. */
+  #lastError: unknown;
+  #isListed = false;
+  /** The key was deleted externally and is being recreated. */
+  #isMissing = false;
+  #end: PresenceEnd | undefined;
+  readonly #onSession = (): void => this.#options.onChange(undefined);
+
+  constructor(options: PresenceOptions<C>) {
+    const { sessions, key, others, content, value, tombstone, authorOf } = options;
+    this.#options = options;
+    this.reconciler = new LeasedKeyReconciler({
+      ...{ sessions, key, others, content, value, tombstone, authorOf },
+      onWritten: (session) => this.#onWritten(session),
+      // Not reported unless the rewrite fails: this happens whenever another process starts at the same address.
+      onVanished: () => {
+        this.#isMissing = true;
+      },
+      onExternalWrite: (value) => options.onExternalWrite?.(value),
+      onReplaced: () => this.finish("replaced", undefined),
+      onError: (error) => this.#onError(error),
+      onFailed: (error) => this.finish("failed", error),
+    });
+  }
+
+  /** `suspended` means that the key exists but keepalives are failing. */
+  get state(): "absent" | "present" | "suspended" {
+    if (!this.#isListed || this.#session === undefined) return "absent";
+    const { state } = this.#session;
+    return state === "held" ? "present" : state === "suspended" ? "suspended" : "absent";
+  }
+
+  /** Why the presence ended; `undefined` while it is active. */
+  get end(): PresenceEnd | undefined {
+    return this.#end;
+  }
+
+  /** The session of the last successful write. */
+  get session(): Session | undefined {
+    return this.#session;
+  }
+
+  /** Why the key is not in its desired state, if known. */
+  get lastError(): unknown {
+    return this.#lastError ?? connectionError(this.#options.client);
+  }
+
+  /** Reports the key as absent from now on, even before it is deleted. */
+  hide(): void {
+    this.#isListed = false;
+  }
+
+  /** Records the end. The first reason wins, except that `closed` overrides the others. */
+  finish(end: PresenceEnd, error: unknown): void {
+    if (this.#end === "closed" || (this.#end !== undefined && end !== "closed")) return;
+    this.#end = end;
+    this.#isListed = false;
+    this.#session?.off("state", this.#onSession);
+    this.#options.onChange(error);
+  }
+
+  /** Deletes the key and stops. Never rejects, so that shutdown works while the cluster is unavailable. */
+  async close(options: WaitOptions): Promise<RemovalResult> {
+    this.finish("closed", undefined);
+    return this.remove(options, (signal) => this.reconciler.close(signal));
+  }
+
+  /** Waits for `work`, which deletes the key, for at most `timeout` (default: 3 s). */
+  async remove(
+    { signal: given, timeout = cleanupTimeoutMs }: WaitOptions,
+    work: (signal: AbortSignal) => Promise<void>,
+  ): Promise<RemovalResult> {
+    const limit = timeoutSignal(toMs(timeout, "timeout"));
+    const deadline = anySignal(limit.signal, given);
+    try {
+      await work(deadline.signal);
+      return { removed: true };
+    } catch (error) {
+      const isLate = deadline.signal.aborted;
+      const cause = isLate ? this.lastError : error;
+      const state = isLate ? "no confirmation from the cluster, retrying in the background" : "it is still registered";
+      const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
+      return {
+        removed: false,
+        error: new UnconfirmedError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause }),
+      };
+    } finally {
+      deadline.stop();
+      limit.dispose();
+    }
+  }
+
+  #onWritten(session: Session): void {
+    if (this.#session !== session) {
+      this.#session?.off("state", this.#onSession);
+      this.#session = session;
+      session.on("state", this.#onSession);
+    }
+    this.#isListed = true;
+    this.#isMissing = false;
+    this.#lastError = undefined;
+    this.#options.onChange(undefined);
+  }
+
+  #onError(error: unknown): void {
+    this.#lastError = error;
+    if (this.#isMissing) this.#isListed = false;
+    this.#options.onChange(undefined);
+    this.#options.onError(error);
+  }
+}

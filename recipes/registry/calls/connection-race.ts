@@ -1,0 +1,187 @@
+// One attempt of a call. While its instance does not accept the connection, connections to other instances are started
+// in parallel, as in Happy Eyeballs (RFC 8305). The request is sent only on the first one that is established, so this
+// is safe for any method. A short connect timeout would instead make a slow link unusable.
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import type { Endpoint } from "../catalog/endpoint.ts";
+import type { ActivePick } from "../resolver/balancer.ts";
+import type { Verdict } from "../resolver/outlier-detection.ts";
+
+/**
+ * How an attempt ended.
+ * - `success`, `error`, `unavailable`: the instance responded normally, with an internal error, or as unavailable.
+ * - `unreachable`, `connectTimeout`: there was no connection, so the request was **certainly not sent**.
+ * - `reset`, `timeout`: the connection broke or `attemptTimeout` elapsed after the request may have been sent.
+ * - `canceled`, `deadline`: the caller gave up, or the caller's own timeout elapsed.
+ */
+export type AttemptEnd =
+  | "success"
+  | "error"
+  | "unavailable"
+  | "unreachable"
+  | "connectTimeout"
+  | "reset"
+  | "timeout"
+  | "canceled"
+  | "deadline";
+
+export const isUnconnected = (end: AttemptEnd): boolean => end === "unreachable" || end === "connectTimeout";
+
+const verdicts: { readonly [End in AttemptEnd]: Verdict | undefined } = {
+  success: "success",
+  error: "error",
+  unavailable: "failure",
+  unreachable: "unreachable",
+  connectTimeout: "unreachable",
+  reset: "failure",
+  timeout: "failure",
+  canceled: undefined,
+  // Otherwise a frozen instance would never be ejected by callers whose timeout is shorter than `attemptTimeout`.
+  deadline: "failure",
+};
+
+export interface Attempt {
+  readonly end: AttemptEnd;
+  /** How the rest of a response ends that has begun successfully. It decides the verdict, but causes no retry. */
+  readonly bodyEnd?: Promise<AttemptEnd> | undefined;
+  /** Releases the response of an attempt that is retried. */
+  discard?(): void;
+}
+
+/** How an attempt reports its connection. One that reports nothing is never raced. */
+export interface ConnectionGate {
+  /** The attempt waits for a connection and has sent nothing. After `cancel` it must not send anything. */
+  connecting(cancel: () => void): void;
+  /** The attempt is about to send, and must not if the result is `false`. `abandon` ends it as a `timeout`. */
+  connected(abandon: () => void): boolean;
+}
+
+export interface Call<A extends Attempt> {
+  /** Whether the call may be executed twice, and its request can be sent again. */
+  readonly isRepeatable: boolean;
+  readonly affinity?: string | undefined;
+  readonly signal: AbortSignal | undefined;
+  /** For a call that keeps waiting: after how long without a response its instance is suspected of being frozen. */
+  readonly suspectAfterMs?: number | undefined;
+  attempt(endpoint: Endpoint, gate: ConnectionGate): Promise<A>;
+}
+
+export interface RaceOptions {
+  /** How long a connection may be pending before the next one is started. */
+  readonly delayMs: number;
+  /** Picks an instance that the call has not tried, if there is one. */
+  readonly pickNext: () => ActivePick | undefined;
+  /** Whether a timeout would be retried on another instance. */
+  readonly mayRetry: () => boolean;
+  /** Receives the time that the winner took to establish a new connection. */
+  readonly onConnected: (connectMs: number) => void;
+}
+
+const maxConnections = 8;
+const expiryCheckMs = 250;
+/** A handshake takes several event loop iterations. Counting the delay in steps keeps a busy caller from blaming it. */
+const delaySteps = 10;
+
+interface Entrant {
+  readonly pick: ActivePick;
+  readonly startMs: number;
+  /** Set while it is connecting. */
+  cancel: (() => void) | undefined;
+}
+
+export class ConnectionRace<A extends Attempt> {
+  /** The attempt that was sent, or else the last one to fail. */
+  readonly result: Promise<A>;
+  readonly #call: Call<A>;
+  readonly #options: RaceOptions;
+  /** In the order of their start. */
+  readonly #running = new Set<Entrant>();
+  #started = 0;
+  #winner: Entrant | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #settle!: (result: Promise<A>) => void;
+
+  constructor(call: Call<A>, first: ActivePick, options: RaceOptions) {
+    this.#call = call;
+    this.#options = options;
+    this.result = new Promise((resolve) => {
+      this.#settle = resolve;
+    });
+    void this.#run(first);
+  }
+
+  async #run(pick: ActivePick): Promise<void> {
+    const entrant: Entrant = { pick, startMs: monotonicMs(), cancel: undefined };
+    this.#started += 1;
+    this.#running.add(entrant);
+    const attempting = this.#call.attempt(pick.endpoint, {
+      connecting: (cancel) => this.#onConnecting(entrant, cancel),
+      connected: (abandon) => this.#onConnected(entrant, abandon),
+    });
+    // A rejection reaches the caller through `result`.
+    const attempt = await attempting.catch(() => undefined);
+    if (attempt !== undefined) judge(entrant, attempt);
+    pick.end();
+    if (this.#winner === undefined && attempt !== undefined && isUnconnected(attempt.end) && this.#running.size > 1) {
+      this.#running.delete(entrant);
+      return this.#startNext();
+    }
+    if (!this.#decide(entrant)) return;
+    clearTimeout(this.#timer);
+    this.#settle(attempting);
+  }
+
+  #startNext(): void {
+    const pick = this.#started < maxConnections && !this.#call.signal?.aborted ? this.#options.pickNext() : undefined;
+    if (pick !== undefined) void this.#run(pick);
+  }
+
+  #onConnecting(entrant: Entrant, cancel: () => void): void {
+    if (this.#winner !== undefined) {
+      cancel();
+      return;
+    }
+    entrant.cancel = cancel;
+    clearTimeout(this.#timer);
+    let steps = 0;
+    this.#timer = setInterval(() => {
+      if (++steps < delaySteps) return;
+      clearTimeout(this.#timer);
+      this.#startNext();
+    }, this.#options.delayMs / delaySteps);
+  }
+
+  #onConnected(entrant: Entrant, abandon: () => void): boolean {
+    if (!this.#decide(entrant)) return false;
+    if (entrant.cancel !== undefined) this.#options.onConnected(monotonicMs() - entrant.startMs);
+    entrant.cancel = undefined;
+    const { suspectAfterMs } = this.#call;
+    if (suspectAfterMs !== undefined)
+      this.#timer = setTimeout(() => this.#onSilent(entrant.pick, abandon), suspectAfterMs);
+    return true;
+  }
+
+  /** A slow instance keeps its registration. A frozen one loses it, and its call is then better repeated elsewhere. */
+  #onSilent(pick: ActivePick, abandon: () => void): void {
+    pick.suspect();
+    this.#timer = setInterval(() => pick.isExpired() && this.#options.mayRetry() && abandon(), expiryCheckMs);
+  }
+
+  /** Makes `entrant` the winner unless there is one, and returns whether it is. */
+  #decide(entrant: Entrant): boolean {
+    if (this.#winner !== undefined) return this.#winner === entrant;
+    this.#winner = entrant;
+    clearTimeout(this.#timer);
+    for (const other of this.#running) {
+      if (other === entrant) continue;
+      // Losing says something about an instance only if it had a head start.
+      other.pick.end(other.startMs + this.#options.delayMs / 2 <= entrant.startMs ? "unreachable" : undefined);
+      other.cancel?.();
+    }
+    return true;
+  }
+}
+
+function judge({ pick, cancel }: Entrant, { end, bodyEnd }: Attempt): void {
+  if (end === "success" && bodyEnd !== undefined) void bodyEnd.then((last) => pick.report(verdicts[last]));
+  else pick.end(end === "deadline" && cancel !== undefined ? "unreachable" : verdicts[end]);
+}

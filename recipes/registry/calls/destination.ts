@@ -1,0 +1,17 @@
+// Where a client connects to reach an endpoint with a given protocol.
+
+import type { Endpoint } from "../catalog/endpoint.ts";
+import type { Destination } from "./transport.ts";
+
+/** Uses the port named `portName` if the endpoint has one, and otherwise its registered port. */
+export function destinationOf({ address, host, port, ports }: Endpoint, portName: string): Destination {
+  if (address.startsWith("unix:")) return { path: address.replace(/^unix:(\/\/)?/, "") };
+  return { host, port: ports.get(portName) ?? port };
+}
+
+/** Returns `host:port`, `host` or `unix:PATH`. */
+export function formatDestination(destination: Destination): string {
+  if ("path" in destination) return `unix:${destination.path}`;
+  const { host, port } = destination;
+  return (host.includes(":") ? `[${host}]` : host) + (port === undefined ? "" : `:${port}`);
+}

@@ -1,0 +1,268 @@
+// The retry loop behind `createFetch` and `createGrpcChannel`. It decides whether and where a call is attempted again;
+// the protocol only reports how each attempt ended.
+import { ClosedError, type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
+import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
+import { retryDelayMs } from "../../internal/waiting.ts";
+import type { ActivePick } from "../resolver/balancer.ts";
+import { OutlierDetector } from "../resolver/outlier-detection.ts";
+import type { PickStrategy } from "../resolver/pick.ts";
+import { type ResolveOptions, type Resolver, resolveOptionNames } from "../resolver/resolver.ts";
+import { type Attempt, type AttemptEnd, type Call, ConnectionRace, isUnconnected } from "./connection-race.ts";
+
+/**
+ * Limits retries while they do not help, so that they cannot multiply the load on a failing service. Each service has
+ * its own tokens. A retry that fails costs one, and there are no retries while less than one is left. Attempts that
+ * could not connect put no load on the service and are exempt.
+ */
+export interface RetryBudget {
+  /** The initial and the largest number of tokens. Default: 20. */
+  readonly maxTokens?: number;
+  /** Tokens earned by each successful call. Default: 0.1. */
+  readonly tokenRatio?: number;
+}
+
+/** Options shared by {@link Registry.createFetch} and {@link Registry.createGrpcChannel}. */
+export interface ServiceCallOptions
+  extends Pick<ResolveOptions, "whenEmpty" | "nested" | "near" | "maxStale" | "backoff"> {
+  /** Only instances for which this returns `true` are called. Evaluated again on every change. Default: all. */
+  readonly filter?: NonNullable<ResolveOptions["filter"]>;
+  /**
+   * How long one attempt may take until the headers of an HTTP response, or the status of a unary gRPC call, arrive.
+   * Includes connecting. `Infinity` disables it.
+   *
+   * Default: `"10s"`, unless the caller limits the call itself: with a `signal`, which every `Request` object has, or
+   * with a gRPC deadline. A call with a generic definition of nice-grpc is assumed to have a signal. Such a call keeps
+   * waiting, without a deadline for at most 5 minutes. Its instance is ejected after 10 s if no other call succeeds
+   * there. An idempotent call is then retried once the instance's registration expires.
+   */
+  readonly attemptTimeout?: Duration | undefined;
+  /** How long it may take to connect to an instance, including TLS. `Infinity` disables it. Default: `"5s"`. */
+  readonly connectTimeout?: Duration | undefined;
+  /**
+   * How long a connection may be pending before one to another instance is started in parallel, up to 8 per attempt.
+   * The request is sent only on the first that is established. `Infinity` disables it. Default: twice the service's
+   * recent connection time, but at least 250 ms and at most 1 s.
+   */
+  readonly connectionAttemptDelay?: Duration | undefined;
+  /** Attempts per call, including the first. Default: 3. */
+  readonly maxAttempts?: number | undefined;
+  /** Limits retries across calls. */
+  readonly retryBudget?: RetryBudget | undefined;
+  /**
+   * How long the first call of a service waits for its list of instances. Default: as for {@link Registry.resolve}.
+   */
+  readonly resolveTimeout?: Duration | undefined;
+  /**
+   * Connect to this entry of `metadata.ports`, and skip instances without it. Default: the entry named after the
+   * protocol (`http`, `https` or `grpc`) if the instance has one, and otherwise its registered port.
+   */
+  readonly portName?: string | undefined;
+  /** Creates the load-balancing strategy of each service, such as `leastPending`. Default: {@link weighted}. */
+  readonly strategy?: (() => PickStrategy) | undefined;
+}
+
+/** The options that are passed on to the resolver. One metadata schema cannot describe all the services called. */
+const resolverOptionNames = resolveOptionNames.filter((name) => name !== "metadata");
+export const serviceCallOptionNames: readonly string[] = [
+  ...[
+    "attemptTimeout",
+    "connectTimeout",
+    "connectionAttemptDelay",
+    "maxAttempts",
+    "retryBudget",
+    "resolveTimeout",
+    "portName",
+  ],
+  ...resolverOptionNames,
+];
+
+/** {@link ServiceCallOptions}, validated and with defaults. */
+export interface CallPolicy extends Required<RetryBudget> {
+  readonly attemptTimeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly connectionAttemptDelayMs: number | undefined;
+  readonly maxAttempts: number;
+  readonly options: ServiceCallOptions;
+}
+
+/** Validates the options at once, although resolvers are created on first use. */
+export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
+  const { attemptTimeout = "10s", connectTimeout = "5s", connectionAttemptDelay: delay } = options;
+  const { maxAttempts = 3, retryBudget = {}, strategy } = options;
+  checkOptions(retryBudget, ["maxTokens", "tokenRatio"], "retryBudget");
+  const { maxTokens = 20, tokenRatio = 0.1 } = retryBudget;
+  if (!(maxTokens >= 0 && tokenRatio >= 0)) {
+    throw new InvalidArgumentError("invalid retryBudget: expected numbers of at least 0");
+  }
+  if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
+    throw new InvalidArgumentError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
+  }
+  if (strategy !== undefined && typeof strategy !== "function") {
+    throw new InvalidArgumentError("invalid strategy: expected a function, such as `leastPending` without parentheses");
+  }
+  for (const name of ["resolveTimeout", "maxStale"] as const) toMs(options[name] ?? 0, name);
+  new OutlierDetector(options.backoff);
+  return {
+    attemptTimeoutMs: toTimeoutMs(attemptTimeout, "attemptTimeout"),
+    connectTimeoutMs: toTimeoutMs(connectTimeout, "connectTimeout"),
+    connectionAttemptDelayMs: delay === undefined ? undefined : toTimeoutMs(delay, "connectionAttemptDelay"),
+    maxAttempts,
+    maxTokens,
+    tokenRatio,
+    options,
+  };
+}
+
+export function toTimeoutMs(timeout: Duration, name: string): number {
+  const ms = toMs(timeout, name);
+  if (ms === 0) throw new InvalidArgumentError(`invalid ${name}: expected more than 0; Infinity disables it`);
+  return Math.min(ms, maxTimerMs);
+}
+
+/** As in the global fetch. It limits an attempt whose signal never aborts. */
+export const callerLimitedTimeoutMs = 300_000;
+
+/** The default `connectionAttemptDelay` is twice the recent connection time, within these bounds. */
+const attemptDelayMs = { min: 250, max: 1000 } as const;
+
+export type ResolverFactory = (service: string, options: ResolveOptions) => Resolver;
+
+/** Calls one service. */
+export class ServiceCaller {
+  readonly service: string;
+  readonly #policy: CallPolicy;
+  readonly #createResolver: ResolverFactory;
+  #resolver: Resolver | undefined;
+  #loading: Promise<Resolver> | undefined;
+  #isLoaded = false;
+  #isClosed = false;
+  #tokens: number;
+  /** The slowest recent connection time. */
+  #connectMs = 0;
+
+  constructor(service: string, policy: CallPolicy, createResolver: ResolverFactory) {
+    this.service = service;
+    this.#policy = policy;
+    this.#createResolver = createResolver;
+    this.#tokens = policy.maxTokens;
+  }
+
+  /** The resolver, once its list has loaded. */
+  get resolver(): Resolver | undefined {
+    return this.#isLoaded ? this.#resolver : undefined;
+  }
+
+  /** The current or completed load, if any. */
+  get loading(): Promise<unknown> | undefined {
+    return this.#loading;
+  }
+
+  /** Loads the list of instances. Concurrent calls share one load, and the next call after a failure starts another. */
+  load(): Promise<Resolver> {
+    this.#loading ??= this.#load().catch((error: unknown) => {
+      this.#loading = undefined;
+      throw error;
+    });
+    return this.#loading;
+  }
+
+  /**
+   * Attempts `call` until it need not or must not be retried, and returns the last attempt.
+   *
+   * @throws If no attempt was made: the list did not load, it is empty or stale, or the signal aborted.
+   */
+  async run<A extends Attempt>(call: Call<A>): Promise<A> {
+    const { affinity, signal } = call;
+    const resolver = this.resolver ?? (await (signal === undefined ? this.load() : raceSignal(this.load(), signal)));
+    const tried: string[] = [];
+    let pick = resolver.begin(affinity, tried);
+    const pickNext = (): ActivePick | undefined => {
+      const next = tryPick(resolver, affinity, tried);
+      if (next === undefined || tried.includes(next.endpoint.key)) return void next?.end();
+      tried.push(next.endpoint.key);
+      return next;
+    };
+    const onConnected = (connectMs: number): void => {
+      this.#connectMs = Math.max(connectMs, this.#connectMs / 2);
+    };
+    for (let attempts = 1; ; attempts++) {
+      tried.push(pick.endpoint.key);
+      const mayRetry = (): boolean =>
+        this.#mayRetry(call, "timeout", attempts) && resolver.list.some(({ key }) => !tried.includes(key));
+      const race = new ConnectionRace(call, pick, { delayMs: this.#attemptDelayMs, pickNext, mayRetry, onConnected });
+      const attempt = await race.result;
+      this.#account(attempt.end, attempts);
+      const next = this.#mayRetry(call, attempt.end, attempts) ? tryPick(resolver, affinity, tried) : undefined;
+      if (next === undefined) return attempt;
+      if (tried.includes(next.endpoint.key)) {
+        // There is no other instance. A new connection may succeed, but a slow or overloaded instance gets no more load.
+        if (attempt.end !== "unreachable" && attempt.end !== "reset") {
+          next.end();
+          return attempt;
+        }
+        await sleep(retryDelayMs(attempts + 1), signal);
+      }
+      attempt.discard?.();
+      pick = next;
+    }
+  }
+
+  /** Stops watching. Calls in flight continue with the last list. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#resolver?.close();
+  }
+
+  get #attemptDelayMs(): number {
+    const { min, max } = attemptDelayMs;
+    // On a slow link, a fixed delay would let the first instance with an open connection win every race.
+    return this.#policy.connectionAttemptDelayMs ?? Math.min(max, Math.max(min, 2 * this.#connectMs));
+  }
+
+  async #load(): Promise<Resolver> {
+    if (this.#isClosed) throw new ClosedError("closed before the initial list was loaded");
+    const { options } = this.#policy;
+    const { strategy, portName, resolveTimeout } = options;
+    const given = Object.entries(options).filter(([name]) => resolverOptionNames.includes(name));
+    const resolver = this.#createResolver(this.service, {
+      ...Object.fromEntries(given),
+      strategy: strategy?.(),
+      filter: (endpoint) =>
+        (portName === undefined || endpoint.ports.has(portName)) && (options.filter?.(endpoint) ?? true),
+    });
+    this.#resolver = resolver;
+    try {
+      await resolver.start({ timeout: resolveTimeout });
+    } catch (error) {
+      await resolver.close();
+      throw error;
+    }
+    this.#isLoaded = true;
+    return resolver;
+  }
+
+  #account(end: AttemptEnd, attempts: number): void {
+    const { maxTokens, tokenRatio } = this.#policy;
+    if (end === "success") this.#tokens = Math.min(maxTokens, this.#tokens + tokenRatio);
+    else if (attempts > 1 && !isUnconnected(end) && end !== "canceled") this.#tokens = Math.max(0, this.#tokens - 1);
+  }
+
+  #mayRetry(call: Call<Attempt>, end: AttemptEnd, attempts: number): boolean {
+    if (attempts >= this.#policy.maxAttempts || call.signal?.aborted) return false;
+    if (isUnconnected(end)) return true;
+    // The instance may have executed the request, even if a reused connection was reset before any response.
+    if (!call.isRepeatable) return false;
+    return (end === "unavailable" || end === "reset" || end === "timeout") && this.#tokens >= 1;
+  }
+}
+
+/** Picks the endpoint of a retry. If the list has become empty or stale, the caller gets the last attempt's result. */
+function tryPick(resolver: Resolver, affinity: string | undefined, tried: readonly string[]): ActivePick | undefined {
+  try {
+    return resolver.begin(affinity, tried);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,299 @@
+// `fetch` by service name: routes each URL to a service or to the global fetch, and follows redirects.
+import type { IncomingMessage } from "node:http";
+import { isIP } from "node:net";
+import type { ConnectionOptions } from "node:tls";
+import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
+import { RecipeError, reasonOf } from "../../errors.ts";
+import { checkedService } from "../records/endpoint-record.ts";
+import { httpVerdict } from "../resolver/outlier-detection.ts";
+import type { Attempt, AttemptEnd } from "./connection-race.ts";
+import { destinationOf, formatDestination } from "./destination.ts";
+import { ServiceFetchError } from "./fetch-error.ts";
+import { readAhead, StreamedBody } from "./request-body.ts";
+import { discard, isRedirect, located, redirected, toResponse } from "./response.ts";
+import {
+  type CallPolicy,
+  callerLimitedTimeoutMs,
+  type ResolverFactory,
+  ServiceCaller,
+  type ServiceCallOptions,
+  serviceCallOptionNames,
+  toCallPolicy,
+  toTimeoutMs,
+} from "./service-caller.ts";
+import { type AnsweredExchange, type Exchange, type OutgoingRequest, Transport } from "./transport.ts";
+
+/** Options of {@link Registry.createFetch}. */
+export interface FetchOptions extends ServiceCallOptions {
+  /** Prepended to host names: with `"app/"`, `http://billing` calls the service `app/billing`. Default: none. */
+  readonly prefix?: string | undefined;
+  /**
+   * Service names by host name, for services whose names have a slash, a dot or uppercase letters:
+   * `{ billing: "shop/Billing.v2" }`. `prefix` does not apply to them.
+   */
+  readonly services?: { readonly [host: string]: string } | undefined;
+  /**
+   * Host names, such as `["api.example.com"]`, or a predicate, for requests that are passed to the global `fetch`
+   * unchanged. Default: none, so a host that is not a service name is rejected.
+   */
+  readonly externalHosts?: readonly string[] | ((url: URL) => boolean) | undefined;
+  /**
+   * Options of `tls.connect` for `https:` URLs, such as `ca`, `cert` and `key`. Unless `servername` is set, the URL's
+   * host name is sent as SNI and must be in the instance's certificate.
+   */
+  readonly tls?: ConnectionOptions | undefined;
+  /** How many services are watched at once. The least recently used one is dropped. Default: 256. */
+  readonly maxServices?: number | undefined;
+}
+
+/** The options of `fetch`, and those that a {@link ServiceFetch} adds. With axios, set them in `fetchOptions`. */
+export interface ServiceRequestInit extends RequestInit {
+  /** Overrides {@link ServiceCallOptions.attemptTimeout}, for example for a slow report or a long poll. */
+  attemptTimeout?: Duration | undefined;
+  /**
+   * Whether the request may be executed twice. Set it for a POST with an idempotency key. Default: `true` for GET,
+   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2).
+   */
+  idempotent?: boolean | undefined;
+  /** With the {@link sticky} strategy, requests with the same affinity go to the same instance. */
+  affinity?: string | undefined;
+}
+
+/** A `fetch` function that calls services by name, returned by {@link Registry.createFetch}. */
+export interface ServiceFetch extends AsyncDisposable {
+  /**
+   * Sends a request and resolves when the response headers arrive, whatever the status.
+   *
+   * @throws {ServiceFetchError} There is no response. After an abort, it rejects with the signal's reason instead.
+   */
+  (input: string | URL | Request, init?: ServiceRequestInit): Promise<Response>;
+  /** Stops watching the services and rejects new requests. Requests in flight finish. Idempotent. */
+  close(): Promise<void>;
+}
+
+const idempotentMethods = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
+/** The limit of the Fetch Standard. */
+const maxRedirects = 20;
+
+export function createServiceFetch(createResolver: ResolverFactory, options: FetchOptions): ServiceFetch {
+  const client = new FetchClient(createResolver, options);
+  const close = (): Promise<void> => client.close();
+  const call = (input: string | URL | Request, init?: ServiceRequestInit) => client.fetch(input, init);
+  return Object.assign(call, { close, [Symbol.asyncDispose]: close });
+}
+
+interface HttpAttempt extends Attempt {
+  readonly exchange: Exchange;
+  readonly address: string;
+}
+
+class FetchClient {
+  readonly #createResolver: ResolverFactory;
+  readonly #policy: CallPolicy;
+  readonly #prefix: string;
+  readonly #services: ReadonlyMap<string, string>;
+  readonly #isExternal: (url: URL) => boolean;
+  readonly #maxServices: number;
+  readonly #transport: Transport;
+  /** Captured, so that the program can replace the global function with this one. */
+  readonly #globalFetch = globalThis.fetch;
+  /** By service name, least recently used first. */
+  readonly #callers = new Map<string, ServiceCaller>();
+  #isClosed = false;
+
+  constructor(createResolver: ResolverFactory, options: FetchOptions) {
+    const names = ["prefix", "services", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
+    checkOptions(options, names, "createFetch");
+    const { prefix = "", services = {}, externalHosts = [], maxServices = 256 } = options;
+    if (!Number.isInteger(maxServices) || maxServices < 1) {
+      throw new InvalidArgumentError(`invalid maxServices: expected a positive integer, got ${maxServices}`);
+    }
+    this.#createResolver = createResolver;
+    this.#policy = toCallPolicy(options);
+    this.#prefix = prefix;
+    this.#services = new Map(Object.entries(services).map(([host, name]) => [checkedHost(host), checkedService(name)]));
+    const hosts = typeof externalHosts === "function" ? [] : externalHosts.map(checkedHost);
+    this.#isExternal = typeof externalHosts === "function" ? externalHosts : (url) => hosts.includes(url.hostname);
+    this.#maxServices = maxServices;
+    this.#transport = new Transport(options.tls);
+  }
+
+  async fetch(input: string | URL | Request, init: ServiceRequestInit | undefined): Promise<Response> {
+    const request = new Request(input, init);
+    const url = new URL(request.url);
+    let service = this.#route(url, false);
+    if (service === undefined) return this.#globalFetch.call(globalThis, request);
+    if (request.integrity) throw new TypeError("invalid request: `integrity` is not supported for services");
+    const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
+    signal?.throwIfAborted();
+    const isStatic = init?.body != null && !(Symbol.asyncIterator in Object(init.body));
+    const body = request.body === null ? undefined : await readAhead(request.body, isStatic, signal);
+    const headers = Object.fromEntries(request.headers);
+    if (init?.body instanceof Blob) headers["content-length"] = String(init.body.size);
+    let outgoing: OutgoingRequest = { url, method: request.method, headers, body, signal, signalOwner: input };
+    try {
+      // Each redirect is a call of its own, so a failure after a redirect never repeats the original request.
+      for (let redirects = 0; service !== undefined; redirects++) {
+        const message = await this.#call(service, outgoing, init, redirects > 0);
+        if (request.redirect === "manual" || !isRedirect(message)) return toResponse(message, outgoing, redirects > 0);
+        discard(message);
+        if (request.redirect === "error" || redirects === maxRedirects) {
+          const reason = redirects === 0 ? 'redirected, but `redirect` is "error"' : "too many redirects";
+          throw new ServiceFetchError("REDIRECT_FAILED", outgoing.url, reason, true);
+        }
+        outgoing = redirected(outgoing, message);
+        service = this.#route(outgoing.url, true);
+      }
+    } catch (error) {
+      if (body instanceof StreamedBody) body.cancel();
+      throw error;
+    }
+    const response = await this.#globalFetch.call(globalThis, outgoing.url, {
+      method: outgoing.method,
+      headers: outgoing.headers,
+      body: (outgoing.body as Buffer | undefined) ?? null,
+      signal: signal ?? null,
+    });
+    return located(response, response.url, true);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#transport.close();
+    await Promise.all([...this.#callers.values()].map((caller) => caller.close()));
+  }
+
+  /**
+   * Returns the service of a URL, or `undefined` for an external one. The URL and the options alone decide, never the
+   * contents of the registry, so a service without instances is not looked up in DNS.
+   */
+  #route(url: URL, isSent: boolean): string | undefined {
+    if (this.#isClosed && !isSent) throw new ServiceFetchError("CLOSED", url, "this fetch function is closed", false);
+    const { protocol, hostname, port } = url;
+    if (protocol === "data:" || protocol === "blob:") return undefined;
+    // The global fetch of Bun and Deno also reads `file:` URLs.
+    if (protocol !== "http:" && protocol !== "https:") {
+      throw new ServiceFetchError("HOST_NOT_ALLOWED", url, `the scheme ${protocol} is not supported`, isSent);
+    }
+    const mapped = this.#services.get(hostname);
+    if (mapped === undefined && this.#isExternal(url)) return undefined;
+    const isService = mapped !== undefined || (!/[.:]/.test(hostname) && hostname !== "localhost");
+    if (isService && port === "") return mapped ?? this.#prefix + hostname;
+    const reason = isService
+      ? "the URL of a service has no port; remove it, or add the host to `externalHosts`"
+      : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `services`"}`;
+    throw new ServiceFetchError("HOST_NOT_ALLOWED", url, reason, isSent);
+  }
+
+  #callerOf(service: string): ServiceCaller {
+    const caller = this.#callers.get(service) ?? new ServiceCaller(service, this.#policy, this.#createResolver);
+    // A redirect that is followed after `close` must not start a watch.
+    if (this.#isClosed) void caller.close();
+    this.#callers.delete(service);
+    this.#callers.set(service, caller);
+    if (this.#callers.size > this.#maxServices) {
+      const oldest = this.#callers.values().next().value!;
+      this.#callers.delete(oldest.service);
+      // Requests that wait for its list get it first. They also report the error if it does not load.
+      const close = (): Promise<void> => oldest.close();
+      void (oldest.loading ?? Promise.resolve()).then(close, close);
+    }
+    return caller;
+  }
+
+  /** Sends one request to a service, with retries. */
+  async #call(
+    service: string,
+    outgoing: OutgoingRequest,
+    init: ServiceRequestInit | undefined,
+    isRedirected: boolean,
+  ): Promise<IncomingMessage> {
+    const { url, method, body, signal } = outgoing;
+    const { attemptTimeoutMs, connectTimeoutMs, options } = this.#policy;
+    const chosen = init?.attemptTimeout ?? options.attemptTimeout;
+    // A signal does not reveal its deadline, and the default must not end a request that its caller gave more time.
+    const isCallerLimited = chosen === undefined && signal !== undefined;
+    const timeoutMs = isCallerLimited
+      ? callerLimitedTimeoutMs
+      : toTimeoutMs(chosen ?? attemptTimeoutMs, "attemptTimeout");
+    const startMs = monotonicMs();
+    let attempts = 0;
+    let address: string | undefined;
+    let isSent = isRedirected;
+    const publish = (result: Pick<RequestDiagnostics, "status" | "error">): void => {
+      if (!requestChannel.hasSubscribers) return;
+      const durationMs = monotonicMs() - startMs;
+      requestChannel.publish({ protocol: "http", service, method, address, attempts, durationMs, ...result });
+    };
+    try {
+      const last = await this.#callerOf(service).run<HttpAttempt>({
+        isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
+        affinity: init?.affinity,
+        signal,
+        suspectAfterMs: isCallerLimited && !(body instanceof StreamedBody) ? attemptTimeoutMs : undefined,
+        attempt: async (endpoint, gate) => {
+          const destination = destinationOf(endpoint, options.portName ?? url.protocol.slice(0, -1));
+          attempts += 1;
+          const exchange = await this.#transport.send(outgoing, destination, { timeoutMs, connectTimeoutMs, gate });
+          isSent ||= exchange.failure === undefined || exchange.isSent;
+          return {
+            exchange,
+            address: formatDestination(destination),
+            end: endOf(exchange),
+            bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange) : undefined,
+            discard: () => exchange.failure ?? discard(exchange.message),
+          };
+        },
+      });
+      const { exchange } = last;
+      address = last.address;
+      if (exchange.failure === undefined) {
+        publish({ status: exchange.message.statusCode, error: undefined });
+        return exchange.message;
+      }
+      if (exchange.failure === "caller") throw exchange.error;
+      const code = last.end === "timeout" ? "ATTEMPT_TIMEOUT" : "CONNECTION_FAILED";
+      const remedy = last.end === "timeout" ? "; for a slow request, raise `attemptTimeout`" : "";
+      const reason = `attempt ${attempts}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
+      throw new ServiceFetchError(code, url, reason, isSent, exchange.error);
+    } catch (cause) {
+      const code = cause instanceof RecipeError && cause.code === "NO_ENDPOINTS" ? cause.code : "RESOLVE_FAILED";
+      const failure = attempts > 0 ? cause : new ServiceFetchError(code, url, reasonOf(cause), isSent, cause);
+      const error = signal?.aborted ? signal.reason : failure;
+      publish({ status: undefined, error });
+      throw error;
+    }
+  }
+}
+
+async function bodyEndOf({ message, bodyFailure }: AnsweredExchange): Promise<AttemptEnd> {
+  const failed = await bodyFailure;
+  const end = failed === undefined ? "canceled" : endOf(failed);
+  if (end === "reset") return end;
+  // A timeout is a normal way to end an event stream. Elsewhere it may be too short for the body, so only a run counts.
+  return end === "canceled" || message.headers["content-type"]?.startsWith("text/event-stream") ? "success" : "error";
+}
+
+function endOf(exchange: Exchange): AttemptEnd {
+  if (exchange.failure === undefined) {
+    const verdict = httpVerdict(exchange.message.statusCode ?? 0);
+    return verdict === "failure" ? "unavailable" : verdict;
+  }
+  if (exchange.failure === "caller") {
+    // The reasons of `AbortSignal.timeout` and of the `timeout` of axios.
+    const { name, code } = (exchange.error ?? {}) as { readonly name?: unknown; readonly code?: unknown };
+    return name === "TimeoutError" || code === "ETIMEDOUT" ? "deadline" : "canceled";
+  }
+  if (!exchange.isSent) return exchange.failure === "timeout" ? "connectTimeout" : "unreachable";
+  return exchange.failure === "timeout" ? "timeout" : "reset";
+}
+
+/** Returns a host name as `URL` normalizes it. */
+function checkedHost(host: string): string {
+  const url = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
+  if (url !== undefined && url.href === `http://${url.hostname}/`) return url.hostname;
+  throw new InvalidArgumentError(`invalid host ${JSON.stringify(host)}: expected no scheme, port or path`);
+}

@@ -1,0 +1,194 @@
+// Sends one HTTP request to one address. It uses node:http because the global fetch cannot connect to one address under
+// another name (Host, SNI), and does not report whether a failed request was sent.
+import http, { type ClientRequest, type IncomingMessage } from "node:http";
+import https from "node:https";
+import { pipeline } from "node:stream/promises";
+import type { ConnectionOptions } from "node:tls";
+import { onAbort } from "../../../sdk/internal/abort.ts";
+import { type RequestBody, StreamedBody } from "./request-body.ts";
+
+/** Shorter than the 5 s after which Node.js servers close an idle connection, so that no request races with that. */
+const keepAliveMs = 4000;
+/** Deno's node:http silently resends even a POST when a reused connection breaks: findings/deno-http-resends-post.sh. */
+const keepAlive = !("Deno" in globalThis);
+/** How long a response body may make no progress, as in the global fetch. It also frees bodies that are never read. */
+const bodyTimeoutMs = 300_000;
+
+export interface OutgoingRequest {
+  readonly url: URL;
+  readonly method: string;
+  /** By lowercase name. */
+  readonly headers: { readonly [name: string]: string };
+  readonly body: RequestBody | undefined;
+  readonly signal: AbortSignal | undefined;
+  /** A `Request` whose signal is used. Its signal stops following its source once the object is garbage collected. */
+  readonly signalOwner: unknown;
+}
+
+export type Destination = { readonly host: string; readonly port: number | undefined } | { readonly path: string };
+
+export interface FailedExchange {
+  /** `caller`: the signal aborted or the request body failed. */
+  readonly failure: "connection" | "timeout" | "caller";
+  readonly error: unknown;
+  /** `false` only if no byte of the request can have left this process. */
+  readonly isSent: boolean;
+}
+
+export interface AnsweredExchange {
+  readonly failure?: undefined;
+  readonly message: IncomingMessage;
+  /** Resolves when the body has ended: with the failure, unless it is complete or its reader stopped or lagged. */
+  readonly bodyFailure: Promise<FailedExchange | undefined>;
+}
+
+export type Exchange = AnsweredExchange | FailedExchange;
+
+export interface SendOptions {
+  /** Limits the time until the response headers arrive. */
+  readonly timeoutMs: number;
+  readonly connectTimeoutMs: number;
+  /** See `ConnectionGate`. */
+  readonly gate: { connecting(cancel: () => void): void; connected(abandon: () => void): boolean };
+}
+
+/** Connection pools for HTTP and HTTPS. Idle connections do not keep the process alive. */
+export class Transport {
+  readonly #plain = new http.Agent({ keepAlive, timeout: keepAliveMs });
+  readonly #secure: https.Agent;
+
+  constructor(tls: ConnectionOptions | undefined) {
+    this.#secure = new https.Agent({ ...(tls as https.AgentOptions), keepAlive, timeout: keepAliveMs });
+  }
+
+  /** Resolves when the response headers arrive or the attempt fails. The signal also aborts the response body. */
+  send(outgoing: OutgoingRequest, destination: Destination, options: SendOptions): Promise<Exchange> {
+    const { timeoutMs, connectTimeoutMs, gate } = options;
+    const { url, body, signal } = outgoing;
+    if (signal?.aborted) return Promise.resolve({ failure: "caller", error: signal.reason, isSent: false });
+    return new Promise((resolve) => {
+      const isSecure = url.protocol === "https:";
+      const request = this.#open(outgoing, destination, isSecure);
+      let response: IncomingMessage | undefined;
+      // Fails closed: a request counts as sent unless its socket is known to be still connecting.
+      let isConnecting = false;
+      let connectTimer: NodeJS.Timeout | undefined;
+      let endBody: ((failed: FailedExchange | undefined) => void) | undefined;
+      const fail = (failure: FailedExchange["failure"], error: unknown): void => {
+        clearTimeout(timer);
+        clearTimeout(connectTimer);
+        const isRefused = failure === "connection" && (error as NodeJS.ErrnoException).syscall === "connect";
+        resolve({ failure, error, isSent: !isConnecting && !isRefused });
+        const isStarved = response?.complete === false && !response.isPaused();
+        endBody?.(isStarved ? { failure, error, isSent: true } : undefined);
+        // A complete response stays valid if the upload fails afterwards, as it does after an early 413.
+        if (failure === "connection" && response?.complete) return;
+        (response ?? request).destroy(error instanceof Error ? error : new Error(String(error)));
+      };
+      // After an event loop stall, a response that has already arrived is read before the immediate runs.
+      const timer = setTimeout(() => {
+        setImmediate(() => response === undefined && fail("timeout", new Error(`no response within ${timeoutMs} ms`)));
+      }, timeoutMs);
+      request.on("error", (error) => fail("connection", error));
+      request.once("response", (message) => {
+        response = message;
+        clearTimeout(timer);
+        const bodyFailure = new Promise<FailedExchange | undefined>((resolveBody) => {
+          endBody = resolveBody;
+          // Until the body is read, its error is also kept in `message.errored`.
+          message.on("error", (error: NodeJS.ErrnoException) => {
+            if (error.code === "ECONNRESET") resolveBody({ failure: "connection", error, isSent: true });
+          });
+          message.once("close", () => resolveBody(undefined));
+        });
+        // The request emits only its first timeout, which the agent's keep-alive timeout may have used up.
+        message.setTimeout(bodyTimeoutMs, () => fail("timeout", new Error(`no data for ${bodyTimeoutMs} ms`)));
+        resolve({ message, bodyFailure });
+      });
+      const stopListening = onAbort(signal, () => fail("caller", outgoing.signal?.reason));
+      request.once("close", () => {
+        stopListening();
+        // Node.js closes the request without an error after an unexpected protocol upgrade.
+        if (response === undefined) fail("connection", new Error("connection closed without a response"));
+      });
+      const cancel = (): void => fail("connection", new Error("another instance connected first"));
+      const abandon = () => response ?? fail("timeout", new Error("no response, and its registration has expired"));
+      const onConnected = (): void => {
+        if (!gate.connected(abandon)) {
+          cancel();
+          return;
+        }
+        clearTimeout(connectTimer);
+        isConnecting = false;
+        // A stream is consumed only now, so that it can still go to another instance if there is no connection.
+        if (body instanceof StreamedBody) upload(body, request, timer, (error) => fail("caller", error));
+      };
+      request.once("socket", (socket) => {
+        if (request.destroyed) return;
+        isConnecting = socket.connecting;
+        if (!isConnecting) return socket.destroyed ? undefined : onConnected();
+        // Runs before the listeners that flush the request.
+        socket.prependOnceListener(isSecure ? "secureConnect" : "connect", onConnected);
+        connectTimer = setTimeout(() => {
+          setImmediate(() => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`)));
+        }, connectTimeoutMs);
+        gate.connecting(cancel);
+      });
+      if (!(body instanceof StreamedBody)) request.end(body);
+    });
+  }
+
+  /** Closes idle connections now, and the others when their responses end. */
+  close(): void {
+    for (const agent of [this.#plain, this.#secure]) {
+      agent.maxFreeSockets = 0;
+      for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
+    }
+  }
+
+  #open({ url, method, headers: given, body }: OutgoingRequest, destination: Destination, isSecure: boolean) {
+    const headers: { [name: string]: string } = {
+      accept: "*/*",
+      // A range refers to the encoded bytes, which cannot be decoded separately.
+      "accept-encoding": "range" in given ? "identity" : "gzip, deflate",
+      "user-agent": "node",
+      ...given,
+      host: url.host,
+    };
+    delete headers["transfer-encoding"];
+    if (body === undefined) delete headers["content-length"];
+    else if (!(body instanceof StreamedBody)) headers["content-length"] = String(body.length);
+    else if (!("content-length" in headers)) headers["transfer-encoding"] = "chunked";
+    const address = "path" in destination ? { socketPath: destination.path } : destination;
+    const options = { ...address, method, path: url.pathname + url.search, headers };
+    return isSecure
+      ? https.request({ ...options, agent: this.#secure, servername: url.hostname })
+      : http.request({ ...options, agent: this.#plain });
+  }
+}
+
+/** Sends a stream. Each chunk restarts the attempt timeout, so that it limits stalls and not the size of an upload. */
+function upload(body: StreamedBody, request: ClientRequest, timer: NodeJS.Timeout, onError: (error: unknown) => void) {
+  const declared = request.getHeader("content-length");
+  async function* checked(): AsyncGenerator<Uint8Array> {
+    try {
+      let size = 0;
+      for await (const chunk of body.chunks()) {
+        size += Buffer.byteLength(chunk);
+        // Surplus bytes would be read as the next request on the connection.
+        if (size > Number(declared)) break;
+        timer.refresh();
+        yield chunk;
+      }
+      if (declared !== undefined && size !== Number(declared)) {
+        throw new TypeError(`invalid request body: its size differs from the Content-Length of ${declared}`);
+      }
+    } catch (error) {
+      if (!request.destroyed) onError(error);
+      throw error;
+    }
+  }
+  request.once("close", () => body.cancel());
+  // Both causes of a rejection are already reported: by `onError`, or by the request's own error event.
+  pipeline(checked(), request).catch(() => undefined);
+}

@@ -1,0 +1,188 @@
+// All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
+import { EventEmitter } from "node:events";
+import { bytes, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
+import { ListWatch } from "../../internal/list-watch.ts";
+import { safeEmit } from "../../internal/safe-emit.ts";
+import type { WaitOptions } from "../../internal/waiting.ts";
+import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
+import { addressesOf, type Endpoint, toEndpoints } from "./endpoint.ts";
+import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
+import {
+  isOnlyExpired,
+  membersOf,
+  registeredAddresses,
+  type ServiceInstance,
+  toServiceInstances,
+} from "./service-instance.ts";
+
+/** Options of {@link Registry.services}. */
+export interface ServicesOptions {
+  /**
+   * Include only services whose names start with this prefix, such as `shop/`. Default: `""`, which reads and watches
+   * the entire store. Set a prefix if the store holds much other data.
+   */
+  readonly prefix?: string;
+}
+
+/** Options of {@link Registry.catalog}. */
+export interface CatalogOptions extends ServicesOptions {
+  /**
+   * Also include the service whose instances are directly under the prefix, such as `shop` for `shop/`. Useful for
+   * roles that can read only that prefix. Default: `false`.
+   */
+  readonly includeParent?: boolean;
+}
+
+/** A change of a {@link Catalog}. */
+export interface CatalogChange {
+  /** The store revision that this reflects. */
+  readonly revision: bigint;
+  /** The affected services, by name. */
+  readonly services: ReadonlyMap<string, ServiceDelta>;
+  /** @internal Whether the change comes from a full resync, as after a restore. Added instances may then be stale. */
+  readonly isFullState?: boolean;
+}
+
+/** Events of a {@link Catalog}. */
+export interface CatalogEvents {
+  /** Emitted after each change has been applied. */
+  change: [change: CatalogChange];
+  /** The watch failed and is being retried. */
+  warning: [error: ClientError];
+  /** The catalog or its client was closed. */
+  close: [];
+}
+
+/**
+ * A live view of the instances of all services, returned by {@link Registry.catalog}. While the cluster is unreachable
+ * it keeps its last state, and {@link staleForMs} reports its age.
+ *
+ * @example
+ * await using shop = await registry.catalog({ prefix: "shop/" });
+ * for (const name of shop.services) console.log(name, shop.endpoints(name).map(({ address }) => address));
+ * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
+ */
+export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
+  /** The service name prefix; empty for all services. */
+  readonly prefix: string;
+  readonly #range: ListWatch<Uint8Array>;
+  readonly #instances: InstancesByService;
+  /** Cache of endpoints by service, filled on demand. */
+  readonly #endpoints = new Map<string, readonly Endpoint[]>();
+  readonly #serviceInstances = new Map<string, readonly ServiceInstance[]>();
+  #revision = 0n;
+  #isClosed = false;
+
+  /** @internal Use {@link Registry.catalog}. `onRead` receives the size of each value, relevant or not. */
+  constructor(
+    client: Client,
+    { prefix = "", includeParent = false }: CatalogOptions = {},
+    onRead?: (bytes: number) => void,
+  ) {
+    super();
+    this.prefix = prefix;
+    this.#instances = new InstancesByService(
+      (service) => service.startsWith(prefix) || (includeParent && `${service}/` === prefix),
+    );
+    this.#range = new ListWatch(client, {
+      range: { prefix },
+      codec: bytes,
+      select: (value) => {
+        onRead?.(value.length);
+        return mayBeEntry(value);
+      },
+      onBatch: (batch) => this.#apply(batch),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onEnd: () => void this.close(),
+    });
+  }
+
+  /** Names of the services that have instances, sorted. Includes services whose instances are all unhealthy or drained. */
+  get services(): readonly string[] {
+    return this.#instances.names.sort();
+  }
+
+  /** Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
+  endpoints(service: string): readonly Endpoint[] {
+    const known = this.#endpoints.get(service);
+    if (known !== undefined) return known;
+    const stored = this.#instances.endpointsOf(service);
+    const endpoints = toEndpoints(service, stored);
+    if (stored.length > 0) this.#endpoints.set(service, endpoints);
+    return endpoints;
+  }
+
+  /** Returns all instances of a service with their health, sorted by key. Empty for an unknown service. */
+  instances(service: string): readonly ServiceInstance[] {
+    const known = this.#serviceInstances.get(service);
+    if (known !== undefined) return known;
+    const instances = toServiceInstances(service, membersOf(service, this.#instances.entriesOf(service)));
+    if (instances.length > 0) this.#serviceInstances.set(service, instances);
+    return instances;
+  }
+
+  /** @internal Returns the records of the persistent instances of a service. */
+  persistent(service: string): readonly PersistentEntry[] {
+    return this.#instances.entriesOf(service).filter((entry) => entry.type === "instances");
+  }
+
+  /** The store revision that the catalog reflects; `0n` before the initial list has loaded. */
+  get revision(): bigint {
+    const { revision } = this.#range;
+    return this.#revision > 0n && revision > this.#revision ? revision : this.#revision;
+  }
+
+  /** Milliseconds since the catalog was last known to be up to date; 0 while it is. */
+  staleForMs(): number {
+    return this.#range.staleForMs();
+  }
+
+  /** @internal Whether a recent outage of the cluster can explain expired instances. */
+  get isAfterOutage(): boolean {
+    return this.#range.isAfterOutage;
+  }
+
+  /** @internal Returns whether one of `services` has an instance that has not expired on a port of `endpoint`. */
+  isAddressUsed(endpoint: Pick<Endpoint, "host" | "port" | "ports">, services: readonly string[]): boolean {
+    const addresses = addressesOf(endpoint);
+    return services.some((service) => {
+      const used = registeredAddresses(this.instances(service));
+      return addresses.some((address) => used.has(address));
+    });
+  }
+
+  /** @internal Returns the IDs of the instances of a service, and for each whether it only misses heartbeats. */
+  expiryById(service: string): ReadonlyMap<string, boolean> {
+    return new Map(this.instances(service).map((instance) => [instance.id, isOnlyExpired(instance)]));
+  }
+
+  /** Stops watching. The catalog keeps its last state. Idempotent. */
+  async close(): Promise<void> {
+    const isFirst = !this.#isClosed;
+    this.#isClosed = true;
+    await this.#range.close();
+    if (isFirst) safeEmit(() => this.emit("close"));
+  }
+
+  /** Calls `close()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** @internal Waits for the initial list. */
+  async start(options: WaitOptions): Promise<void> {
+    await this.#range.untilFirst(`the service list ${this.prefix}`.trim(), options);
+  }
+
+  #apply(batch: WatchBatch<Uint8Array>): void {
+    const services = this.#instances.apply(batch);
+    for (const service of services.keys()) {
+      this.#endpoints.delete(service);
+      this.#serviceInstances.delete(service);
+    }
+    const isFirst = this.#revision === 0n;
+    this.#revision = batch.revision;
+    if (services.size === 0 && !isFirst) return;
+    safeEmit(() => this.emit("change", { revision: batch.revision, services, isFullState: batch.isFullState }));
+  }
+}

@@ -1,0 +1,78 @@
+// The client's view of a service's instances. Processes that share an address are merged into one endpoint.
+import { splitAddress } from "../records/address.ts";
+import { placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
+import type { StoredInstance } from "./instance-list.ts";
+
+/** One instance of a service, or several processes that share its address. */
+export interface Endpoint<M = unknown> {
+  /** `<service>/<id>`. The stored keys of processes that share an address have an additional `#` suffix. */
+  readonly key: string;
+  /** The registered ID, or the address if no ID was given. */
+  readonly id: string;
+  /** The registered address: `host:port`, `host` or `unix:PATH`. */
+  readonly address: string;
+  /** The host part of `address`, without IPv6 brackets. */
+  readonly host: string;
+  /** The port of `address`; `undefined` if it has none. */
+  readonly port: number | undefined;
+  /** Named ports, from `metadata.ports`: `{ grpc: 50051 }`. Entries that are not port numbers are omitted. */
+  readonly ports: ReadonlyMap<string, number>;
+  /** The registered metadata. For a shared address, that of the oldest process. */
+  readonly metadata: M;
+  /** The value of `metadata.zone`. */
+  readonly zone: string | undefined;
+  /** Relative load-balancing weight. For a shared address, the sum over all processes. */
+  readonly weight: number;
+  /** An opaque string that changes whenever the instance registers again. */
+  readonly incarnation: string;
+  /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
+  readonly since: Date | undefined;
+  /** Revision of the last change. */
+  readonly revision: bigint;
+}
+
+/** Returns an opaque string for each port of an endpoint. Two endpoints that share one reach the same listener. */
+export const addressesOf = ({ host, port, ports }: Pick<Endpoint, "host" | "port" | "ports">): readonly string[] =>
+  [port, ...ports.values()].map((each) => `${host.toLowerCase()} ${each}`);
+
+/** Groups instances into endpoints, sorted by key. */
+export function toEndpoints<M>(service: string, instances: readonly StoredInstance<M>[]): readonly Endpoint<M>[] {
+  const places = new Map<string, StoredInstance<M>[]>();
+  for (const kv of instances) {
+    const key = placeKeyOf(kv.key, kv.value);
+    const place = places.get(key);
+    if (place === undefined) places.set(key, [kv]);
+    else place.push(kv);
+  }
+  const endpoints = [...places].map(([key, members]) => toEndpoint(service, key, members));
+  return endpoints.sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+/** Caches single-process endpoints by record, because most entries of a long list are unchanged between updates. */
+const known = new WeakMap<StoredInstance<unknown>, Endpoint<unknown>>();
+
+function toEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
+  const [only] = members.length === 1 ? members : [];
+  const endpoint = (only && (known.get(only) as Endpoint<M> | undefined)) ?? madeEndpoint(service, key, members);
+  if (only !== undefined) known.set(only, endpoint);
+  return endpoint;
+}
+
+function madeEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
+  // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
+  const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
+  const { address, metadata, zone, ports, instance } = oldest.value;
+  return {
+    key,
+    id: key.slice(servicePrefix(service).length),
+    address,
+    ...splitAddress(address),
+    ports,
+    metadata,
+    zone,
+    weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
+    incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
+    since: instance?.since,
+    revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
+  };
+}

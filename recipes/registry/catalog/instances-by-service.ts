@@ -1,0 +1,110 @@
+// Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
+import type { WatchBatch } from "../../../sdk/index.ts";
+import { placeKeyOf } from "../records/endpoint-record.ts";
+import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
+
+/** How a change affected one service. */
+export interface ServiceDelta {
+  /** Revision of the service's last change. */
+  readonly revision: bigint;
+  /** Keys of endpoints whose last process disappeared without a graceful deregistration. */
+  readonly vanished: ReadonlySet<string>;
+  /** The subset of `vanished` that had no lease, and therefore was deleted explicitly. */
+  readonly removed: ReadonlySet<string>;
+}
+
+interface Touching {
+  revision: bigint;
+  readonly vanished: Set<string>;
+  readonly removed: Set<string>;
+}
+
+type Instances = Map<string, RegistryEntry>;
+
+export class InstancesByService {
+  readonly #isIncluded: (service: string) => boolean;
+  readonly #serviceByKey = new Map<string, string>();
+  readonly #services = new Map<string, Instances>();
+
+  /** Tracks only services for which `isIncluded` returns `true`. */
+  constructor(isIncluded: (service: string) => boolean) {
+    this.#isIncluded = isIncluded;
+  }
+
+  /** Names of the services that have instances in any state, unsorted. */
+  get names(): string[] {
+    const hasInstance = (entries: Instances): boolean => {
+      for (const { type } of entries.values()) if (type !== "checkers" && type !== "heartbeats") return true;
+      return false;
+    };
+    return [...this.#services].filter(([, entries]) => hasInstance(entries)).map(([name]) => name);
+  }
+
+  entriesOf(service: string): readonly RegistryEntry[] {
+    return [...(this.#services.get(service)?.values() ?? [])];
+  }
+
+  endpointsOf(service: string): readonly EndpointEntry[] {
+    return this.entriesOf(service).filter((entry) => entry.type === "endpoint");
+  }
+
+  /** Applies a watch batch and returns the affected services. */
+  apply(batch: WatchBatch<Uint8Array>): ReadonlyMap<string, ServiceDelta> {
+    const touched = new Map<string, Touching>();
+    const touch = (service: string, revision: bigint): Touching => {
+      const touching = touched.get(service) ?? { revision: 0n, vanished: new Set(), removed: new Set() };
+      if (revision > touching.revision) touching.revision = revision;
+      touched.set(service, touching);
+      return touching;
+    };
+    const remove = (key: string, revision: bigint, isGraceful: boolean): void => {
+      const service = this.#serviceByKey.get(key);
+      if (service === undefined) return;
+      const instances = this.#services.get(service)!;
+      const { vanished, removed } = touch(service, revision);
+      const entry = instances.get(key)!;
+      if (entry.type === "endpoint") {
+        const place = placeKeyOf(key, entry.value);
+        // A key that is missing from a full snapshot may have been lost by the store rather than deleted.
+        if (entry.leaseId === 0n && !batch.isFullState) removed.add(place);
+        else removed.delete(place);
+        if (isGraceful) vanished.delete(place);
+        else vanished.add(place);
+      }
+      this.#serviceByKey.delete(key);
+      instances.delete(key);
+      if (instances.size === 0) this.#services.delete(service);
+    };
+    if (batch.isFullState) {
+      const kept = new Set(batch.events.map(({ key }) => key));
+      for (const key of [...this.#serviceByKey.keys()]) if (!kept.has(key)) remove(key, batch.revision, false);
+    }
+    for (const event of batch.events) {
+      const { key } = event;
+      // A restore can lower the revision of a key; the service still changed at the revision of the resync.
+      const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
+      const entry = event.type === "put" ? toEntry(event.kv) : undefined;
+      const isLeaving = entry?.type === "endpoint" && entry.value.instance?.state === "leaving";
+      if (entry === undefined || isLeaving || !this.#isIncluded(entry.service) || !isRegistration(entry)) {
+        remove(key, modRevision, event.type === "put");
+        continue;
+      }
+      const { service } = entry;
+      if (this.#serviceByKey.get(key) !== service) remove(key, modRevision, true);
+      touch(service, modRevision);
+      this.#serviceByKey.set(key, service);
+      const instances: Instances = this.#services.get(service) ?? new Map();
+      instances.set(key, entry);
+      this.#services.set(service, instances);
+    }
+    for (const [service, { vanished, removed }] of touched) {
+      if (vanished.size > 0) for (const place of this.#placesOf(service)) vanished.delete(place);
+      for (const place of removed) if (!vanished.has(place)) removed.delete(place);
+    }
+    return touched;
+  }
+
+  #placesOf(service: string): ReadonlySet<string> {
+    return new Set(this.endpointsOf(service).map(({ key, value }) => placeKeyOf(key, value)));
+  }
+}

@@ -1,0 +1,306 @@
+// A name resolver for @grpc/grpc-js: `new SomeClient("quorate:///billing", ...)`. The caller passes in the module,
+// because the resolver must be registered with the same copy of grpc-js that creates the channels.
+//
+// The resolver API of grpc-js is experimental and changed in 1.14: the listener used to be an object with two methods
+// and is now a function that takes a result or an error. Both forms are supported.
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import { connectionError } from "../../internal/waiting.ts";
+import { destinationOf } from "../calls/destination.ts";
+import { authorityOf } from "../calls/grpc-channel.ts";
+import type { GrpcStatus } from "../calls/grpc-pool.ts";
+import type { Endpoint } from "../catalog/endpoint.ts";
+import type { Registry } from "../registry.ts";
+import { byLocality } from "../resolver/locality.ts";
+import { grpcStatus } from "../resolver/outlier-detection.ts";
+import { type ResolveOptions, type Resolver, resolveOptionNames, savedAfterMs } from "../resolver/resolver.ts";
+import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
+import { repeatByWeight } from "./grpc-weights.ts";
+
+/** The `SubchannelAddress` type of grpc-js. */
+type GrpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
+interface GrpcEndpoint {
+  readonly addresses: GrpcAddress[];
+}
+
+type StatusOr<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: GrpcStatus };
+
+/** The resolver listener of grpc-js 1.13 and earlier. */
+interface ListenerObject {
+  onSuccessfulResolution(
+    endpoints: GrpcEndpoint[],
+    serviceConfig: unknown,
+    serviceConfigError: null,
+    configSelector: null,
+    attributes: object,
+  ): void;
+  onError(error: GrpcStatus): void;
+}
+
+/** The resolver listener of grpc-js 1.14 and later. */
+type ListenerFunction = (
+  endpoints: StatusOr<GrpcEndpoint[]>,
+  attributes: object,
+  serviceConfig: StatusOr<unknown>,
+  resolutionNote: string,
+) => boolean;
+
+interface ChannelOptions {
+  readonly "grpc.service_config"?: string;
+}
+
+interface GrpcTarget {
+  readonly authority?: string;
+  readonly path: string;
+}
+
+/** The subset of the `@grpc/grpc-js` module that the resolver uses. */
+export interface GrpcModule {
+  readonly experimental: {
+    // Typed `never` because the parameter's type differs between grpc-js versions.
+    /** Registers a resolver class for a URI scheme. */
+    registerResolver(scheme: string, resolver: never): void;
+  };
+  readonly Metadata: new () => unknown;
+}
+
+/** Options of {@link registerGrpcResolver}. */
+export interface GrpcResolverOptions extends ResolveOptions {
+  /** URI scheme of the targets. Default: `quorate`. */
+  readonly scheme?: string;
+  /** URI authority of the targets, to select one of several registries: `quorate://east/billing`. Default: none. */
+  readonly authority?: string;
+  /**
+   * gRPC service config for the channels, in its JSON form. Unless it names a load-balancing policy, `round_robin` is
+   * used. Default: the channel option `grpc.service_config`, if set.
+   */
+  readonly serviceConfig?: object;
+  /**
+   * Connect to this entry of `metadata.ports`, and skip instances without it. Default: `grpc` if the instance has that
+   * entry, and otherwise its registered port.
+   */
+  readonly portName?: string;
+}
+
+interface Binding {
+  readonly registry: Registry;
+  readonly options: GrpcResolverOptions;
+}
+
+/** Registries by grpc-js copy, scheme and authority. */
+const bindings = new WeakMap<GrpcModule["experimental"], Map<string, Map<string, Binding>>>();
+
+/**
+ * Registers `quorate:///SERVICE` as a grpc-js target. Channels track the service's instances and keep the last list
+ * while the cluster is unreachable. With the `round_robin` policy, weights are honored to within 10%, provided that
+ * every instance has at least 1% of the total weight. The `strategy` and `backoff` options do not apply.
+ *
+ * Such a channel has no attempt timeout and does not eject a frozen instance. Prefer {@link Registry.createGrpcChannel},
+ * unless a library accepts only a target string.
+ *
+ * With `near`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
+ * failures, so the channel leaves a zone only when its instances are deregistered. With the `pick_first` policy, the
+ * channel receives all instances, nearest first.
+ *
+ * @returns A function that unregisters the registry for channels created afterwards.
+ *
+ * @example
+ * import * as grpc from "@grpc/grpc-js";
+ * registerGrpcResolver(grpc, new Registry(client));
+ * const channel = new grpc.Channel("quorate:///billing", grpc.credentials.createInsecure(), {});
+ */
+export function registerGrpcResolver(
+  grpc: GrpcModule,
+  registry: Registry,
+  options: GrpcResolverOptions = {},
+): () => void {
+  checkOptions(
+    options,
+    ["scheme", "authority", "serviceConfig", "portName", ...resolveOptionNames],
+    "registerGrpcResolver",
+  );
+  const { scheme = "quorate", authority = "" } = options;
+  const { experimental } = grpc;
+  let schemes = bindings.get(experimental);
+  if (schemes === undefined) {
+    schemes = new Map();
+    bindings.set(experimental, schemes);
+  }
+  let authorities = schemes.get(scheme);
+  if (authorities === undefined) {
+    authorities = new Map();
+    schemes.set(scheme, authorities);
+    experimental.registerResolver(scheme, createResolverClass(grpc, authorities) as never);
+  }
+  const binding: Binding = { registry, options };
+  authorities.set(authority, binding);
+  const known = authorities;
+  return () => {
+    if (known.get(authority) === binding) known.delete(authority);
+  };
+}
+
+function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, Binding>) {
+  return class QuorateGrpcResolver {
+    readonly #resolution: ChannelResolution;
+
+    constructor(target: GrpcTarget, listener: ListenerObject | ListenerFunction, channelOptions: ChannelOptions = {}) {
+      this.#resolution = new ChannelResolution(
+        () => authorities.get(target.authority ?? ""),
+        serviceOf(target),
+        new Listener(listener, () => new grpc.Metadata()),
+        channelOptions["grpc.service_config"],
+      );
+    }
+
+    updateResolution(): void {
+      this.#resolution.start();
+    }
+
+    destroy(): void {
+      this.#resolution.stop();
+    }
+
+    static getDefaultAuthority(target: GrpcTarget): string {
+      return authorityOf(serviceOf(target));
+    }
+  };
+}
+
+const serviceOf = ({ path }: GrpcTarget): string => path.replace(/^\//, "");
+
+/** Adapter over both listener forms of grpc-js. */
+class Listener {
+  readonly #listener: ListenerObject | ListenerFunction;
+  readonly #createMetadata: () => unknown;
+
+  constructor(listener: ListenerObject | ListenerFunction, createMetadata: () => unknown) {
+    this.#listener = listener;
+    this.#createMetadata = createMetadata;
+  }
+
+  show(endpoints: GrpcEndpoint[], serviceConfig: object): void {
+    if (typeof this.#listener === "function") {
+      this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
+    } else this.#listener.onSuccessfulResolution(endpoints, serviceConfig, null, null, {});
+  }
+
+  fail(details: string, serviceConfig: object): void {
+    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata: this.#createMetadata() };
+    if (typeof this.#listener === "function") {
+      this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
+    } else this.#listener.onError(error);
+  }
+}
+
+/** Resolves one service for one channel. */
+class ChannelResolution {
+  readonly #binding: () => Binding | undefined;
+  readonly #service: string;
+  readonly #listener: Listener;
+  /** The service config of the channel, as JSON. grpc-js ignores it once a resolver supplies one. */
+  readonly #channelConfig: string | undefined;
+  #resolver: Resolver | undefined;
+  /** The last list passed to the channel, as JSON. */
+  #lastSent: string | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    binding: () => Binding | undefined,
+    service: string,
+    listener: Listener,
+    channelConfig: string | undefined,
+  ) {
+    this.#channelConfig = channelConfig;
+    this.#binding = binding;
+    this.#service = service;
+    this.#listener = listener;
+  }
+
+  /**
+   * Starts watching unless already started. grpc-js requests re-resolution after every connection failure, but updates
+   * are pushed anyway. Never calls the listener synchronously.
+   */
+  start(): void {
+    if (this.#resolver !== undefined) return;
+    const binding = this.#binding();
+    if (binding === undefined) {
+      process.nextTick(() => this.#listener.fail("no registry is registered for this target", toServiceConfig({})));
+      return;
+    }
+    const { registry, options } = binding;
+    const serviceConfig = toServiceConfig(options.serviceConfig ?? JSON.parse(this.#channelConfig ?? "{}"));
+    let resolver: Resolver;
+    try {
+      resolver = registry.createResolver(this.#service, options);
+    } catch (error) {
+      // For example, a target without a service name. Throwing here would crash the process.
+      process.nextTick(() => this.#listener.fail((error as Error).message, serviceConfig));
+      return;
+    }
+    this.#resolver = resolver;
+    const show = (): void => {
+      if (this.#resolver !== resolver) return;
+      clearTimeout(this.#timer);
+      this.#show(resolver, serviceConfig, options);
+    };
+    // Report the initial list, even if it is empty, and then every change.
+    resolver.whenReady(
+      () => {
+        show();
+        resolver.on("change", show);
+      },
+      (error) => {
+        if (this.#resolver === resolver) this.#listener.fail(`${this.#service}: ${error.message}`, serviceConfig);
+      },
+    );
+    this.#timer = setTimeout(async () => {
+      // If a cached list exists, it reaches the channel through `whenReady`.
+      if ((await resolver.useSaved()) || this.#resolver !== resolver) return;
+      const reason = connectionError(registry.client)?.message ?? "no response from the cluster";
+      this.#listener.fail(`failed to resolve ${this.#service}: ${reason}`, serviceConfig);
+    }, savedAfterMs);
+    // When the timer fires, calls fail with UNAVAILABLE instead of waiting, and can be retried.
+    this.#timer.unref();
+  }
+
+  /** Stops watching. `start` may be called again, which happens when an idle channel is reused. */
+  stop(): void {
+    clearTimeout(this.#timer);
+    const resolver = this.#resolver;
+    this.#resolver = undefined;
+    this.#lastSent = undefined;
+    void resolver?.close();
+  }
+
+  #show(resolver: Resolver, serviceConfig: object, { near, portName }: GrpcResolverOptions): void {
+    const groups = byLocality(
+      resolver.list.flatMap((endpoint) => toGrpcEndpoint(endpoint, portName)),
+      near,
+    );
+    const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
+    const text = JSON.stringify(endpoints);
+    // grpc-js restarts its round robin on every update, so unchanged lists are not sent.
+    const isChanged = text !== this.#lastSent;
+    const hadSome = this.#lastSent !== undefined && this.#lastSent !== emptyList;
+    this.#lastSent = text;
+    if (isChanged && (text !== emptyList || hadSome)) this.#listener.show([...endpoints], serviceConfig);
+    // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
+    if (text === emptyList) this.#listener.fail(`${this.#service} has no instances`, serviceConfig);
+  }
+}
+
+const emptyList = "[]";
+
+interface LocatedEntry {
+  readonly entry: GrpcEndpoint;
+  readonly weight: number;
+  readonly zone: string | undefined;
+}
+
+/** Converts an endpoint. TCP addresses without a port are unusable and omitted. */
+function toGrpcEndpoint(endpoint: Endpoint, portName: string | undefined): LocatedEntry[] {
+  if (portName !== undefined && !endpoint.ports.has(portName)) return [];
+  const destination = destinationOf(endpoint, portName ?? "grpc");
+  if ("port" in destination && destination.port === undefined) return [];
+  return [{ entry: { addresses: [destination as GrpcAddress] }, weight: endpoint.weight, zone: endpoint.zone }];
+}

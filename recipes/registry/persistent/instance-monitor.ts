@@ -1,0 +1,166 @@
+// The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
+// key, and removes it after `deregisterAfter`.
+import type { Client } from "../../../sdk/index.ts";
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
+import type { Leadership } from "../../election/election.ts";
+import { retryDelayMs } from "../../internal/waiting.ts";
+import type { CheckState, ServiceInstance } from "../catalog/service-instance.ts";
+import { type Check, ttlOf } from "../records/check-options.ts";
+import {
+  changeState,
+  type PersistentRef,
+  type PersistentState,
+  type StoredState,
+} from "../records/persistent-store.ts";
+import { missingOutput, outputIntervalMs, type PersistentRecord, resultsOf } from "../records/state-record.ts";
+import { CheckRunner, definitionOf, type Limiter, type RunnerContext } from "./check-runner.ts";
+import { isDenial } from "./probes.ts";
+
+export interface CheckerContext extends RunnerContext {
+  readonly client: Client;
+  readonly limitWrites: Limiter;
+  readonly onError: (error: unknown) => void;
+}
+
+export interface MonitorContext extends CheckerContext {
+  readonly leadership: Leadership;
+}
+
+/** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
+const repairIntervalMs = 1000;
+
+/** A host without results may only have lost its checker, and the owners of its instances do not add them again. */
+const silentHostGraceMs = 72 * 3_600_000;
+
+const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;
+
+export class InstanceMonitor {
+  readonly #context: MonitorContext;
+  readonly #ref: PersistentRef;
+  readonly #closing = new AbortController();
+  /** By {@link definitionOf}. */
+  readonly #probes = new Map<string, CheckRunner>();
+  /** When this checker first saw a check critical, by check ID. A new checker starts over, and so errs on the late side. */
+  readonly #criticalSinceMs = new Map<string, number>();
+  #record: PersistentRecord;
+  #checks: readonly CheckState[] = [];
+  /** Whether the catalog shows an endpoint key that contradicts the checks. */
+  #needsRepair = false;
+  #writtenAtMs = Number.NEGATIVE_INFINITY;
+  #timer: NodeJS.Timeout | undefined;
+  #isSyncing = false;
+  #isDirty = false;
+
+  constructor(context: MonitorContext, ref: PersistentRef, record: PersistentRecord) {
+    this.#context = context;
+    this.#ref = ref;
+    this.#record = record;
+  }
+
+  /** Applies the catalog's current view of the instance. */
+  update(record: PersistentRecord, { state, checks }: ServiceInstance): void {
+    // An instance that is added again gets the full `deregisterAfter` to become healthy.
+    if (generationOf(record) !== generationOf(this.#record)) this.#criticalSinceMs.clear();
+    this.#record = record;
+    this.#checks = checks;
+    for (const { id, status } of checks) {
+      if (status !== "critical") this.#criticalSinceMs.delete(id);
+      else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, monotonicMs());
+    }
+    const isRoutable = !record.isDrained && checks.every(({ status }) => status !== "critical");
+    this.#needsRepair = isRoutable !== (state === "listed");
+    const probed = record.checks.filter(({ check }) => ttlOf(check) === undefined);
+    const wanted = new Map(probed.map((entry) => [definitionOf(record, entry.check), entry]));
+    for (const [definition, probe] of this.#probes) {
+      if (wanted.has(definition)) continue;
+      probe.close();
+      this.#probes.delete(definition);
+    }
+    for (const [definition, { check, result }] of wanted) {
+      if (this.#probes.has(definition)) continue;
+      this.#probes.set(definition, new CheckRunner(this.#context, check, result, () => void this.#sync()));
+    }
+    void this.#sync();
+  }
+
+  close(): void {
+    this.#closing.abort();
+    clearTimeout(this.#timer);
+    for (const probe of this.#probes.values()) probe.close();
+  }
+
+  /** Writes what is pending. Calls during a write are combined into one more round. */
+  async #sync(): Promise<void> {
+    this.#isDirty = true;
+    if (this.#isSyncing) return;
+    this.#isSyncing = true;
+    const { client, leadership, limitWrites, onError } = this.#context;
+    const { signal } = this.#closing;
+    for (let failures = 0; this.#isDirty && !signal.aborted; ) {
+      this.#isDirty = false;
+      const isDue = this.#scheduleNext();
+      if (!isDue && !this.#needsRepair && this.#withResults(this.#record) === this.#record) continue;
+      try {
+        const change = (stored: StoredState): PersistentState => this.#change(stored);
+        await limitWrites(() => changeState(client, this.#ref, change, { signal, leadership }), signal);
+        failures = 0;
+      } catch (error) {
+        if (signal.aborted || leadership.lost !== undefined) break;
+        onError(error);
+        this.#isDirty = true;
+        await sleep(retryDelayMs(++failures + 4, 10_000), signal, { ref: false });
+      }
+    }
+    this.#isSyncing = false;
+  }
+
+  #change({ record: stored, heartbeats }: StoredState): PersistentState {
+    if (stored === undefined) return { record: stored, heartbeats };
+    const record = this.#withResults(stored);
+    // The catalog may lag, so the stored state must confirm that the check is still critical.
+    const isExpired =
+      generationOf(record) === generationOf(this.#record) &&
+      resultsOf(record, (id) => heartbeats.get(id)).some(
+        ({ check, status }) => status === "critical" && this.#removalAtMs(check) <= monotonicMs(),
+      );
+    if (isExpired) return { record: undefined, heartbeats: new Map() };
+    if (record !== stored) this.#writtenAtMs = monotonicMs();
+    return { record, heartbeats };
+  }
+
+  /** Returns `record` itself unless a probe has a result that is worth a write. */
+  #withResults(record: PersistentRecord): PersistentRecord {
+    const mayWriteOutput = monotonicMs() - this.#writtenAtMs >= outputIntervalMs;
+    const checks = record.checks.map((entry) => {
+      const result = this.#probes.get(definitionOf(record, entry.check))?.result;
+      if (result === undefined) return entry;
+      const isNew = result.status !== entry.result?.status || (mayWriteOutput && result.output !== entry.result.output);
+      return isNew ? { check: entry.check, result } : entry;
+    });
+    return checks.every((entry, index) => entry === record.checks[index]) ? record : { ...record, checks };
+  }
+
+  #removalAtMs(check: Check): number {
+    const running = this.#probes.get(definitionOf(this.#record, check));
+    // Only a probe that has run and failed shows that the instance is gone. A wrong allow list must not remove it.
+    const output = (running === undefined ? this.#checks.find(({ id }) => id === check.id) : running.result)?.output;
+    const isUnproven = check.ttl === undefined && (output === undefined || isDenial(output));
+    const sinceMs = isUnproven ? undefined : this.#criticalSinceMs.get(check.id);
+    const minDelayMs = check.runOn !== undefined && output === missingOutput(check) ? silentHostGraceMs : 0;
+    const delayMs = Math.max(minDelayMs, check.deregisterAfter ?? Number.POSITIVE_INFINITY);
+    return (sinceMs ?? Number.POSITIVE_INFINITY) + delayMs;
+  }
+
+  /** Sets the timer for the next repair or for `deregisterAfter`. Returns `true` if the latter has elapsed. */
+  #scheduleNext(): boolean {
+    clearTimeout(this.#timer);
+    const leftMs = Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) - monotonicMs();
+    const delayMs = Math.min(
+      leftMs > 0 ? Math.ceil(leftMs) : maxTimerMs,
+      this.#needsRepair ? repairIntervalMs : maxTimerMs,
+    );
+    this.#timer = setTimeout(() => void this.#sync(), delayMs).unref();
+    return leftMs <= 0;
+  }
+}

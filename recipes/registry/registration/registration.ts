@@ -1,0 +1,433 @@
+// A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
+
+import { randomUUID } from "node:crypto";
+import { EventEmitter } from "node:events";
+import { type Client, type Duration, toMs } from "../../../sdk/index.ts";
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { registrationChannel } from "../../diagnostics.ts";
+import { WaitTimeoutError } from "../../errors.ts";
+import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
+import { Presence, type RemovalResult } from "../../internal/leased-key/presence.ts";
+import { safeEmit } from "../../internal/safe-emit.ts";
+import { defaultTimeoutMs, raceAbort, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
+import type { Session } from "../../session/session.ts";
+import type { Sessions } from "../../session/session-source.ts";
+import { advertisedAddress } from "../records/address.ts";
+import {
+  checkedId,
+  checkedService,
+  checkedWeight,
+  encodeEndpoint,
+  type Instance,
+  metadataWithZone,
+  readEndpoint,
+  servicePrefix,
+  sharedKey,
+} from "../records/endpoint-record.ts";
+import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
+import { type HealthCheck, HealthProbe } from "./health-probe.ts";
+import { type Status, StatusKey } from "./status-key.ts";
+
+/** Options of {@link Registry.register}. */
+export interface RegisterOptions {
+  /**
+   * Service name. Instances are stored under `<service>/`. Names may contain slashes: `user` and `user/admin` are
+   * separate services, although Go's resolver for `user` sees the instances of both.
+   */
+  readonly service: string;
+  /**
+   * The address that clients connect to: `host:port`, `host` or `unix:PATH`. Wildcard addresses such as `0.0.0.0` are
+   * rejected.
+   */
+  readonly address: string;
+  /** The port, if `address` does not include one. */
+  readonly port?: number | undefined;
+  /** Metadata for clients. Must be JSON-serializable. */
+  readonly metadata?: unknown;
+  /**
+   * The instance's availability zone or data center, used by resolvers with `near`. Stored as `metadata.zone`, so other
+   * client libraries can read and write it.
+   */
+  readonly zone?: string | undefined;
+  /** Relative load-balancing weight, 0 or greater. Default: 1. */
+  readonly weight?: number;
+  /**
+   * Instance ID, without slashes. If another process later registers the same ID, this registration becomes `replaced`.
+   *
+   * Default: the address. Several processes, such as `node:cluster` or pm2 workers, can then share it, and clients see
+   * one endpoint with the sum of their weights. A process that starts at the address of a crashed one replaces it
+   * immediately.
+   */
+  readonly id?: string;
+  /**
+   * A periodic health check. While it fails, the instance receives no traffic, and the CLI, the console and
+   * {@link Catalog.instances} show it as unhealthy with the message of the error. Default: none.
+   */
+  readonly check?: HealthCheck;
+}
+
+/**
+ * State of a {@link Registration}.
+ * - `registering`: not yet registered, or registering again after an outage.
+ * - `registered`: visible to resolvers.
+ * - `suspended`: registered, but keepalives are failing. The registration expires if this continues.
+ * - `unhealthy`: hidden from resolvers because the health check failed.
+ * - `drained`: hidden from resolvers by {@link Registration.drain} or {@link Registry.drain}.
+ * - `replaced`: another process registered the same ID. Final.
+ * - `failed`: a permanent error occurred, such as permission denied. Final.
+ * - `closed`: {@link Registration.close} was called. Final.
+ */
+export type RegistrationState =
+  | "registering"
+  | "registered"
+  | "suspended"
+  | "unhealthy"
+  | "drained"
+  | "replaced"
+  | "failed"
+  | "closed";
+
+/** Events of a {@link Registration}. */
+export interface RegistrationEvents {
+  /** Emitted on every state transition. */
+  state: [state: RegistrationState, previous: RegistrationState];
+  /** An operation failed and is being retried, or an update was rejected. */
+  warning: [error: unknown];
+}
+
+/** How long the removal of the endpoint key waits for the status key. A store that is out of space rejects only the latter. */
+const statusWaitMs = 500;
+
+/** The mutable fields of a registration. */
+interface Content {
+  readonly metadata: unknown;
+  readonly weight: number;
+}
+
+/**
+ * A registered instance, returned by {@link Registry.register}.
+ *
+ * The registration is attached to a session. If the process crashes, the instance is removed within the session TTL
+ * plus the server's allowance for clock drift. If the session is lost while the process is alive, the instance
+ * registers again with a new session and a higher `epoch`.
+ *
+ * Close the registration before its client, as `await using` does. Closing the client first looks like a crash, so
+ * resolvers may keep the service's last instance for a minute.
+ */
+export class Registration extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
+  /** The service name. */
+  readonly service: string;
+  /** The advertised address: `host:port`, `host` or `unix:PATH`. */
+  readonly address: string;
+  /** The key in the store. */
+  readonly key: string;
+  /** A random UUID that identifies this registration. Stored in its record. */
+  readonly instanceId: string = randomUUID();
+  /** The part of the key after the service name, without the per-process suffix. */
+  readonly #place: string;
+  readonly #presence: Presence<Content>;
+  readonly #probe: HealthProbe | undefined;
+  /** Time of the first write. */
+  #since: Date | undefined;
+  readonly #zone: string | undefined;
+  #isHealthy: boolean;
+  readonly #statusKey: StatusKey;
+  /** When the status key was last written. */
+  #statusAtMs = 0;
+  /** The failure that the status key shows. */
+  #failure: string | undefined;
+  /** Only an operator's drain is shown, and only it can be reverted remotely: a process drains itself to shut down. */
+  #drainedBy: "self" | "operator" | undefined;
+  #reported: RegistrationState = "registering";
+
+  /** @internal Use {@link Registry.register}. */
+  constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
+    super();
+    this.service = checkedService(options.service);
+    this.address = advertisedAddress(options.address, options.port);
+    this.#place = options.id === undefined ? this.address : checkedId(options.id);
+    const { key, others } =
+      options.id === undefined
+        ? sharedKey(this.service, this.#place, this.instanceId)
+        : { key: servicePrefix(this.service) + this.#place, others: [] };
+    this.key = key;
+    this.#zone = options.zone;
+    this.#isHealthy = options.check === undefined;
+    this.#presence = new Presence({
+      client,
+      sessions,
+      key,
+      others,
+      content: {
+        metadata: metadataWithZone(options.metadata, options.zone),
+        weight: checkedWeight(options.weight),
+      },
+      value: (content, epoch, version) => this.#encode(content, epoch, version, "listed"),
+      tombstone: (epoch, version) => this.#encode({ metadata: undefined, weight: 0 }, epoch, version, "leaving"),
+      authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
+      onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),
+      onChange: (error) => this.#report(error),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
+    });
+    this.#statusKey = new StatusKey({
+      sessions,
+      key: statusKey(this.service, this.instanceId),
+      onRequest: (request) => this.#onRequest(request),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
+    });
+    this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
+  }
+
+  /** The current state. */
+  get state(): RegistrationState {
+    const { end, state } = this.#presence;
+    if (end !== undefined) return end;
+    if (this.#drainedBy !== undefined) return "drained";
+    if (!this.#isHealthy) return state !== "absent" || this.#reconciler.hasBeenOurs ? "unhealthy" : "registering";
+    return states[state];
+  }
+
+  get #reconciler(): LeasedKeyReconciler<Content> {
+    return this.#presence.reconciler;
+  }
+
+  /** Starts at 1 and is incremented each time the instance registers again. */
+  get epoch(): number {
+    return this.#reconciler.epoch;
+  }
+
+  /** The session that the key is attached to; `undefined` before the first write. */
+  get session(): Session | undefined {
+    return this.#presence.session;
+  }
+
+  /** The error of the last health check; `undefined` if it passed or there is no check. */
+  get checkFailure(): unknown {
+    return this.#probe?.failure;
+  }
+
+  /** The registered metadata. */
+  get metadata(): unknown {
+    return this.#reconciler.content.metadata;
+  }
+
+  /** Relative load-balancing weight. */
+  get weight(): number {
+    return this.#reconciler.content.weight;
+  }
+
+  /**
+   * Updates the metadata or weight. Omitted fields and the zone are kept. Resolves once the change is stored, or
+   * immediately if the instance is drained or unhealthy. If the server rejects the change, the previous values are
+   * kept.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed. The change is still applied later.
+   * @throws {ClosedError} The registration is closed.
+   */
+  async update(
+    change: { readonly metadata?: unknown; readonly weight?: number },
+    options: WaitOptions = {},
+  ): Promise<void> {
+    checkOptions(change, ["metadata", "weight"], "update");
+    const changed: Partial<Content> = {
+      ...(change.weight === undefined ? {} : { weight: checkedWeight(change.weight) }),
+      ...("metadata" in change ? { metadata: metadataWithZone(change.metadata, this.#zone) } : {}),
+    };
+    const updating = this.#reconciler.setValue((content) => ({ ...content, ...changed }));
+    // The status key follows the change even if the caller stops waiting.
+    updating.then(
+      () => this.#showStatus(),
+      () => undefined,
+    );
+    await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(updating, signal));
+  }
+
+  /**
+   * Deregisters the instance while it keeps serving, so that it receives no new requests. Waits up to `timeout`
+   * (default: 3 s) for the cluster to confirm, and then for `drainDelay` (default: 0), which gives clients time to
+   * notice and requests time to finish. Cluster errors are returned rather than thrown, so that shutdown works during
+   * an outage. Only {@link resume} reverts this; an operator cannot.
+   *
+   * See {@link gracefulShutdown} for the complete shutdown sequence.
+   *
+   * @example
+   * const { removed } = await registration.drain({ drainDelay: "2s" });
+   * if (!removed) console.warn("deregistration was not confirmed");
+   */
+  async drain(options: { readonly drainDelay?: Duration | undefined } & WaitOptions = {}): Promise<RemovalResult> {
+    checkOptions(options, ["drainDelay", "signal", "timeout"], "drain");
+    const delayMs = toMs(options.drainDelay ?? 0, "drainDelay");
+    this.#drainedBy = "self";
+    this.#presence.hide();
+    this.#statusKey.hide();
+    this.#report(undefined);
+    const result = await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
+    await sleep(delayMs, options.signal);
+    return result;
+  }
+
+  /**
+   * Registers a drained instance again. An unhealthy instance is registered once its health check passes.
+   *
+   * @throws {WaitTimeoutError} `timeout` (default: 30 s) elapsed.
+   * @throws {ClosedError} The registration is closed.
+   */
+  async resume(options: WaitOptions = {}): Promise<void> {
+    checkOptions(options, ["signal", "timeout"], "resume");
+    this.#drainedBy = undefined;
+    this.#report(undefined);
+    const applying = this.#apply();
+    if (this.#isHealthy) await this.#waitFor(options, defaultTimeoutMs, (signal) => raceAbort(applying, signal));
+    else applying.catch(() => undefined);
+  }
+
+  /**
+   * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
+   * the removal, or after `timeout` (default: 3 s). Cluster errors are returned rather than thrown. Idempotent.
+   */
+  async close(options: WaitOptions = {}): Promise<RemovalResult> {
+    checkOptions(options, ["signal", "timeout"], "close");
+    this.#probe?.close();
+    this.#presence.finish("closed", undefined);
+    return this.#presence.remove(options, async (signal) => {
+      await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]);
+    });
+  }
+
+  /** Calls `close()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** @internal Resolves once the instance is registered for the first time. */
+  async start(options: WaitOptions): Promise<void> {
+    this.#probe?.start();
+    try {
+      // With a health check, `#onHealth` publishes the key after the first success.
+      const timeoutMs = this.#probe === undefined ? defaultTimeoutMs : Number.POSITIVE_INFINITY;
+      await this.#waitFor(options, timeoutMs, (signal) =>
+        this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
+      );
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
+  }
+
+  async #waitFor(options: WaitOptions, defaultMs: number, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const timeout = options.timeout ?? defaultMs;
+    const subject = `the registration of ${this.service} at ${this.address}`;
+    try {
+      await waitForOthers(
+        subject,
+        { ...options, timeout },
+        () => this.#obstacle(),
+        ({ signal }) => work(signal),
+      );
+    } catch (error) {
+      if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
+      throw new WaitTimeoutError(
+        `the health check of ${this.service} at ${this.address}`,
+        toMs(timeout, "timeout"),
+        this.#probe?.failure,
+      );
+    }
+  }
+
+  /** Returns why the instance is not registered yet. */
+  #obstacle(): unknown {
+    if (!this.#isHealthy) return new Error(`health check has not passed: ${this.#failure ?? "it is still running"}`);
+    return this.#presence.lastError ?? new Error("no response from the cluster");
+  }
+
+  #encode({ metadata, weight }: Content, epoch: number, version: number, state: Instance["state"]): string {
+    this.#since ??= new Date();
+    const [id, place, since] = [this.instanceId, this.#place, this.#since];
+    const instance = { id, epoch, version, weight, place, since, state };
+    return encodeEndpoint(this.address, metadata, instance);
+  }
+
+  #authorOf(value: Uint8Array, epoch: number, version: number): Authorship {
+    const instance = readEndpoint(value)?.instance;
+    if (instance?.id !== this.instanceId) return "foreign";
+    return instance.epoch === epoch && instance.version === version ? "this" : "earlier";
+  }
+
+  /** Handles a request from another process; see `drain.ts`. The outcome is visible in `state`. */
+  #onRequest(request: { readonly ask?: Instance["ask"] | undefined; readonly weight: number } | undefined): void {
+    if (request?.ask === undefined || this.#presence.end !== undefined || this.#drainedBy === "self") return;
+    if (request.ask === "weight") {
+      // A rejected update is reported as a warning.
+      this.update({ weight: request.weight }).catch(() => undefined);
+      return;
+    }
+    this.#drainedBy = request.ask === "drain" ? "operator" : undefined;
+    this.#applyInBackground();
+  }
+
+  #onHealth(isHealthy: boolean): void {
+    const failure = isHealthy ? undefined : failureOutput(this.#probe?.failure);
+    const isTransition = isHealthy !== this.#isHealthy || (failure === undefined) !== (this.#failure === undefined);
+    const isNewReason = failure !== this.#failure && monotonicMs() - this.#statusAtMs >= outputIntervalMs;
+    if (!isTransition && !isNewReason) return;
+    this.#isHealthy = isHealthy;
+    this.#failure = failure;
+    if (this.#presence.end === undefined && this.#drainedBy !== "self") this.#applyInBackground();
+  }
+
+  get #isRoutable(): boolean {
+    return this.#isHealthy && this.#drainedBy === undefined;
+  }
+
+  #applyInBackground(): void {
+    if (!this.#isRoutable) this.#presence.hide();
+    this.#report(undefined);
+    // The outcome is visible in `state`, and the reconciler keeps retrying.
+    this.#apply().catch(() => undefined);
+  }
+
+  /** Switches between the endpoint key and the status key. They overlap, so that operators never lose the instance. */
+  async #apply(): Promise<void> {
+    if (this.#isRoutable) {
+      await this.#reconciler.publish();
+      if (this.#isRoutable) this.#statusKey.hide();
+      return;
+    }
+    await this.#showStatus();
+    if (!this.#isRoutable) await this.#reconciler.unpublish();
+  }
+
+  /** Writes the status key if the instance needs one. */
+  async #showStatus(): Promise<void> {
+    if (this.#isRoutable || this.#drainedBy === "self" || this.#presence.end !== undefined) return;
+    this.#since ??= new Date();
+    this.#statusAtMs = monotonicMs();
+    const { instanceId, address, metadata, weight } = this;
+    const status: Status = {
+      ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
+      ...{ name: this.key.slice(servicePrefix(this.service).length), place: this.#place },
+      ...{ isDrained: this.#drainedBy === "operator", failure: this.#failure },
+    };
+    await this.#statusKey.show(status, AbortSignal.timeout(statusWaitMs));
+  }
+
+  #report(error: unknown): void {
+    const { state } = this;
+    const previous = this.#reported;
+    if (state === previous) return;
+    this.#reported = state;
+    if (state === "replaced" || state === "failed") {
+      this.#probe?.close();
+      void this.#statusKey.close();
+    }
+    if (registrationChannel.hasSubscribers) {
+      const { service, key, epoch } = this;
+      registrationChannel.publish({ service, key, state, epoch, error });
+    }
+    safeEmit(() => this.emit("state", state, previous));
+  }
+}
+
+const states = { absent: "registering", present: "registered", suspended: "suspended" } as const;

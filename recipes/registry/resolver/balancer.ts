@@ -1,0 +1,127 @@
+// Chooses the endpoint of each call from weights, zones, ejections and a strategy.
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import type { Endpoint } from "../catalog/endpoint.ts";
+import { type Locality, nearest } from "./locality.ts";
+import { type FailureBackoff, OutlierDetector, type Verdict } from "./outlier-detection.ts";
+import { type Candidate, type PickStrategy, weighted } from "./pick.ts";
+
+/** A call in flight. */
+export interface ActivePick<M = unknown> {
+  readonly endpoint: Endpoint<M>;
+  /** Ends the call. Only the first invocation counts. Without a verdict, the failure history is unchanged. */
+  end(verdict?: Verdict): void;
+  /** Records a verdict that is known only after the end, because it depends on the response body. */
+  report(verdict: Verdict | undefined): void;
+  /** Ejects the endpoint while the call continues, unless another call has succeeded there since this one began. */
+  suspect(): void;
+  /** Whether the endpoint's registration has expired, so that its process is dead or frozen. */
+  isExpired(): boolean;
+}
+
+interface BalancerOptions {
+  readonly strategy?: PickStrategy | undefined;
+  readonly near?: Locality | undefined;
+  readonly backoff?: FailureBackoff | undefined;
+}
+
+/** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
+class Tracked<M> implements Candidate {
+  readonly endpoint: Endpoint<M>;
+  readonly key: string;
+  readonly incarnation: string;
+  readonly zone: string | undefined;
+  readonly weight: number;
+  readonly calls: { pending: number; lastSuccessMs: number; isExpired: boolean };
+
+  constructor(endpoint: Endpoint<M>, previous: Tracked<M> | undefined) {
+    this.endpoint = endpoint;
+    this.key = endpoint.key;
+    this.incarnation = endpoint.incarnation;
+    this.zone = endpoint.zone;
+    this.weight = endpoint.weight;
+    this.calls =
+      previous?.incarnation === endpoint.incarnation
+        ? previous.calls
+        : { pending: 0, lastSuccessMs: 0, isExpired: false };
+  }
+
+  get pending(): number {
+    return this.calls.pending;
+  }
+}
+
+export class Balancer<M> {
+  readonly #strategy: PickStrategy;
+  readonly #near: Locality | undefined;
+  readonly #outliers: OutlierDetector;
+  readonly #onEvent: (event: "failure" | "ejection") => void;
+  #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
+  #candidates: readonly Tracked<M>[] = [];
+
+  constructor(options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
+    this.#strategy = options.strategy ?? weighted();
+    this.#near = options.near;
+    this.#outliers = new OutlierDetector(options.backoff);
+    this.#onEvent = onEvent;
+  }
+
+  update(endpoints: readonly Endpoint<M>[]): void {
+    const all = endpoints.map((endpoint) => new Tracked(endpoint, this.#tracked.get(endpoint.key)));
+    this.#tracked = new Map(all.map((each) => [each.key, each]));
+    // Weight 0 takes an instance out of service, so neither an ejection nor a retry may send calls to it.
+    this.#candidates = preferring(all, ({ weight }) => weight > 0);
+    this.#outliers.keepOnly(new Set(endpoints.map(({ incarnation }) => incarnation)));
+  }
+
+  /** Marks an endpoint as expired for its calls in flight. Must precede the `update` that removes it. */
+  expire(key: string): void {
+    const tracked = this.#tracked.get(key);
+    if (tracked !== undefined) tracked.calls.isExpired = true;
+  }
+
+  /** Starts a call. The endpoint keys in `tried` are used only if there is no other. */
+  pick(affinity: string | undefined, tried: readonly string[]): ActivePick<M> | undefined {
+    if (this.#candidates.length === 0) return undefined;
+    const startMs = monotonicMs();
+    const { endpoint, incarnation, calls } = this.#strategy.pick(this.#eligible(tried, startMs), affinity);
+    calls.pending += 1;
+    this.#outliers.begin(incarnation, startMs);
+    const report = (verdict: Verdict | undefined): void => {
+      const nowMs = monotonicMs();
+      if (verdict === "success") calls.lastSuccessMs = nowMs;
+      const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
+      if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");
+      if (isEjection) this.#onEvent("ejection");
+    };
+    let isEnded = false;
+    const end = (verdict?: Verdict): void => {
+      if (isEnded) return;
+      isEnded = true;
+      calls.pending -= 1;
+      report(verdict);
+    };
+    return {
+      endpoint,
+      end,
+      // A long response can outlive its instance, whose history must not be recreated.
+      report: (verdict) => (this.#tracked.get(endpoint.key)?.incarnation === incarnation ? report(verdict) : undefined),
+      isExpired: () => calls.isExpired,
+      suspect: () => (calls.lastSuccessMs < startMs ? report("failure") : undefined),
+    };
+  }
+
+  #eligible(tried: readonly string[], nowMs: number): readonly Tracked<M>[] {
+    const isHealthy = (each: Tracked<M>): boolean => !this.#outliers.isEjected(each, nowMs);
+    const untried = (): readonly Tracked<M>[] => preferring(this.#candidates, ({ key }) => !tried.includes(key));
+    const usable = tried.length > 0 ? preferring(untried(), isHealthy) : this.#outliers.usable(this.#candidates, nowMs);
+    const local = nearest(usable, this.#near);
+    // A failing instance that only the ejection cap keeps in use must not receive all calls of its zone.
+    return local.some(isHealthy) ? local : usable;
+  }
+}
+
+/** Returns the items that match, or all if none does. */
+function preferring<T>(items: readonly T[], matches: (item: T) => boolean): readonly T[] {
+  const matching = items.filter(matches);
+  return matching.length > 0 ? matching : items;
+}

@@ -1,0 +1,114 @@
+// Endpoints that expired during an outage of the registry and stay in use, because their processes are probably alive
+// and about to register again. If a process has died instead, another service can take its address, so the other
+// services are watched meanwhile.
+import type { Client } from "../../../sdk/index.ts";
+import { monotonicMs, onAbort } from "../../../sdk/internal/abort.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
+import type { Endpoint } from "../catalog/endpoint.ts";
+
+/** A live process usually registers again within milliseconds, which does not justify reading the other services. */
+const watchAfterMs = 200;
+/** Every client would read the store at the same time after an outage, so a larger one is not read. */
+const maxWatchedKeys = 10_000;
+/** For the same reason, reading stops once the listed and the changed values add up to this size. */
+const maxWatchedBytes = 4 * 1024 * 1024;
+/** The limit if reuse cannot be detected. A live process reconnects within about a second. */
+const unwatchedKeepMs = 5000;
+
+export class KeptEndpoints<M> {
+  readonly sinceMs = monotonicMs();
+  #endpoints: readonly Endpoint<M>[];
+  readonly #onChange: (endpoints: readonly Endpoint<M>[]) => void;
+  readonly #ending = new AbortController();
+
+  /** `onChange` receives the remaining endpoints. Its last call has none, unless `close` is called first. */
+  constructor(
+    client: Client,
+    endpoints: readonly Endpoint<M>[],
+    keepMs: number,
+    onChange: (endpoints: readonly Endpoint<M>[]) => void,
+  ) {
+    this.#endpoints = endpoints;
+    this.#onChange = onChange;
+    void this.#sleep(keepMs).then(() => this.drop(() => true));
+    void this.#watchAddresses(client);
+  }
+
+  drop(isGone: (endpoint: Endpoint<M>) => boolean): void {
+    const remaining = this.#endpoints.filter((endpoint) => !isGone(endpoint));
+    if (this.#ending.signal.aborted || remaining.length === this.#endpoints.length) return;
+    this.#endpoints = remaining;
+    if (remaining.length === 0) this.close();
+    this.#onChange(remaining);
+  }
+
+  close(): void {
+    this.#ending.abort();
+  }
+
+  #sleep(ms: number): Promise<unknown> {
+    return sleep(ms, this.#ending.signal, { ref: false });
+  }
+
+  async #watchAddresses(client: Client): Promise<void> {
+    const { signal } = this.#ending;
+    await this.#sleep(watchAfterMs);
+    if (signal.aborted) return;
+    let catalog: Catalog | undefined;
+    const { loading, ending } = acquireCatalog(client, signal);
+    const dropAll = (): void => this.drop(() => true);
+    void this.#sleep(unwatchedKeepMs).then(() => (catalog === undefined ? dropAll() : onAbort(ending.signal, dropAll)));
+    catalog = await loading;
+    if (catalog === undefined || signal.aborted) return;
+    const check = (services: readonly string[]): void =>
+      this.drop((endpoint) => catalog.isAddressUsed(endpoint, services));
+    const onChange = ({ services }: CatalogChange): void => check([...services.keys()]);
+    catalog.on("change", onChange);
+    signal.addEventListener("abort", () => catalog.off("change", onChange));
+    check(catalog.services);
+  }
+}
+
+interface SharedCatalog {
+  users: number;
+  readonly ending: AbortController;
+  readonly loading: Promise<Catalog | undefined>;
+}
+
+const catalogs = new WeakMap<Client, SharedCatalog>();
+
+/** Returns the catalog that the resolvers of a client share. It is closed once the signals of all users have aborted. */
+function acquireCatalog(client: Client, signal: AbortSignal): SharedCatalog {
+  const ending = new AbortController();
+  const shared = catalogs.get(client) ?? { users: 0, ending, loading: loadCatalog(client, ending) };
+  catalogs.set(client, shared);
+  shared.users += 1;
+  signal.addEventListener("abort", () => {
+    shared.users -= 1;
+    if (shared.users > 0) return;
+    catalogs.delete(client);
+    shared.ending.abort();
+  });
+  return shared;
+}
+
+/** Returns `undefined` if the store is too large or cannot be read, usually because the role covers only some services. */
+async function loadCatalog(client: Client, ending: AbortController): Promise<Catalog | undefined> {
+  const { signal } = ending;
+  let readBytes = 0;
+  const onRead = (bytes: number): void => {
+    readBytes += bytes;
+    // The watch must not be closed from within its own callback.
+    if (readBytes > maxWatchedBytes) queueMicrotask(() => ending.abort());
+  };
+  try {
+    if ((await client.kv.count({ prefix: "" }, { signal })) > maxWatchedKeys || signal.aborted) return undefined;
+    const catalog = new Catalog(client, {}, onRead).setMaxListeners(0);
+    signal.addEventListener("abort", () => void catalog.close());
+    await catalog.start({ signal });
+    return catalog;
+  } catch {
+    return undefined;
+  }
+}

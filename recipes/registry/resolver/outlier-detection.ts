@@ -1,0 +1,176 @@
+// Passive outlier detection: instances whose calls fail are ejected for a time, and return after one successful probe.
+import { InvalidArgumentError } from "../../../sdk/index.ts";
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+
+/** How long, and how many, instances are ejected after failed calls. */
+export interface FailureBackoff {
+  /**
+   * Milliseconds for which an instance is ejected after its first failure. It then receives one call at a time until a
+   * call succeeds. The time doubles with each failed probe, with 20% jitter. Default: 500.
+   */
+  readonly initialMs?: number;
+  /** Upper bound of that time before jitter, in milliseconds. Default: 30000. */
+  readonly maxMs?: number;
+  /**
+   * The largest share of the instances that is ejected at once, from 0 to 100, so that a fault common to all does not
+   * overload the rest. Instances that do not accept connections are ejected regardless. Default: 50.
+   */
+  readonly maxEjectionPercent?: number;
+}
+
+/**
+ * What a call shows about its instance.
+ * - `error`: an internal error, which the request may have caused. Only a run of them ejects the instance.
+ * - `failure`: a timeout, a reset or an "unavailable" response.
+ * - `unreachable`: no connection could be established.
+ */
+export type Verdict = "success" | "error" | "failure" | "unreachable";
+
+/** Envoy's default for `consecutive_5xx`. */
+const maxConsecutiveErrors = 5;
+
+interface Ejection {
+  /** Consecutive incidents: the first failure and each failed probe. */
+  readonly incidents: number;
+  readonly sinceMs: number;
+  readonly untilMs: number;
+  /** While a probe is in flight, when it is given up. A caller may never report its outcome. */
+  probeUntilMs: number;
+  isUnreachable: boolean;
+}
+
+interface Identified {
+  readonly incarnation: string;
+}
+
+/** Tracks ejections by incarnation, so that a restarted instance has no failure history. */
+export class OutlierDetector {
+  readonly #backoff: { readonly initialMs: number; readonly maxMs: number };
+  readonly #maxShare: number;
+  readonly #ejections = new Map<string, Ejection>();
+  readonly #errors = new Map<string, number>();
+
+  constructor(options: FailureBackoff = {}) {
+    checkOptions(options, ["initialMs", "maxMs", "maxEjectionPercent"], "backoff");
+    const { initialMs = 500, maxMs = 30_000, maxEjectionPercent = 50 } = options;
+    if (!(initialMs >= 0 && maxMs >= 0 && maxEjectionPercent >= 0 && maxEjectionPercent <= 100)) {
+      throw new InvalidArgumentError(
+        `invalid backoff: expected times of at least 0 and a percentage from 0 to 100, got ${JSON.stringify(options)}`,
+      );
+    }
+    this.#backoff = { initialMs, maxMs };
+    this.#maxShare = maxEjectionPercent / 100;
+  }
+
+  /** Records the start of a call. The first call after an ejection is the probe. */
+  begin(incarnation: string, nowMs: number): void {
+    const ejection = this.#ejections.get(incarnation);
+    if (ejection !== undefined && nowMs >= ejection.untilMs) ejection.probeUntilMs = nowMs + this.#backoff.maxMs;
+  }
+
+  /** Records the end of a call that began at `startMs`. Returns whether it starts an ejection. */
+  end(incarnation: string, verdict: Verdict | undefined, startMs: number, nowMs: number): boolean {
+    const ejection = this.#ejections.get(incarnation);
+    const isProbe = ejection !== undefined && startMs >= ejection.untilMs;
+    if (isProbe) ejection.probeUntilMs = 0;
+    if (verdict === undefined) return false;
+    if (verdict === "success") {
+      this.#errors.delete(incarnation);
+      // A call that began before the failure does not show that the instance has recovered.
+      if (ejection !== undefined && startMs >= ejection.sinceMs) this.#ejections.delete(incarnation);
+      return false;
+    }
+    if (verdict === "error" && ejection === undefined) {
+      const errors = (this.#errors.get(incarnation) ?? 0) + 1;
+      this.#errors.set(incarnation, errors);
+      if (errors < maxConsecutiveErrors) return false;
+    }
+    const isUnreachable = verdict === "unreachable";
+    // Calls that fail together are one incident.
+    if (ejection !== undefined && !isProbe) {
+      ejection.isUnreachable ||= isUnreachable;
+      return false;
+    }
+    const incidents = (ejection?.incidents ?? 0) + 1;
+    const untilMs = nowMs + backoffMs(this.#backoff, incidents, () => 1) * (0.8 + Math.random() * 0.4);
+    this.#ejections.set(incarnation, { incidents, sinceMs: nowMs, untilMs, probeUntilMs: 0, isUnreachable });
+    return true;
+  }
+
+  /** Returns whether the instance is backing off or being probed, regardless of the cap. */
+  isEjected({ incarnation }: Identified, nowMs: number): boolean {
+    const ejection = this.#ejections.get(incarnation);
+    return ejection !== undefined && nowMs < Math.max(ejection.untilMs, ejection.probeUntilMs);
+  }
+
+  /** Drops the state of all other incarnations. */
+  keepOnly(incarnations: ReadonlySet<string>): void {
+    for (const states of [this.#ejections, this.#errors]) {
+      for (const incarnation of states.keys()) if (!incarnations.has(incarnation)) states.delete(incarnation);
+    }
+  }
+
+  /**
+   * Returns the candidates that may receive calls. Above the cap, those with the fewest incidents stay in use. If none
+   * is left, all are returned, because picking none would turn a brief failure into an outage.
+   */
+  usable<C extends Identified>(candidates: readonly C[], nowMs: number): readonly C[] {
+    if (this.#ejections.size === 0) return candidates;
+    const stateOf = ({ incarnation }: C): Ejection => this.#ejections.get(incarnation)!;
+    const reachable = candidates.filter((each) => !(this.isEjected(each, nowMs) && stateOf(each).isUnreachable));
+    const ejected = new Set(
+      reachable
+        .filter((each) => this.isEjected(each, nowMs))
+        .sort((a, b) => stateOf(b).incidents - stateOf(a).incidents || stateOf(a).sinceMs - stateOf(b).sinceMs)
+        .slice(0, Math.floor(reachable.length * this.#maxShare)),
+    );
+    const usable = reachable.filter((each) => !ejected.has(each));
+    return usable.length > 0 ? usable : candidates;
+  }
+}
+
+/** Classifies an HTTP status. */
+export const httpVerdict = (status: number): Exclude<Verdict, "unreachable"> =>
+  status >= 502 && status <= 504 ? "failure" : status >= 500 ? "error" : "success";
+
+/** The gRPC status codes that the recipes interpret. */
+export const grpcStatus = {
+  ok: 0,
+  canceled: 1,
+  unknown: 2,
+  deadlineExceeded: 4,
+  internal: 13,
+  unavailable: 14,
+  dataLoss: 15,
+} as const;
+
+/** Classifies a gRPC status code. */
+export function grpcVerdict(code: number): Verdict | undefined {
+  const { canceled, unknown, deadlineExceeded, internal, unavailable, dataLoss } = grpcStatus;
+  if (code === canceled) return undefined;
+  if (code === unavailable || code === deadlineExceeded) return "failure";
+  return code === unknown || code === internal || code === dataLoss ? "error" : "success";
+}
+
+interface ErrorFields {
+  readonly name?: unknown;
+  readonly code?: unknown;
+  readonly details?: unknown;
+  readonly status?: unknown;
+  readonly statusCode?: unknown;
+  readonly response?: ErrorFields;
+  readonly cause?: ErrorFields;
+}
+
+const unreachableCodes: readonly unknown[] = ["ECONNREFUSED", "EHOSTUNREACH", "ENETUNREACH", "ENOTFOUND"];
+
+/** Classifies an error by the fields that fetch, axios, got, http-errors, grpc-js and nice-grpc set. */
+export function errorVerdict(error: unknown): Verdict | undefined {
+  const { name, code, details, status, statusCode, response, cause } = (error ?? {}) as ErrorFields;
+  if (name === "AbortError" || name === "CanceledError") return undefined;
+  const httpStatus = status ?? statusCode ?? response?.status ?? response?.statusCode;
+  if (typeof httpStatus === "number" && httpStatus >= 100) return httpVerdict(httpStatus);
+  if (typeof code === "number" && typeof details === "string") return grpcVerdict(code);
+  return unreachableCodes.includes(code) || unreachableCodes.includes(cause?.code) ? "unreachable" : "failure";
+}

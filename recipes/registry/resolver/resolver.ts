@@ -1,0 +1,494 @@
+// A live list of a service's instances, with client-side load balancing. A lost connection never empties the list: the
+// last state is kept and its age is reported.
+
+import { EventEmitter } from "node:events";
+import {
+  type Client,
+  type ClientError,
+  ClosedError,
+  type Codec,
+  type Duration,
+  type SchemaOutput,
+  type StandardSchema,
+  toMs,
+} from "../../../sdk/index.ts";
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
+import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
+import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
+import { LiveValue } from "../../internal/live-value.ts";
+import { safeEmit } from "../../internal/safe-emit.ts";
+import {
+  connectionError,
+  keepProcessAlive,
+  raceAbort,
+  WaitDeadline,
+  type WaitOptions,
+} from "../../internal/waiting.ts";
+import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
+import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
+import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
+import { type ActivePick, Balancer } from "./balancer.ts";
+import { EndpointCache } from "./endpoint-cache.ts";
+import { KeptEndpoints } from "./kept-endpoints.ts";
+import type { Locality } from "./locality.ts";
+import { errorVerdict, type FailureBackoff, type Verdict } from "./outlier-detection.ts";
+import type { PickStrategy } from "./pick.ts";
+
+/**
+ * What a resolver does when its last instances expire within 30 s after its client could not reach the cluster for at
+ * least a second. The outage may have cost live instances their leases. Instances that expire on a healthy cluster, and
+ * drained or closed ones, are always removed immediately. A lost connection never changes the list.
+ * - `{ keepLast }` (default, 60 s): keep those instances for at most this long; {@link Resolver.staleForMs} reports the
+ *   age. All are dropped when an instance registers, and each one when it is unreachable or any service registers its
+ *   address. Detecting that needs read permission on the client's whole namespace, with at most 10,000 keys and 4 MiB
+ *   of values in it, counting those written meanwhile. Otherwise the instances are kept for at most 5 s.
+ * - `empty`: empty the list immediately.
+ * - `error`: empty the list immediately, and throw `NO_ENDPOINTS` when `endpoints` is read.
+ */
+export type WhenEmpty = { readonly keepLast: Duration } | "empty" | "error";
+
+/** Options of {@link Registry.resolve}. */
+export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
+  /**
+   * Standard Schema that validates instance metadata. If an update fails it, the instance's last valid version is kept.
+   */
+  readonly metadata?: S;
+  /** What to do when all instances expire after an outage of the cluster. Default: `{ keepLast: "60s" }`. */
+  readonly whenEmpty?: WhenEmpty;
+  /**
+   * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
+   * `billing/eu/10.0.0.7:80` and the instances of `billing/admin`. Default: `false`.
+   */
+  readonly nested?: boolean | undefined;
+  /** Only endpoints for which this returns `true` are listed and picked. Evaluated again on every change. */
+  filter?(endpoint: Endpoint<SchemaOutput<S>>): boolean;
+  /**
+   * The caller's zone, such as `{ zone: "eu-1" }`. `pick` prefers endpoints in that zone as long as one has a positive
+   * weight and is not ejected. Several zones are tried in order, and then all endpoints. `endpoints` is not
+   * affected.
+   */
+  readonly near?: Locality | undefined;
+  /** `pick` throws `STALE` once {@link Resolver.staleForMs} exceeds this. Default: no limit. */
+  readonly maxStale?: Duration;
+  /**
+   * The load-balancing strategy of `pick`. With any strategy, endpoints of weight 0 are picked only if all have weight
+   * 0. Default: {@link weighted}.
+   */
+  readonly strategy?: PickStrategy | undefined;
+  /** How long, and how many, endpoints are ejected after failed calls. */
+  readonly backoff?: FailureBackoff;
+  /**
+   * Returns whether an error thrown in {@link Resolver.run} is the instance's fault, which ejects it.
+   *
+   * By default, errors that carry an HTTP status (`status`, `statusCode` or `response.status`) or a gRPC status are
+   * classified by it: 502 to 504, UNAVAILABLE and DEADLINE_EXCEEDED eject the instance, as do five internal errors in a
+   * row, and others such as 404 do not. An `AbortError` does not count. Any other error ejects the instance.
+   */
+  isFailure?(error: unknown): boolean;
+}
+
+/** @internal The options that `resolve` and the gRPC resolver share. */
+export const resolveOptionNames = [
+  "metadata",
+  "whenEmpty",
+  "nested",
+  "filter",
+  "near",
+  "maxStale",
+  "strategy",
+  "backoff",
+];
+
+/** Options of {@link Resolver.run}. */
+export interface RunOptions extends WaitOptions {
+  /** With the {@link sticky} strategy, calls with the same affinity go to the same endpoint. */
+  readonly affinity?: string | undefined;
+}
+
+/** A change of a resolver's endpoints. */
+export interface ResolutionChange<M = unknown> {
+  /** The store revision that this reflects. */
+  readonly revision: bigint;
+  /** All endpoints after the change, sorted by key. */
+  readonly endpoints: readonly Endpoint<M>[];
+  /** Entries added by this change. */
+  readonly added: readonly Endpoint<M>[];
+  /** Entries removed by this change. */
+  readonly removed: readonly Endpoint<M>[];
+  /** Entries modified by this change. */
+  readonly updated: readonly Endpoint<M>[];
+}
+
+/** Events of a {@link Resolver}. */
+export interface ResolverEvents<M> {
+  /** Emitted after each change has been applied. */
+  change: [change: ResolutionChange<M>];
+  /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
+  invalid: [key: string, error: Error];
+  /** The watch failed and is being retried. */
+  warning: [error: ClientError];
+}
+
+/**
+ * An endpoint picked for one call. Report the outcome with `succeed` or `fail`. Disposing of it without either ends the
+ * call without affecting the endpoint's failure history.
+ */
+export interface PickResult<M = unknown> extends Disposable {
+  readonly endpoint: Endpoint<M>;
+  /** Reports success, which ends the endpoint's ejection. */
+  succeed(): void;
+  /** Reports a failure caused by the endpoint, which is then ejected with exponential backoff. */
+  fail(): void;
+}
+
+/** The revision alone is not enough: it may stay the same when one of several processes at an address leaves. */
+const isSame = (a: Endpoint, b: Endpoint): boolean =>
+  a.revision === b.revision && a.weight === b.weight && a.incarnation === b.incarnation;
+
+/** How long to wait for the cluster before falling back to the endpoint cache. */
+export const savedAfterMs = 5000;
+
+const keepLastDefault: WhenEmpty = { keepLast: "60s" };
+
+/**
+ * A live list of a service's instances with client-side load balancing, returned by {@link Registry.resolve}.
+ *
+ * @example
+ * await using billing = await registry.resolve("billing");
+ * billing.on("change", ({ added, removed }) => console.log(`+${added.length} -${removed.length}`));
+ * const reply = await billing.run(({ address }) => fetch(`http://${address}/invoices`));
+ */
+export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> implements AsyncDisposable {
+  /** The service name. */
+  readonly service: string;
+  readonly #client: Client;
+  readonly #instances: InstanceList<M>;
+  readonly #keepLastMs: number;
+  readonly #isEmptyAnError: boolean;
+  readonly #maxStaleMs: number;
+  readonly #balancer: Balancer<M>;
+  readonly #classify: (error: unknown) => Verdict | undefined;
+  readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
+  readonly #list = new LiveValue<readonly Endpoint<M>[]>([]);
+  #revision = 0n;
+  /** Number of endpoints excluded by `filter`. */
+  #excluded = 0;
+  readonly #file: EndpointCache<M> | undefined;
+  #hasAnswer = false;
+  /** Set while the list comes from the endpoint cache. */
+  #saved: { readonly at: Date; readonly sinceMs: number } | undefined;
+  /** Set while `keepLast` retains expired endpoints. */
+  #kept: KeptEndpoints<M> | undefined;
+
+  /** @internal Use {@link Registry.resolve}. */
+  constructor(client: Client, service: string, options: ResolveOptions = {}, cacheDir?: string) {
+    super();
+    this.service = checkedService(service);
+    this.#client = client;
+    const whenEmpty = options.whenEmpty ?? keepLastDefault;
+    this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
+    this.#isEmptyAnError = whenEmpty === "error";
+    this.#maxStaleMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
+    this.#balancer = new Balancer(options, (event) => this.#publish(event));
+    const isFailure = options.isFailure?.bind(options);
+    this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
+    this.#filter = options.filter?.bind(options);
+    const codec = (options.metadata === undefined ? endpointCodec() : endpointCodec(options.metadata)) as Codec<
+      EndpointRecord<M>,
+      never
+    >;
+    const nested = options.nested ?? false;
+    if (cacheDir !== undefined) {
+      const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
+      this.#file = new EndpointCache(cacheDir, service, nested, codec, isFresh);
+    }
+    this.#instances = new InstanceList(client, {
+      service,
+      codec,
+      nested,
+      onChange: (state) => this.#onList(state),
+      onInvalid: (key, error) => safeEmit(() => this.emit("invalid", key, error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
+      onEnd: () => void this.close(),
+    });
+  }
+
+  /** Resolves once the initial list has loaded, without a timeout. Rejects if the resolver is closed first. */
+  get ready(): Promise<void> {
+    return this.#list.ready;
+  }
+
+  /** @internal Waits for the initial list, falling back to the endpoint cache if there is one. */
+  async start(options: WaitOptions): Promise<void> {
+    const { range } = this.#instances;
+    const subject = `the endpoints of ${this.service}`;
+    if (this.#file === undefined) return range.untilFirst(subject, options);
+    try {
+      await range.untilFirst(subject, { ...options, timeout: options.timeout ?? savedAfterMs });
+    } catch (error) {
+      if (!(error instanceof WaitTimeoutError)) throw error;
+      if (await this.useSaved()) return;
+      if (options.timeout !== undefined) throw error;
+      await range.untilFirst(subject, options);
+    }
+  }
+
+  /** @internal Loads the cached list if the cluster has not responded yet. Returns whether a list is available. */
+  async useSaved(): Promise<boolean> {
+    if (this.#file === undefined) return false;
+    const { path } = this.#file;
+    const reason = connectionError(this.#client)?.message ?? "no response from the cluster";
+    try {
+      const saved = await this.#file.load();
+      if (saved === undefined || saved.instances.length === 0) return false;
+      if (!this.#instances.begin(saved)) return true;
+      const seconds = Math.round(this.staleForMs() / 1000);
+      const found = `${saved.instances.length} instances, ${seconds} s old`;
+      this.#warn(`cluster unavailable, using the endpoint cache ${path} (${found}): ${reason}`);
+      this.#publish("last-good");
+      return true;
+    } catch (error) {
+      this.#warn(`failed to read the endpoint cache ${path}: ${reasonOf(error)}`);
+      return false;
+    }
+  }
+
+  /**
+   * The endpoints, sorted by key.
+   *
+   * @throws {RecipeError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
+   */
+  get endpoints(): readonly Endpoint<M>[] {
+    if (this.#isEmptyAnError && this.list.length === 0) throw this.#noEndpointsError();
+    return this.list;
+  }
+
+  /** @internal Like {@link endpoints}, but never throws. */
+  get list(): readonly Endpoint<M>[] {
+    return this.#list.current;
+  }
+
+  /** @internal Like {@link ready}, but does not keep the process alive. */
+  whenReady(onReady: () => void, onNever: (error: Error) => void): void {
+    this.#list.whenReady(onReady, onNever);
+  }
+
+  /** The store revision that the list reflects. */
+  get revision(): bigint {
+    return this.#revision;
+  }
+
+  /** When the cached list was last known to be up to date; `undefined` unless the list comes from `cacheDir`. */
+  get savedAt(): Date | undefined {
+    return this.#saved?.at;
+  }
+
+  /**
+   * Milliseconds since the list was last known to be up to date; 0 while it is. Nonzero while the connection is lost,
+   * while `keepLast` retains expired instances, and while the list comes from `cacheDir`.
+   */
+  staleForMs(): number {
+    if (this.#saved !== undefined) return monotonicMs() - this.#saved.sinceMs;
+    const keptMs = this.#kept === undefined ? 0 : monotonicMs() - this.#kept.sinceMs;
+    return Math.max(keptMs, this.#instances.range.staleForMs());
+  }
+
+  /**
+   * Picks an endpoint for one call. With the {@link sticky} strategy, calls with the same `affinity`, such as a
+   * customer ID, go to the same endpoint.
+   *
+   * @throws {RecipeError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
+   *
+   * @example
+   * using pick = billing.pick();
+   * const response = await fetch(`http://${pick.endpoint.address}/invoices`);
+   * if (response.status < 500) pick.succeed();
+   * else pick.fail();
+   */
+  pick(options: { readonly affinity?: string } = {}): PickResult<M> {
+    const { endpoint, end } = this.begin(options.affinity, []);
+    return { endpoint, succeed: () => end("success"), fail: () => end("failure"), [Symbol.dispose]: () => end() };
+  }
+
+  /** @internal Like {@link pick}. The endpoint keys in `tried` are used only if there is no other. */
+  begin(affinity: string | undefined, tried: readonly string[]): ActivePick<M> {
+    const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
+    if (staleMs > this.#maxStaleMs) {
+      const cause = connectionError(this.#client);
+      const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
+      throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
+    }
+    const pick = this.#balancer.pick(affinity, tried);
+    if (pick === undefined) throw this.#noEndpointsError();
+    const kept = this.#kept;
+    if (kept === undefined) return pick;
+    const end = (verdict?: Verdict): void => {
+      pick.end(verdict);
+      // The instance has expired and does not listen, so whatever listens there later is another process.
+      if (verdict === "unreachable") kept.drop(({ key }) => key === pick.endpoint.key);
+    };
+    return { ...pick, end };
+  }
+
+  /**
+   * Picks an endpoint, runs `call` with it and records the outcome; see {@link ResolveOptions.isFailure}. A failed call
+   * is not retried, because only the caller knows whether it is idempotent. For HTTP and gRPC, use
+   * {@link Registry.createFetch} or {@link Registry.createGrpcChannel}, which do. Throws like {@link pick}.
+   *
+   * @param call Receives a signal that aborts on `timeout` or `signal`, if either is given.
+   * @throws {WaitTimeoutError} `timeout` elapsed, which ejects the endpoint. By default there is no limit.
+   */
+  async run<T>(
+    call: (endpoint: Endpoint<M>, signal: AbortSignal | undefined) => Promise<T>,
+    options: RunOptions = {},
+  ): Promise<T> {
+    checkOptions(options, ["affinity", "signal", "timeout"], "run");
+    const { affinity, signal, timeout } = options;
+    const isLimited = signal !== undefined || timeout !== undefined;
+    const deadline = isLimited ? new WaitDeadline(`a call of ${this.service}`, { signal, timeout }) : undefined;
+    let pick: ActivePick<M> | undefined;
+    try {
+      deadline?.signal.throwIfAborted();
+      pick = this.begin(affinity, []);
+      const result = await raceAbort(call(pick.endpoint, deadline?.signal), deadline?.signal);
+      pick.end("success");
+      return result;
+    } catch (error) {
+      pick?.end(deadline?.signal.aborted ? errorVerdict(deadline.error) : this.#classify(error));
+      throw error;
+    } finally {
+      pick?.end();
+      deadline?.dispose();
+    }
+  }
+
+  /**
+   * Waits until the service has an instance, for example when it is deployed together with its caller.
+   *
+   * @returns The endpoints.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {ClosedError} The resolver was closed.
+   */
+  async waitForEndpoints(options: WaitOptions = {}): Promise<readonly Endpoint<M>[]> {
+    const deadline = new WaitDeadline(`an instance of ${this.service}`, options, () => connectionError(this.#client));
+    const lists = this.changes();
+    try {
+      for (;;) {
+        const { done, value } = await keepProcessAlive(raceAbort(lists.next(), deadline.signal));
+        if (done) throw new ClosedError("resolver is closed");
+        if (value.length > 0) return value;
+      }
+    } finally {
+      deadline.dispose();
+      await lists.return?.();
+    }
+  }
+
+  /** Yields the current endpoints and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
+  changes(): AsyncIterableIterator<readonly Endpoint<M>[]> {
+    return this.#list.changes();
+  }
+
+  /** Stops watching. The list keeps its last state. Idempotent. */
+  async close(): Promise<void> {
+    this.#kept?.close();
+    this.#list.end("resolver");
+    await this.#file?.close();
+    await this.#instances.range.close();
+  }
+
+  /** Calls `close()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #noEndpointsError(): RecipeError {
+    const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
+    return new RecipeError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
+  }
+
+  // --- list updates ---
+
+  #onList(state: InstanceState<M>): void {
+    const { instances, revision, vanished, savedAt } = state;
+    const keepMs = this.#keepMs();
+    if (savedAt === undefined) {
+      this.#hasAnswer = true;
+      this.#file?.save(instances, revision);
+      this.#saved = undefined;
+    } else this.#saved = { at: savedAt, sinceMs: monotonicMs() - Math.max(0, Date.now() - savedAt.getTime()) };
+    const all = toEndpoints(this.service, instances);
+    const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
+    this.#excluded = all.length - endpoints.length;
+    this.#revision = revision;
+    if (vanished.size > 0 && !this.#instances.range.isAfterOutage) {
+      const listed = new Set(all.map(({ key }) => key));
+      for (const key of vanished) if (!listed.has(key)) this.#balancer.expire(key);
+    }
+    if (endpoints.length === 0) {
+      if (this.#kept !== undefined) return;
+      // Graceful deregistrations take effect immediately.
+      const expired = this.list.filter(({ key }) => vanished.has(key));
+      if (expired.length > 0 && keepMs > 0) {
+        this.#keep(expired, keepMs);
+        return;
+      }
+    }
+    this.#kept?.close();
+    this.#kept = undefined;
+    this.#show(endpoints);
+  }
+
+  /** Returns how long to keep instances that expire now. Without evidence of an outage, they have crashed. */
+  #keepMs(): number {
+    // Instances may have left in any way since a cached list was saved, so its age counts.
+    if (this.#saved !== undefined) return this.#keepLastMs - this.staleForMs();
+    return this.#instances.range.isAfterOutage ? this.#keepLastMs : 0;
+  }
+
+  #keep(expired: readonly Endpoint<M>[], keepMs: number): void {
+    this.#kept = new KeptEndpoints(this.#client, expired, keepMs, (remaining) => {
+      if (remaining.length === 0) this.#kept = undefined;
+      this.#show(remaining);
+    });
+    this.#show(expired);
+  }
+
+  #passesFilter(endpoint: Endpoint<M>): boolean {
+    let passes = false;
+    safeEmit(() => {
+      passes = this.#filter!(endpoint);
+    });
+    return passes;
+  }
+
+  #show(endpoints: readonly Endpoint<M>[]): void {
+    const previous = new Map(this.list.map((endpoint) => [endpoint.key, endpoint]));
+    const added: Endpoint<M>[] = [];
+    const updated: Endpoint<M>[] = [];
+    for (const endpoint of endpoints) {
+      const old = previous.get(endpoint.key);
+      previous.delete(endpoint.key);
+      if (old === undefined) added.push(endpoint);
+      else if (!isSame(old, endpoint)) updated.push(endpoint);
+    }
+    const removed = [...previous.values()];
+    this.#balancer.update(endpoints);
+    const isChanged = added.length + updated.length + removed.length > 0;
+    this.#list.show(endpoints, isChanged);
+    if (!isChanged) return;
+    this.#publish("change");
+    safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
+  }
+
+  #warn(text: string): void {
+    process.emitWarning(`${this.service}: ${text}`, "QuorateEndpointCacheWarning");
+  }
+
+  #publish(event: ResolutionDiagnostics["event"]): void {
+    if (!resolutionChannel.hasSubscribers) return;
+    const { service, revision } = this;
+    resolutionChannel.publish({ event, service, endpoints: this.list.length, revision });
+  }
+}
