@@ -119,8 +119,6 @@ export interface Case {
   readonly accounts?: true;
   /** Marks a v2 case. The v2 store is emptied first, and indexes such as `Index=+2` are relative to that point. */
   readonly v2?: true;
-  /** The rows of surface.ts that the case covers, such as KV7, W5 or L3. */
-  readonly rows: readonly string[];
   /** Why the case cannot run on etcd 3.5. */
   readonly notOn35?: string;
   /** An explanation of surprising behavior. */

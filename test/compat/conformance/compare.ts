@@ -55,5 +55,5 @@ export function problemsOf(name: string, item: Case, got: CaseResults, party: Pa
   if (problems.length === 0) return [];
 
   const note = item.note === undefined ? "" : `\n  note: ${item.note}`;
-  return [`${name} (${item.rows.join(", ")})${note}\n  script:\n${scriptOf(item)}`, ...problems];
+  return [`${name}${note}\n  script:\n${scriptOf(item)}`, ...problems];
 }

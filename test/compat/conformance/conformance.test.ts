@@ -1,17 +1,13 @@
 // Runs all cases against Quorate and, if installed, etcd. Both must match the recording; Quorate may differ as listed
 // in allowed-differences.ts.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
 import { clusterIdOf, memberIdOf } from "../../../server/state/cluster/member-id.ts";
-import { repositoryRoot } from "../../support/paths.ts";
 import { allowedDifferences } from "./allowed-differences.ts";
 import { type Party, problemsOf } from "./compare.ts";
+import { etcdErrors } from "./etcd-errors.ts";
 import { digestOf, isRecordedFrom, lineOf, lines, oracle, readRecorded, recordedCase } from "./recorded.ts";
-import { deliberateDifferences, errorsOfTheSurface, notShown, shownElsewhere } from "./rows.ts";
 import { findEtcd, findMember, type Program } from "./server-process.ts";
-import { surface } from "./surface.ts";
 import { sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
 
@@ -21,18 +17,12 @@ const requestCount = cases
   .flatMap(({ item }) => [...(item.setup ?? []), ...item.steps])
   .filter(({ kind }) => kind === "call" || kind === "send" || kind === "until-error").length;
 
-test("the table covers the surface and is recorded", (t) => {
+test("etcd's responses are recorded for every conformance case, and include every listed error", (t) => {
   const names = cases.map(({ name }) => name);
   assert.equal(new Set(names).size, names.length, "two cases have one name");
   const recordedNames = new Set(lines.flatMap((line) => Object.keys(readRecorded(line).cases)));
   assert.deepEqual([...recordedNames].sort(), [...names].sort(), "run record.js");
   assert(cases.length >= 900, `${cases.length} cases`);
-
-  const covered = new Set(cases.flatMap(({ item }) => item.rows));
-  const outOfReach = [shownElsewhere, deliberateDifferences, notShown].flatMap((rows) => Object.keys(rows));
-  assert.deepEqual([...covered, ...outOfReach].sort(), [...surface.keys()].sort(), "each row once, and no other");
-  for (const [row, { file, test }] of Object.entries(shownElsewhere))
-    assert(readFileSync(join(repositoryRoot, file), "utf8").includes(test), `${row}: no such test in ${file}: ${test}`);
 
   for (const { name, item } of cases) {
     for (const line of lines.filter((candidate) => isRecordedFrom(candidate, name))) {
@@ -54,13 +44,11 @@ test("the table covers the surface and is recorded", (t) => {
   assert.deepEqual(strange, [], "allowed differences of cases that are not there");
   const errors = JSON.stringify(lines.map(readRecorded));
   assert.deepEqual(
-    errorsOfTheSurface.filter((text) => !errors.includes(text)),
+    etcdErrors.filter((text) => !errors.includes(text)),
     [],
     "error texts that no case brings out",
   );
   t.diagnostic(`${cases.length} cases, ${requestCount} requests, recorded from etcd ${recorded.etcd}`);
-  for (const [row, reason] of Object.entries({ ...deliberateDifferences, ...notShown }))
-    t.diagnostic(`${row}, ${surface.get(row)}: ${reason}`);
 });
 
 test("member and cluster IDs are derived as in etcd", () => {

@@ -49,7 +49,7 @@ export interface Recorded {
 
 const digests = new WeakMap<Case, string>();
 
-/** Excludes rows and notes, so that they can change without a new recording. */
+/** Excludes notes, so that they can change without a new recording. */
 export function digestOf(item: Case): string {
   const digest =
     digests.get(item) ?? sha256(JSON.stringify(toJson({ setup: item.setup ?? [], steps: item.steps }))).slice(0, 12);

@@ -1,6 +1,6 @@
 // Runs the cases and prints pass or fail for each. Usage: node dist/test/compat/conformance/run.js --endpoint HOST:PORT
 // [--only WORD] [--as member|etcd]. Use --program member|etcd instead of --endpoint to start the servers. WORD is part
-// of a case name, or a row such as KV7.
+// of a case name.
 import { parseArgs } from "node:util";
 import { type Party, problemsOf } from "./compare.ts";
 import { lineOf, oracle, readRecorded } from "./recorded.ts";
@@ -18,9 +18,7 @@ const { values: options } = parseArgs({
 });
 
 const cases = new Map(groups.flatMap((group) => group.cases.map((item) => [caseName(group, item), item] as const)));
-const wanted = (name: string): boolean =>
-  name.toLowerCase().includes(options.only.toLowerCase()) ||
-  (cases.get(name)?.rows.some((row) => row === options.only || row.replace(/\d+$/, "") === options.only) ?? false);
+const wanted = (name: string): boolean => name.toLowerCase().includes(options.only.toLowerCase());
 
 async function sweep(): Promise<Sweep & { readonly leftOut?: readonly string[] }> {
   if (options.endpoint !== undefined) return sweepEndpoint(options.endpoint, groups, wanted);

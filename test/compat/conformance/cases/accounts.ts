@@ -21,10 +21,9 @@ export const enable = call("Auth/AuthEnable");
 /** Enables auth and logs in as root. */
 export const rootOnly: readonly Step[] = [userAdd("root", "r"), giveRole("root", "root"), enable, login("root", "r")];
 
-const named = (name: string, rows: readonly string[], steps: readonly Step[], setup: readonly Step[] = []): Case => ({
+const named = (name: string, steps: readonly Step[], setup: readonly Step[] = []): Case => ({
   name,
   accounts: true,
-  rows,
   setup,
   steps,
 });
@@ -35,7 +34,6 @@ export const accounts: Group = {
   cases: [
     named(
       "root cannot lock itself out",
-      ["A11"],
       [
         by("root", call("Auth/UserDelete", { name: "root" })),
         by("root", call("Auth/RoleDelete", { role: "root" })),
@@ -47,49 +45,40 @@ export const accounts: Group = {
       ],
       [userAdd("a", "1"), ...rootOnly],
     ),
-    named(
-      "users",
-      ["A18"],
-      [
-        userAdd("b", "1"),
-        userAdd("a", "1"),
-        userAdd("a", "2"),
-        userAdd("", "1"),
-        call("Auth/UserList"),
-        userGet("a"),
-        userGet("c"),
-        call("Auth/UserDelete", { name: "c" }),
-        call("Auth/UserDelete", { name: "a" }),
-        call("Auth/UserList"),
-        call("Auth/UserChangePassword", { name: "a", password: "1" }),
-        call("Auth/UserChangePassword", { name: "b", password: "2" }),
-        status,
-      ],
-    ),
-    named("a password longer than bcrypt reads", ["A16"], [userAdd("a", "x".repeat(72)), userAdd("b", "x".repeat(73))]),
-    named(
-      "roles",
-      ["A10", "A18"],
-      [
-        roleAdd("s"),
-        roleAdd("r"),
-        roleAdd("r"),
-        roleAdd(""),
-        call("Auth/RoleList"),
-        roleGet("r"),
-        roleGet("t"),
-        roleGet("root"),
-        roleAdd("root"),
-        roleGet("root"),
-        call("Auth/RoleDelete", { role: "t" }),
-        call("Auth/RoleDelete", { role: "s" }),
-        call("Auth/RoleList"),
-        status,
-      ],
-    ),
+    named("users", [
+      userAdd("b", "1"),
+      userAdd("a", "1"),
+      userAdd("a", "2"),
+      userAdd("", "1"),
+      call("Auth/UserList"),
+      userGet("a"),
+      userGet("c"),
+      call("Auth/UserDelete", { name: "c" }),
+      call("Auth/UserDelete", { name: "a" }),
+      call("Auth/UserList"),
+      call("Auth/UserChangePassword", { name: "a", password: "1" }),
+      call("Auth/UserChangePassword", { name: "b", password: "2" }),
+      status,
+    ]),
+    named("a password longer than bcrypt reads", [userAdd("a", "x".repeat(72)), userAdd("b", "x".repeat(73))]),
+    named("roles", [
+      roleAdd("s"),
+      roleAdd("r"),
+      roleAdd("r"),
+      roleAdd(""),
+      call("Auth/RoleList"),
+      roleGet("r"),
+      roleGet("t"),
+      roleGet("root"),
+      roleAdd("root"),
+      roleGet("root"),
+      call("Auth/RoleDelete", { role: "t" }),
+      call("Auth/RoleDelete", { role: "s" }),
+      call("Auth/RoleList"),
+      status,
+    ]),
     named(
       "roles of users",
-      ["A18"],
       [
         giveRole("a", "t"),
         giveRole("a", "s"),
@@ -111,7 +100,6 @@ export const accounts: Group = {
     ),
     named(
       "permissions of roles",
-      ["A8", "A18"],
       [
         permit("r", "read", "c", "d"),
         permit("r", "write", "a"),
@@ -135,29 +123,24 @@ export const accounts: Group = {
       ],
       [roleAdd("r")],
     ),
-    named(
-      "the switch needs root with its role",
-      ["A1", "A2"],
-      [
-        enable,
-        userAdd("root", "r"),
-        enable,
-        giveRole("root", "root"),
-        status,
-        login("root", "r"),
-        enable,
-        login("root", "r"),
-        by("root", enable),
-        by("root", status),
-        by("root", call("Auth/AuthDisable")),
-        status,
-        call("Auth/AuthDisable"),
-        status,
-      ],
-    ),
+    named("the switch needs root with its role", [
+      enable,
+      userAdd("root", "r"),
+      enable,
+      giveRole("root", "root"),
+      status,
+      login("root", "r"),
+      enable,
+      login("root", "r"),
+      by("root", enable),
+      by("root", status),
+      by("root", call("Auth/AuthDisable")),
+      status,
+      call("Auth/AuthDisable"),
+      status,
+    ]),
     named(
       "logins",
-      ["A3", "A4", "A13", "E2"],
       [
         login("a", "1"),
         login("a", "2"),
@@ -181,7 +164,6 @@ export const accounts: Group = {
     ),
     named(
       "what a token may look like",
-      ["X3", "A3"],
       [
         range("a"),
         range("", {}),
@@ -195,7 +177,6 @@ export const accounts: Group = {
     ),
     named(
       "who may look at accounts and change them",
-      ["A12"],
       [
         by("a", userGet("a")),
         by("a", userGet("root")),
@@ -226,7 +207,6 @@ export const accounts: Group = {
     ),
     named(
       "a token ends with its password, and with its user",
-      ["A17"],
       [
         by("a", userGet("a")),
         by("root", call("Auth/UserChangePassword", { name: "a", password: "2" })),

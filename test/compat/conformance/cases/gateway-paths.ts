@@ -35,16 +35,6 @@ const setups: { readonly [path: string]: readonly Step[] } = {
   "maintenance/hashkv": [put("a", "1"), put("a", "2"), compact(rev(1))],
 };
 
-const rowOf: { readonly [service: string]: string } = {
-  kv: "G1",
-  lease: "G3",
-  cluster: "G4",
-  maintenance: "G5",
-  auth: "G6",
-  lock: "G7",
-  election: "G8",
-};
-
 function casesOf(path: string, method: string): Case[] {
   const type = methodShapes[method]!.request;
   const fields = messageShapes[type]!;
@@ -53,13 +43,11 @@ function casesOf(path: string, method: string): Case[] {
   return [
     {
       name: `${path}: an empty message`,
-      rows: [rowOf[path.slice(0, path.indexOf("/"))] ?? "G2"],
       setup: setups[path] ?? [],
       steps: [json(path, firstMessages[path] ?? "", withoutEnd[path] ?? {})],
     },
     {
       name: `${path}: other methods, other names`,
-      rows: ["G11"],
       steps: [
         ...["GET", "PUT", "DELETE", "OPTIONS"].map((method) => json(path, "", { method })),
         json(`${path}/`),
@@ -71,7 +59,6 @@ function casesOf(path: string, method: string): Case[] {
       ? [
           {
             name: `${path}: no message`,
-            rows: ["G11"],
             steps: ["null", "[]", '"a"', "1", "{", "x", '{"a" 1}', "{'a':1}", '{"a":tru}'].map((body) =>
               json(path, body),
             ),
@@ -82,7 +69,6 @@ function casesOf(path: string, method: string): Case[] {
       ? [
           {
             name: `${path}: fields of another type`,
-            rows: ["G9"],
             steps: fields.map((field) => json(path, `{"${field.name}":${wrongValueOf(field)}}`)),
           },
         ]

@@ -9,7 +9,6 @@ const before = [json("kv/put", { key: "a", value: "1" }), json("kv/put", { key: 
 const casesOf = (path: string, rows: readonly Row[]): readonly Case[] =>
   rows.map(([name, ...bodies]) => ({
     name,
-    rows: ["G9"],
     setup: before,
     steps: bodies.map((body) => json(path, body)),
   }));
@@ -116,7 +115,6 @@ export const gatewayValues: Group = {
     ...casesOf("kv/txn", txns),
     {
       name: "texts that are no bytes",
-      rows: ["G9"],
       steps: user(
         '{"name":"\\ud800"}',
         '{"name":"\\udc00\\ud800"}',
@@ -127,7 +125,6 @@ export const gatewayValues: Group = {
     },
     {
       name: "a body of another type",
-      rows: ["G9"],
       setup: before,
       steps: ["text/plain", "application/x-www-form-urlencoded", "application/json; charset=utf-8", "nonsense"].map(
         (type) => json("kv/range", `{"key":"${a}"}`, { headers: { "content-type": type } }),
@@ -135,7 +132,6 @@ export const gatewayValues: Group = {
     },
     {
       name: "a token where there are no accounts",
-      rows: ["G12"],
       setup: before,
       steps: ["nonsense", "Bearer nonsense", ""].map((authorization) =>
         json("kv/range", `{"key":"${a}"}`, { headers: { authorization } }),
@@ -143,18 +139,15 @@ export const gatewayValues: Group = {
     },
     {
       name: "a query behind the path",
-      rows: ["G9"],
       setup: before,
       steps: [json("kv/range?key=Yg==", `{"key":"${a}"}`), json("kv/range?x=%zz", `{"key":"${a}"}`)],
     },
     {
       name: "the beginning of a snapshot",
-      rows: ["G13"],
       steps: [json("maintenance/snapshot", "", { lines: 1 })],
     },
     {
       name: "a lease and its keys",
-      rows: ["G3"],
       steps: [
         json("lease/grant", '{"ID":"77","TTL":"500"}'),
         json("kv/put", `{"key":"${a}","lease":77}`),

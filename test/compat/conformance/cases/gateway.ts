@@ -9,10 +9,9 @@ const txn = (compare: object[], success: object[], failure?: object[]) =>
   json("kv/txn", { compare, success, ...(failure === undefined ? {} : { failure }) });
 
 /** Builds single-request cases from a name, path and body. */
-const single = (rows: string, requests: readonly (readonly [name: string, path: string, body: string])[]): Case[] =>
+const single = (requests: readonly (readonly [name: string, path: string, body: string])[]): Case[] =>
   requests.map(([name, path, body]) => ({
     name,
-    rows: [rows],
     setup: [put("a", "1"), put("b", "2"), put("a", "3")],
     steps: [json(path, body)],
   }));
@@ -23,7 +22,6 @@ const leader = "/service/batman/leader";
 /** The requests of Patroni 4.1 with one PostgreSQL server, from startup to a leader change. */
 const patroni: Case = {
   name: "Patroni",
-  rows: ["G1", "G3", "G4"],
   steps: [
     json("cluster/member/list"),
     json("lease/grant", { TTL: 30 }, { as: "lease" }),
@@ -73,7 +71,6 @@ const patroni: Case = {
 /** etcd3gw 2.7 locks, which send the lease ID as an unquoted 63-bit number. */
 const etcd3gw: Case = {
   name: "etcd3gw",
-  rows: ["G3", "G5"],
   steps: [
     json("maintenance/status"),
     json("lease/grant", '{"TTL":60,"ID":7587869123456789123}'),
@@ -110,7 +107,7 @@ export const gateway: Group = {
   cases: [
     patroni,
     etcd3gw,
-    ...single("G9", [
+    ...single([
       ["a key", "kv/range", `{"key":"${a}"}`],
       ["a prefix, in the other spelling", "kv/range", `{"key":"${a}","rangeEnd":"Yw"}`],
       ["both spellings", "kv/range", `{"key":"${a}","range_end":"${b}","rangeEnd":"${b}"}`],
@@ -158,13 +155,11 @@ export const gateway: Group = {
     ]),
     ...compares.map(([name, compare]) => ({
       name: `a txn that compares ${name}`,
-      rows: ["G1"],
       setup: [put("a", "1"), put("b", "2"), put("a", "3")],
       steps: [txn([compare], [{ request_range: { key: "a" } }], [{ request_delete_range: { key: "a" } }])],
     })),
     {
       name: "a txn inside a txn",
-      rows: ["G1"],
       setup: [put("a", "1")],
       steps: [
         txn(
@@ -183,19 +178,16 @@ export const gateway: Group = {
     },
     {
       name: "a watch of the past",
-      rows: ["G2"],
       setup: [put("a", "1"), put("a", "2"), json("kv/deleterange", { key: "a" })],
       steps: [json("watch", { create_request: { key: "a", start_revision: rev(1), prev_kv: true } }, { lines: 2 })],
     },
     {
       name: "a watch of what was compacted",
-      rows: ["G2"],
       setup: [put("a", "1"), put("a", "2"), json("kv/compaction", { revision: rev(2), physical: true })],
       steps: [json("watch", { create_request: { key: "a", start_revision: rev(1) } }, { lines: 2 })],
     },
     {
       name: "several watches in one body, one of them cancelled",
-      rows: ["G2"],
       steps: [
         json(
           "watch",
@@ -208,7 +200,6 @@ export const gateway: Group = {
     },
     {
       name: "a watch and then nonsense",
-      rows: ["G2"],
       steps: [
         '{"create_request":{"key":"YQ"}} nonsense {"create_request":{"key":"Yg"}}',
         '{"create_request":{"key":"YQ"}} {"create_request":{"key":1}}',
@@ -216,12 +207,10 @@ export const gateway: Group = {
     },
     {
       name: "a watch that asks for nothing",
-      rows: ["G2"],
       steps: [json("watch", "{}", { silentMs: 200 }), json("watch", "", { silentMs: 200 })],
     },
     {
       name: "keepalives",
-      rows: ["G3"],
       setup: [json("lease/grant", { ID: 7, TTL: 100 })],
       steps: [
         json("lease/keepalive", '{"ID":7}'),

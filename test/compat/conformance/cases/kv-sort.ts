@@ -29,7 +29,6 @@ const orders = { none: NONE, ascend: ASCEND, descend: DESCEND } as const;
 const sortings: readonly Case[] = Object.entries(targets).flatMap(([targetName, sortTarget]) =>
   Object.entries(orders).map(([orderName, sortOrder]) => ({
     name: `target ${targetName}, order ${orderName}`,
-    rows: ["KV7", "KV8"],
     setup: mixed,
     steps: [
       all({ sortTarget, sortOrder }),
@@ -52,7 +51,6 @@ export const kvSort: Group = {
     ...sortings,
     {
       name: "equal values keep key order, also descending",
-      rows: ["KV7"],
       note: "etcd sorts with an unstable algorithm; for so few elements it is an insertion sort, which is stable",
       setup: equal,
       steps: [
@@ -64,13 +62,11 @@ export const kvSort: Group = {
     },
     {
       name: "values compare as bytes",
-      rows: ["KV7", "KV8"],
       setup: [put("a", "\xff"), put("b", ""), put("c", "\x00"), put("d", "aa"), put("e", "a"), put("f", "B")],
       steps: [all({ sortTarget: VALUE, sortOrder: ASCEND }), all({ sortTarget: VALUE, sortOrder: DESCEND })],
     },
     {
       name: "sorting one key and nothing",
-      rows: ["KV7"],
       setup: mixed,
       steps: [
         range("b", { sortTarget: MOD, sortOrder: DESCEND }),
@@ -80,7 +76,6 @@ export const kvSort: Group = {
     },
     {
       name: "limit with keys only, sorted",
-      rows: ["KV6", "KV7"],
       setup: mixed,
       steps: [
         all({ sortTarget: VALUE, sortOrder: ASCEND, limit: 2n, keysOnly: true }),
@@ -89,40 +84,34 @@ export const kvSort: Group = {
     },
     {
       name: "count only, sorted",
-      rows: ["KV5", "KV7"],
       setup: mixed,
       steps: [all({ sortTarget: VALUE, sortOrder: DESCEND, countOnly: true, limit: 1n })],
     },
-    { name: "unknown sort order", rows: ["KV8"], setup: mixed, steps: [all({ sortOrder: 7 as 0 })] },
+    { name: "unknown sort order", setup: mixed, steps: [all({ sortOrder: 7 as 0 })] },
     {
       name: "unknown sort target",
-      rows: ["KV8"],
       notOn35: unknownTarget,
       setup: mixed,
       steps: [all({ sortTarget: 9 as 0 })],
     },
     {
       name: "unknown sort order with a target",
-      rows: ["KV8"],
       setup: mixed,
       steps: [all({ sortOrder: 3 as 0, sortTarget: MOD })],
     },
     {
       name: "unknown sort target with an order",
-      rows: ["KV8"],
       notOn35: unknownTarget,
       setup: mixed,
       steps: [all({ sortOrder: DESCEND, sortTarget: 5 as 0 })],
     },
-    { name: "negative sort order", rows: ["KV8"], setup: mixed, steps: [all({ sortOrder: -1 as 0 })] },
+    { name: "negative sort order", setup: mixed, steps: [all({ sortOrder: -1 as 0 })] },
     {
       name: "empty key is named before a bad sort option",
-      rows: ["KV1", "KV8"],
       steps: [range("", { sortOrder: 7 as 0 })],
     },
     {
       name: "min mod revision",
-      rows: ["KV9", "KV4"],
       setup: mixed,
       steps: [
         all({ minModRevision: rev(1) }),
@@ -133,13 +122,11 @@ export const kvSort: Group = {
     },
     {
       name: "max mod revision",
-      rows: ["KV9", "KV4"],
       setup: mixed,
       steps: [all({ maxModRevision: rev(2) }), all({ maxModRevision: rev(6) }), all({ maxModRevision: rev(8) })],
     },
     {
       name: "min and max create revision",
-      rows: ["KV9", "KV4"],
       setup: mixed,
       steps: [
         all({ minCreateRevision: rev(2) }),
@@ -150,7 +137,6 @@ export const kvSort: Group = {
     },
     {
       name: "all four filters",
-      rows: ["KV9"],
       setup: mixed,
       steps: [
         all({
@@ -163,7 +149,6 @@ export const kvSort: Group = {
     },
     {
       name: "filters before the limit",
-      rows: ["KV9", "KV3"],
       setup: mixed,
       steps: [
         all({ minModRevision: rev(6), limit: 1n }),
@@ -175,7 +160,6 @@ export const kvSort: Group = {
     },
     {
       name: "filters, sorting and a limit",
-      rows: ["KV9", "KV7"],
       setup: mixed,
       steps: [
         all({ minModRevision: rev(6), sortTarget: VALUE, sortOrder: ASCEND, limit: 2n }),
@@ -185,7 +169,6 @@ export const kvSort: Group = {
     },
     {
       name: "negative filters",
-      rows: ["KV9"],
       setup: mixed,
       steps: [
         all({ minModRevision: -1n, limit: 1n }),
@@ -196,19 +179,16 @@ export const kvSort: Group = {
     },
     {
       name: "filters on an older revision",
-      rows: ["KV9", "KV2"],
       setup: [...mixed, del("a")],
       steps: [all({ revision: rev(4), minModRevision: rev(2) }), all({ revision: rev(8), maxCreateRevision: rev(3) })],
     },
     {
       name: "filters on one key",
-      rows: ["KV9", "KV4"],
       setup: [grant(100n, 3n), ...mixed],
       steps: [range("b", { minModRevision: rev(8) }), range("b", { maxModRevision: rev(7) })],
     },
     {
       name: "sorting many keys by equal versions and limits",
-      rows: ["KV7", "KV3"],
       setup: Array.from({ length: 40 }, (_, index) => put(`k${(index * 17) % 40}`, `v${(index * 23) % 7}`)),
       steps: [
         all({ sortTarget: CREATE, sortOrder: DESCEND, limit: 5n }),

@@ -33,7 +33,6 @@ const pairs: { readonly [name: string]: readonly [Loose<RequestOp>, Loose<Reques
 
 const flatPairs: readonly Case[] = Object.entries(pairs).map(([name, [first, second]]) => ({
   name: `${name}, in every arrangement`,
-  rows: ["KV18"],
   setup: ab,
   steps: [
     txn({ success: [first, second] }),
@@ -56,7 +55,6 @@ export const kvTxnCheck: Group = {
     ...flatPairs,
     {
       name: "an operation without content",
-      rows: ["KV19"],
       setup: ab,
       steps: [
         txn({ success: [op.empty] }),
@@ -68,7 +66,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "empty keys of operations",
-      rows: ["KV1", "KV12", "KV14", "KV19"],
       setup: ab,
       steps: [
         txn({ success: [op.put("", "x")] }),
@@ -82,7 +79,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "bad put options inside a txn",
-      rows: ["KV13"],
       setup: ab,
       steps: [
         txn({ success: [op.put("a", "x", { ignoreValue: true })] }),
@@ -92,13 +88,11 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "an unknown sort option inside a txn",
-      rows: ["KV8"],
       setup: ab,
       steps: [txn({ success: [op.range("a", { sortOrder: 7 as 0 })] })],
     },
     {
       name: "128 operations in each list",
-      rows: ["KV17"],
       steps: [
         txn({ success: puts(128) }),
         txn({ failure: puts(128) }),
@@ -111,7 +105,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "129 operations",
-      rows: ["KV17"],
       setup: ab,
       steps: [
         txn({ success: puts(129) }),
@@ -123,7 +116,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "too many operations is named before an empty key",
-      rows: ["KV17"],
       steps: [
         txn({ when: [cmp.version("", "=", 0n)], success: puts(129) }),
         txn({ success: [...puts(128), op.put("", "x")] }),
@@ -132,7 +124,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "an empty key is named before a duplicate, in the order of the list",
-      rows: ["KV18", "KV19"],
       steps: [
         txn({ success: [op.put("a", "1"), op.put("a", "1"), op.put("", "x")] }),
         txn({ success: [op.put("a", "1"), op.put("a", "1"), op.empty] }),
@@ -144,7 +135,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "the budget of nested txns",
-      rows: ["KV17"],
       note: "a nested txn has what its parent's widest list leaves",
       steps: [
         txn({ success: [op.txn({ success: puts(127) })] }),
@@ -166,7 +156,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "the budget counts depth, not the sum",
-      rows: ["KV17"],
       steps: [
         txn({ success: Array.from({ length: 3 }, (_, index) => op.txn({ success: puts(125, `n${index}-`) })) }),
         txn({ success: Array.from({ length: 3 }, (_, index) => op.txn({ success: puts(126, `n${index}-`) })) }),
@@ -176,7 +165,6 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "nested txns as deep as the budget",
-      rows: ["KV17"],
       steps: [40, 60, 127, 128, 129].map((depth) => {
         let inner = op.put("deep", `${depth}`);
         for (let level = 1; level < depth; level += 1) inner = op.txn({ success: [inner] });
@@ -185,10 +173,9 @@ export const kvTxnCheck: Group = {
     },
     {
       name: "128 operations that change one key each, then delete them all",
-      rows: ["KV17", "KV20"],
       setup: [txn({ success: puts(128) })],
       steps: [all({ countOnly: true }), del("k", { rangeEnd: "l" }), all({ countOnly: true })],
     },
-    { name: "raw txn without any field", rows: ["KV19"], steps: [call("KV/Txn")] },
+    { name: "raw txn without any field", steps: [call("KV/Txn")] },
   ],
 };

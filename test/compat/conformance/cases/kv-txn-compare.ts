@@ -9,7 +9,6 @@ const relations: readonly Relation[] = ["=", "!=", ">", "<"];
 /** One key (version 2, created at +3, changed at +4, value "m", lease 7) against smaller, equal and larger values. */
 const perRelation: readonly Case[] = relations.map((relation) => ({
   name: `every target ${relation}`,
-  rows: ["KV15"],
   setup: [...markers, put("k", "a"), grant(100n, 7n), put("k", "m", { lease: 7n })],
   steps: [
     ...[1n, 2n, 3n].map((value) => txn({ when: [cmp.version("k", relation, value)] })),
@@ -22,7 +21,6 @@ const perRelation: readonly Case[] = relations.map((relation) => ({
 
 const missing: readonly Case[] = relations.map((relation) => ({
   name: `a missing key ${relation}`,
-  rows: ["KV16"],
   setup: markers,
   steps: [
     ...[-1n, 0n, 1n].map((value) => txn({ when: [cmp.version("none", relation, value)] })),
@@ -38,7 +36,6 @@ const rangeEnd = "p0";
 
 const ranges: readonly Case[] = relations.map((relation) => ({
   name: `a range ${relation}: every key must hold`,
-  rows: ["KV15"],
   setup: rangeData,
   steps: [
     ...[0n, 1n, 2n, 3n].map((value) => txn({ when: [cmp.version("p/", relation, value, { rangeEnd })] })),
@@ -51,7 +48,6 @@ const ranges: readonly Case[] = relations.map((relation) => ({
 
 const emptyRanges: readonly Case[] = relations.map((relation) => ({
   name: `a range without keys ${relation}`,
-  rows: ["KV15", "KV16"],
   setup: markers,
   steps: [
     ...[0n, 1n].map((value) => txn({ when: [cmp.version("p/", relation, value, { rangeEnd })] })),
@@ -67,10 +63,9 @@ export const kvTxnCompare: Group = {
     ...missing,
     ...ranges,
     ...emptyRanges,
-    { name: "no condition at all is true", rows: ["KV15", "KV19"], setup: markers, steps: [txn({})] },
+    { name: "no condition at all is true", setup: markers, steps: [txn({})] },
     {
       name: "all conditions must hold",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [cmp.version("yes", "=", 1n), cmp.version("no", "=", 1n)] }),
@@ -80,7 +75,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "one key twice among the conditions",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [cmp.version("yes", "=", 1n), cmp.value("yes", "=", "y")] }),
@@ -89,7 +83,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "an empty key",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [cmp.version("", "=", 0n)] }),
@@ -99,7 +92,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "open-ended and odd range ends",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [cmp.version("\x00", "=", 1n, { rangeEnd: "\x00" })] }),
@@ -112,7 +104,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "an unset union compares with zero or with nothing",
-      rows: ["KV16"],
       setup: markers,
       steps: [0, 1, 2, 3, 4].flatMap((target) =>
         [0, 3].map((result) =>
@@ -124,13 +115,11 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "an unset union on a missing key",
-      rows: ["KV16"],
       setup: markers,
       steps: [0, 1, 2, 3, 4].map((target) => call("KV/Txn", { compare: [{ key: "none", target }] })),
     },
     {
       name: "a union that is not the target's",
-      rows: ["KV16"],
       setup: [...markers, put("yes", "y")],
       note: "the target decides what is compared; a union of another kind counts as unset",
       steps: [
@@ -143,7 +132,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "an unknown target",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [{ ...cmp.version("yes", "=", 1n), target: 9 as 0 }] }),
@@ -154,7 +142,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "an unknown relation",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [{ ...cmp.version("yes", "=", 1n), result: 9 as 0 }] }),
@@ -164,7 +151,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "values compare as bytes",
-      rows: ["KV15"],
       setup: [...markers, put("k", "b\x80")],
       steps: [
         txn({ when: [cmp.value("k", ">", "b\x7f")] }),
@@ -176,7 +162,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "64-bit extremes",
-      rows: ["KV15"],
       setup: markers,
       steps: [
         txn({ when: [cmp.version("yes", "<", 2n ** 63n - 1n)] }),
@@ -187,7 +172,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "leases of any sign and size",
-      rows: ["KV15"],
       setup: [
         ...markers,
         grant(100n, -5n),
@@ -208,7 +192,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "a deleted key counts as missing",
-      rows: ["KV16"],
       setup: [...markers, put("k", "1"), del("k")],
       steps: [
         txn({ when: [cmp.version("k", "=", 0n), cmp.create("k", "=", 0n), cmp.mod("k", "=", 0n)] }),
@@ -217,7 +200,6 @@ export const kvTxnCompare: Group = {
     },
     {
       name: "conditions see the state after a compaction",
-      rows: ["KV15"],
       setup: [...markers, put("k", "1"), put("k", "2"), compact(rev(4))],
       steps: [txn({ when: [cmp.version("k", "=", 2n), cmp.create("k", "=", rev(3))] })],
     },

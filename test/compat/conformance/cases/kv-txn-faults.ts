@@ -24,7 +24,6 @@ function pairs(name: string, arrange: (first: Operation, second: Operation) => r
   );
   return {
     name,
-    rows: ["KV13", "KV21"],
     setup: [put("a", "1"), put("known-1", "1"), put("known-2", "1"), compact(rev(3))],
     steps: [...steps, all()],
   };

@@ -22,10 +22,9 @@ const ab = [put("a", "1"), put("b", "2")];
 export const kvTxn: Group = {
   name: "kv-txn",
   cases: [
-    { name: "empty txn", rows: ["KV19"], setup: ab, steps: [txn({}), txn({ when: [cmp.version("a", "=", 5n)] })] },
+    { name: "empty txn", setup: ab, steps: [txn({}), txn({ when: [cmp.version("a", "=", 5n)] })] },
     {
       name: "put, range and delete in one",
-      rows: ["KV20"],
       setup: ab,
       steps: [
         txn({ success: [op.put("c", "3"), op.range("a"), op.del("b", { prevKv: true })] }),
@@ -35,7 +34,6 @@ export const kvTxn: Group = {
     },
     {
       name: "the other branch",
-      rows: ["KV15", "KV20"],
       setup: ab,
       steps: [
         txn({
@@ -48,7 +46,6 @@ export const kvTxn: Group = {
     },
     {
       name: "create a key only where it is missing",
-      rows: ["KV16", "KV20"],
       steps: [
         txn({ when: [cmp.create("k", "=", 0n)], success: [op.put("k", "mine")], failure: [op.range("k")] }),
         txn({ when: [cmp.create("k", "=", 0n)], success: [op.put("k", "mine")], failure: [op.range("k")] }),
@@ -56,12 +53,10 @@ export const kvTxn: Group = {
     },
     {
       name: "one revision for many puts",
-      rows: ["KV20", "KV29"],
       steps: [txn({ success: ["c", "a", "b"].map((key) => op.put(key, key)) }), all(), put("a", "again"), all()],
     },
     {
       name: "later reads see earlier writes",
-      rows: ["KV20"],
       setup: ab,
       steps: [
         txn({
@@ -78,7 +73,6 @@ export const kvTxn: Group = {
     },
     {
       name: "reads of old revisions inside a writing txn",
-      rows: ["KV20"],
       setup: [...ab, put("a", "3")],
       steps: [
         txn({ success: [op.put("a", "4"), op.range("a", { revision: rev(1) }), op.range("a", { revision: rev(3) })] }),
@@ -87,31 +81,26 @@ export const kvTxn: Group = {
     },
     {
       name: "the revision that the txn itself will make is in the future",
-      rows: ["KV21"],
       setup: ab,
       steps: [txn({ success: [op.put("a", "3"), op.range("a", { revision: rev(3) })] }), all()],
     },
     {
       name: "deletes that find nothing raise no revision",
-      rows: ["KV20", "KV14"],
       setup: ab,
       steps: [txn({ success: [op.del("zz"), op.del("x", { rangeEnd: "z" }), op.range("a")] }), put("c", "1")],
     },
     {
       name: "a put that changes nothing is a write",
-      rows: ["KV20"],
       setup: ab,
       steps: [txn({ success: [op.put("a", "1")] }), range("a")],
     },
     {
       name: "delete, then range, then delete again",
-      rows: ["KV18", "KV20"],
       setup: ab,
       steps: [txn({ success: [op.del("a"), op.del("a"), op.del("a", { rangeEnd: "c" }), op.range("a")] }), all()],
     },
     {
       name: "previous kvs inside a txn",
-      rows: ["KV20"],
       setup: ab,
       steps: [
         txn({
@@ -126,7 +115,6 @@ export const kvTxn: Group = {
     },
     {
       name: "ranges with limit, sorting and count inside a txn",
-      rows: ["KV20", "KV7"],
       setup: [...ab, put("c", "0")],
       steps: [
         txn({
@@ -142,7 +130,6 @@ export const kvTxn: Group = {
     },
     {
       name: "leases inside a txn",
-      rows: ["KV20", "KV21", "L13"],
       setup: [grant(100n, 5n), ...ab],
       steps: [
         txn({ success: [op.put("a", "x", { lease: 5n }), op.put("b", "", { ignoreValue: true, lease: 5n })] }),
@@ -154,7 +141,6 @@ export const kvTxn: Group = {
     },
     {
       name: "ignore value or lease of a key that the txn does not find",
-      rows: ["KV13", "KV21"],
       setup: ab,
       steps: [
         txn({ success: [op.put("a", "x"), op.put("n", "", { ignoreValue: true })] }),
@@ -164,26 +150,22 @@ export const kvTxn: Group = {
     },
     {
       name: "ignore value of a key that an earlier operation of the txn deletes",
-      rows: ["KV13", "KV21"],
       note: "a delete and a put of one key are refused as duplicates before the key is looked at",
       setup: ab,
       steps: [txn({ success: [op.del("a"), op.put("a", "", { ignoreValue: true })] })],
     },
     {
       name: "an unknown lease rejects all",
-      rows: ["KV21"],
       setup: ab,
       steps: [txn({ success: [op.put("a", "x"), op.put("b", "x", { lease: 99n })] }), all()],
     },
     {
       name: "an unknown lease in the branch that does not run",
-      rows: ["KV21"],
       setup: ab,
       steps: [txn({ success: [op.put("a", "x")], failure: [op.put("b", "x", { lease: 99n })] }), all()],
     },
     {
       name: "a future revision rejects all",
-      rows: ["KV21"],
       setup: ab,
       steps: [
         txn({ success: [op.put("a", "x"), op.range("a", { revision: rev(100) })] }),
@@ -194,7 +176,6 @@ export const kvTxn: Group = {
     },
     {
       name: "a compacted revision rejects all",
-      rows: ["KV21"],
       setup: [...ab, put("a", "3"), compact(rev(3))],
       steps: [
         txn({ success: [op.put("a", "x"), op.range("a", { revision: rev(2) })] }),
@@ -206,7 +187,6 @@ export const kvTxn: Group = {
     },
     {
       name: "a negative revision after a compaction",
-      rows: ["KV22"],
       setup: [...ab, compact(rev(2))],
       steps: [
         txn({ success: [op.range("a", { revision: -1n })] }),
@@ -218,7 +198,6 @@ export const kvTxn: Group = {
     },
     {
       name: "read-only txns",
-      rows: ["KV23"],
       setup: ab,
       steps: [
         txn({ success: [op.range("a"), op.range("b")] }),
@@ -229,7 +208,6 @@ export const kvTxn: Group = {
     },
     {
       name: "nested txns",
-      rows: ["KV20", "KV23"],
       setup: ab,
       steps: [
         txn({
@@ -248,7 +226,6 @@ export const kvTxn: Group = {
     },
     {
       name: "nested conditions see the state before any write",
-      rows: ["KV20"],
       setup: ab,
       steps: [
         txn({
@@ -263,7 +240,6 @@ export const kvTxn: Group = {
     },
     {
       name: "nested txns that only read",
-      rows: ["KV23"],
       setup: ab,
       steps: [
         txn({ success: [op.txn({ success: [op.range("a")] })] }),
@@ -273,7 +249,6 @@ export const kvTxn: Group = {
     },
     {
       name: "four levels deep",
-      rows: ["KV20"],
       steps: [
         txn({
           success: [
@@ -297,7 +272,6 @@ export const kvTxn: Group = {
     },
     {
       name: "failures inside a nested txn reject all",
-      rows: ["KV21"],
       setup: ab,
       steps: [
         txn({ success: [op.put("a", "x"), op.txn({ success: [op.put("n", "x", { lease: 99n })] })] }),
@@ -314,7 +288,6 @@ export const kvTxn: Group = {
     },
     {
       name: "one key put and then deleted in one revision",
-      rows: ["KV18", "KV20", "W7", "W9"],
       note: "nested txns beside each other get past the check for duplicates in this order",
       setup: [grant(100n, 5n), ...ab],
       steps: [
@@ -348,7 +321,6 @@ export const kvTxn: Group = {
     },
     {
       name: "one key deleted and then put in one revision",
-      rows: ["KV18", "KV20", "W7", "W9"],
       note:
         "the check for duplicates does not see what an open-ended delete covers; compacting to that very revision and reading it " +
         "ends the process of etcd 3.5, so the compaction here is one later",
@@ -375,7 +347,6 @@ export const kvTxn: Group = {
     },
     {
       name: "one key put, deleted and put again in one revision",
-      rows: ["KV18", "KV20", "W7"],
       setup: ab,
       steps: [
         openWatch(),
@@ -399,7 +370,6 @@ export const kvTxn: Group = {
     },
     {
       name: "sub-revisions keep the order of writes in the history",
-      rows: ["KV20"],
       steps: [
         txn({ success: [op.put("b", "1"), op.txn({ success: [op.put("a", "2")] }), op.put("c", "3")] }),
         txn({ success: [op.del("b"), op.put("a", "4")] }),

@@ -24,7 +24,6 @@ export const leaseKeepAlive: Group = {
   cases: [
     {
       name: "keep-alive",
-      rows: ["L5"],
       setup: [grant(60n, 7n), grant(90n, -8n)],
       steps: [
         openKeepAlive(),
@@ -38,7 +37,6 @@ export const leaseKeepAlive: Group = {
     },
     {
       name: "keep-alive of unknown ids, the stream stays",
-      rows: ["L5"],
       setup: [grant(60n, 7n)],
       steps: [
         openKeepAlive(),
@@ -53,13 +51,11 @@ export const leaseKeepAlive: Group = {
     },
     {
       name: "keep-alive of a revoked lease",
-      rows: ["L5"],
       setup: [grant(60n, 7n)],
       steps: [openKeepAlive(), keepAlive(7n), receive(1, "ka"), revoke(7n), keepAlive(7n), receive(1, "ka")],
     },
     {
       name: "keep-alive answers in the order of requests",
-      rows: ["L5"],
       setup: [grant(60n, 1n), grant(61n, 2n), grant(62n, 3n)],
       steps: [
         openKeepAlive(),
@@ -70,7 +66,6 @@ export const leaseKeepAlive: Group = {
     },
     {
       name: "keep-alive header follows the revision and makes none",
-      rows: ["L5"],
       setup: [grant(60n, 7n), put("a", "1", { lease: 7n })],
       steps: [
         openKeepAlive(),
@@ -84,7 +79,6 @@ export const leaseKeepAlive: Group = {
     },
     {
       name: "keep-alive on two streams",
-      rows: ["L5"],
       setup: [grant(60n, 7n)],
       steps: [
         openKeepAlive("one"),
@@ -100,17 +94,14 @@ export const leaseKeepAlive: Group = {
     },
     {
       name: "a keep-alive stream without a request",
-      rows: ["L5"],
       steps: [openKeepAlive(), silent("ka", 150), finish("ka")],
     },
     {
       name: "an empty keep-alive request",
-      rows: ["L5"],
       steps: [openKeepAlive(), send("ka", {}), receive(1, "ka")],
     },
     {
       name: "keep-alive renews",
-      rows: ["L5", "L10"],
       setup: [grant(5n, 7n), put("a", "1", { lease: 7n })],
       steps: [
         openKeepAlive(),
@@ -128,7 +119,6 @@ export const leaseExpiry: Group = {
   cases: [
     {
       name: "an expired lease takes its keys in one revision",
-      rows: ["L10", "W7"],
       setup: [grant(2n, 7n), put("b", "1", { lease: 7n }), put("a", "1", { lease: 7n }), put("free", "1")],
       steps: [
         openWatch(),
@@ -144,13 +134,11 @@ export const leaseExpiry: Group = {
     },
     {
       name: "an expired lease without keys is no revision",
-      rows: ["L10", "L8"],
       setup: [grant(2n, 7n)],
       steps: [sleep(5000), timeToLive(7n), leases(), revoke(7n), put("a", "1")],
     },
     {
       name: "two leases that expire, one after the other",
-      rows: ["L10"],
       setup: [grant(2n, 1n), grant(4n, 2n), put("a", "1", { lease: 1n }), put("b", "1", { lease: 2n })],
       steps: [openWatch(), create("\x00", { rangeEnd: "\x00" }), receive(1), receive(1), receive(1), leases()],
     },

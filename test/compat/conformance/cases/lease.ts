@@ -26,15 +26,13 @@ const maxTtl = 9_000_000_000n;
 export const lease: Group = {
   name: "lease",
   cases: [
-    { name: "grant with an id", rows: ["L1", "L2"], steps: [grant(60n, 7n), leases(), timeToLive(7n)] },
+    { name: "grant with an id", steps: [grant(60n, 7n), leases(), timeToLive(7n)] },
     {
       name: "the server chooses a positive id",
-      rows: ["L1"],
       steps: [grantAs("one", 60n), grantAs("two", 90n), leases(), timeToLive(id("one"))],
     },
     {
       name: "negative and very large ids",
-      rows: ["L1"],
       steps: [
         grant(60n, -1n),
         grant(70n, -(2n ** 63n)),
@@ -55,31 +53,26 @@ export const lease: Group = {
     },
     {
       name: "a used id",
-      rows: ["L1"],
       setup: [grant(60n, 7n)],
       steps: [grant(60n, 7n), grant(0n, 7n), grant(maxTtl + 1n, 7n), timeToLive(7n)],
     },
     {
       name: "an id used again after its revoke",
-      rows: ["L1"],
       setup: [grant(60n, 7n), revoke(7n)],
       steps: [grant(90n, 7n)],
     },
     {
       name: "a grant is no revision",
-      rows: ["L1", "KV29"],
       setup: [put("a", "1")],
       steps: [grant(60n, 7n), put("a", "2"), revoke(7n), put("a", "3")],
     },
     {
       name: "short, zero and negative times are raised to the minimum",
-      rows: ["L2"],
       steps: [grant(1n, 1n), grant(0n, 2n), grant(-1n, 3n), grant(-(2n ** 63n), 4n), grant(2n, 5n), grant(3n, 6n)],
     },
-    { name: "the longest time", rows: ["L3"], steps: [grant(maxTtl, 1n), timeToLive(1n), leases()] },
+    { name: "the longest time", steps: [grant(maxTtl, 1n), timeToLive(1n), leases()] },
     {
       name: "one second more",
-      rows: ["L3"],
       steps: [
         grant(maxTtl + 1n, 1n),
         grant(2n ** 63n - 1n, 2n),
@@ -87,10 +80,9 @@ export const lease: Group = {
         call("Lease/LeaseGrant", { TTL: maxTtl + 1n }),
       ],
     },
-    { name: "an empty grant", rows: ["L1", "L2"], steps: [call("Lease/LeaseGrant", {}, { as: "empty" }), leases()] },
+    { name: "an empty grant", steps: [call("Lease/LeaseGrant", {}, { as: "empty" }), leases()] },
     {
       name: "revoke deletes the keys in one revision",
-      rows: ["L4"],
       setup: [
         grant(60n, 7n),
         put("c", "1", { lease: 7n }),
@@ -102,20 +94,17 @@ export const lease: Group = {
     },
     {
       name: "revoke deletes in key order",
-      rows: ["L4", "W7"],
       setup: [grant(60n, 7n), ...["m", "c", "\xff", "a", "\x00", "b", "aa"].map((key) => put(key, "1", { lease: 7n }))],
       steps: [openWatch(), create("\x00", { rangeEnd: "\x00", prevKv: true }), receive(1), revoke(7n), receive(1)],
     },
     {
       name: "revoke without keys is no revision",
-      rows: ["L4"],
       setup: [grant(60n, 7n)],
       steps: [revoke(7n), put("a", "1")],
     },
-    { name: "revoke twice", rows: ["L4"], setup: [grant(60n, 7n)], steps: [revoke(7n), revoke(7n)] },
+    { name: "revoke twice", setup: [grant(60n, 7n)], steps: [revoke(7n), revoke(7n)] },
     {
       name: "unknown ids",
-      rows: ["L4", "L8"],
       steps: [
         revoke(1n),
         revoke(0n),
@@ -128,13 +117,11 @@ export const lease: Group = {
     },
     {
       name: "time to live",
-      rows: ["L8"],
       setup: [grant(60n, 7n), put("b", "1", { lease: 7n }), put("a", "1", { lease: 7n })],
       steps: [timeToLive(7n), timeToLive(7n, true), del("a"), timeToLive(7n, true)],
     },
     {
       name: "keys that moved or went",
-      rows: ["L8", "L13"],
       setup: [
         grant(60n, 7n),
         grant(60n, 8n),
@@ -147,19 +134,16 @@ export const lease: Group = {
     },
     {
       name: "a key that comes back to its lease",
-      rows: ["L13"],
       setup: [grant(60n, 7n), put("a", "1", { lease: 7n }), del("a")],
       steps: [timeToLive(7n, true), put("a", "2", { lease: 7n }), timeToLive(7n, true), revoke(7n), all()],
     },
     {
       name: "attached twice is attached once",
-      rows: ["L13"],
       setup: [grant(60n, 7n)],
       steps: [put("a", "1", { lease: 7n }), put("a", "2", { lease: 7n }), timeToLive(7n, true), revoke(7n)],
     },
     {
       name: "keys put and deleted inside a txn",
-      rows: ["L13"],
       setup: [grant(60n, 7n), put("a", "1", { lease: 7n }), put("b", "1", { lease: 7n })],
       steps: [
         txn({ success: [op.del("a"), op.put("c", "1", { lease: 7n }), op.put("b", "2")] }),
@@ -170,17 +154,15 @@ export const lease: Group = {
     },
     {
       name: "a range delete detaches",
-      rows: ["L13"],
       setup: [grant(60n, 7n), ...["a", "b", "c"].map((key) => put(key, "1", { lease: 7n }))],
       steps: [del("a", { rangeEnd: "c" }), timeToLive(7n, true)],
     },
-    { name: "no leases", rows: ["L9"], steps: [leases()] },
+    { name: "no leases", steps: [leases()] },
     {
       name: "leases are listed by the time they end",
-      rows: ["L9"],
       setup: [grant(300n, 1n), grant(100n, 2n), grant(200n, 3n), grant(1000n, -4n)],
       steps: [leases(), revoke(2n), leases()],
     },
-    { name: "garbage in place of a grant", rows: ["X6"], steps: [raw("Lease/LeaseGrant", Buffer.from("08", "hex"))] },
+    { name: "garbage in place of a grant", steps: [raw("Lease/LeaseGrant", Buffer.from("08", "hex"))] },
   ],
 };

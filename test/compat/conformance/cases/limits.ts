@@ -34,7 +34,6 @@ const perLength: readonly Case[] = lengths.map((length) => {
   const longer = `${key}\x00`;
   return {
     name: `keys of ${length} bytes`,
-    rows: ["KV1", "KV2", "KV14", "KV20"],
     setup: [
       grant(100n, 5n),
       put(after, "after"),
@@ -79,7 +78,6 @@ export const limits: Group = {
     ...perLength,
     {
       name: "keys of many lengths in byte order",
-      rows: ["KV1"],
       setup: [
         ...[200_000, 1, 10_000, 1978, 1979, 3, 2000, 1000, 1977].map((length) => put("m".repeat(length), `${length}`)),
         put(`${"m".repeat(1978)}a`, "1978a"),
@@ -98,7 +96,6 @@ export const limits: Group = {
     },
     {
       name: "a lease with long keys",
-      rows: ["L4"],
       setup: [
         grant(100n, 5n),
         put("m".repeat(200_000), "1", { lease: 5n }),
@@ -109,7 +106,6 @@ export const limits: Group = {
     },
     {
       name: "a value that just fits and one that does not",
-      rows: ["N1"],
       setup: [put("a", "1")],
       note: "the limit counts the encoded request with etcd's own envelope; only clear distances are compared",
       steps: [
@@ -121,7 +117,6 @@ export const limits: Group = {
     },
     {
       name: "a key that is too large",
-      rows: ["N1"],
       steps: [
         put("x".repeat(maxRequestBytes + 1), "1"),
         del("x".repeat(maxRequestBytes + 1)),
@@ -130,7 +125,6 @@ export const limits: Group = {
     },
     {
       name: "a txn that is too large, a reading one that is not",
-      rows: ["N1", "KV23"],
       setup: [put("a", "1")],
       steps: [
         txn({ success: [op.put("a", "x".repeat(MiB)), op.put("b", "x".repeat(MiB / 2))] }),
@@ -142,7 +136,6 @@ export const limits: Group = {
     },
     {
       name: "a bad request that is too large is named by what is bad",
-      rows: ["N1", "KV12", "KV18"],
       steps: [
         put("", "x".repeat(maxRequestBytes + 1)),
         put("a", "x".repeat(maxRequestBytes + 1), { ignoreValue: true }),
@@ -152,13 +145,11 @@ export const limits: Group = {
     },
     {
       name: "a message over 2 MiB",
-      rows: ["N2", "X7"],
       setup: [put("a", "1")],
       steps: [put("big", "x".repeat(2 * MiB + 1)), range("y".repeat(2 * MiB)), put("a", "2")],
     },
     {
       name: "answers may be larger than requests",
-      rows: ["X7"],
       setup: Array.from({ length: 6 }, (_, index) => put(`a${index}`, `${index}`.repeat(MiB))),
       steps: [all(), txn({ success: [op.range("a", everything), op.range("a", { rangeEnd: "b", keysOnly: true })] })],
     },

@@ -41,7 +41,6 @@ export const longHistory: Group = {
   cases: [
     {
       name: "a catch-up batch holds 1000 revisions",
-      rows: ["W7", "W18"],
       setup: Array.from({ length: revisions }, (_, index) => put(`k${index % 7}`, `${index}`)),
       steps: [
         openWatch(),
@@ -60,7 +59,6 @@ export const longHistory: Group = {
     },
     {
       name: "a batch counts revisions that the watcher sees, and never splits one",
-      rows: ["W7", "W18"],
       setup: Array.from({ length: 520 }, (_, index) =>
         txn({ success: [op.put("a", `${index}`), op.put("b", `${index}`), op.put("c", `${index}`)] }),
       ),
@@ -74,7 +72,6 @@ export const longHistory: Group = {
     },
     {
       name: "1280 keys deleted in one revision",
-      rows: ["KV14", "W7"],
       setup: manyKeysOf(0n),
       steps: [
         range("k", { rangeEnd: "l", limit: 3n, sortOrder: 2, sortTarget: 4, keysOnly: true }),
@@ -89,7 +86,6 @@ export const longHistory: Group = {
     },
     {
       name: "a lease with 1280 keys",
-      rows: ["L4", "L8"],
       setup: [grant(600n, 5n), ...manyKeysOf(5n)],
       steps: [
         timeToLive(5n, true),
@@ -103,7 +99,6 @@ export const longHistory: Group = {
     },
     {
       name: "more watchers catching up than one pass takes",
-      rows: ["W18", "W12"],
       setup: [put("a", "1"), put("a", "2")],
       steps: [
         openWatch(),

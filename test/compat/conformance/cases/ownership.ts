@@ -23,42 +23,35 @@ export const ownership: Group = {
   cases: [
     {
       name: "a lock is taken, given back and taken by the next",
-      rows: ["Q1", "Q2"],
       setup: [grant(60n, 100n), grant(60n, 101n)],
       steps: [lock("a", 100n), unlock("a/64"), lock("a", 101n), lock("b", 100n), unlock("a/65"), unlock("b/64")],
     },
     {
       name: "a lock that others hold is waited for as long as the client likes",
-      rows: ["Q1", "E3"],
       setup: [grant(60n, 100n), grant(60n, 101n), lock("a", 100n)],
       steps: [lock("a", 101n, waiterDeadline), untilLeft, unlock("a/64")],
     },
     {
       name: "any key below the name that was there before is waited for",
-      rows: ["Q1"],
       setup: [grant(60n, 100n), put("a/b/c", "")],
       steps: [lock("a", 100n, waiterDeadline), untilLeft, del("a/b/c"), lock("a", 100n)],
     },
     {
       name: "locks under leases that are not there, and without a name",
-      rows: ["Q1"],
       setup: [grant(60n, 100n)],
       steps: [lock("a", 4242n), lock("a", -1n), lock("", 100n)],
     },
     {
       name: "a lock goes with its lease",
-      rows: ["Q1"],
       setup: [grant(60n, 100n), grant(60n, 101n)],
       steps: [lock("a", 100n), revoke(100n), lock("a", 101n), leases()],
     },
     {
       name: "unlocking what is not locked",
-      rows: ["Q2"],
       steps: [unlock("nothing"), unlock("")],
     },
     {
       name: "a leader proclaims and resigns",
-      rows: ["Q3", "Q4", "Q5"],
       setup: [grant(60n, 100n), grant(60n, 101n)],
       steps: [
         leaderOf("e"),
@@ -78,7 +71,6 @@ export const ownership: Group = {
     },
     {
       name: "a campaign against a leader, and under a lease that is not there",
-      rows: ["Q3"],
       setup: [grant(60n, 100n), grant(60n, 101n), campaign("e", 100n, "one")],
       steps: [
         call("Election/Campaign", { name: bytes("e"), lease: 101n, value: "two" }, waiterDeadline),
@@ -89,12 +81,10 @@ export const ownership: Group = {
     },
     {
       name: "requests without a leader in them",
-      rows: ["Q4"],
       steps: [call("Election/Proclaim", { value: "x" }), call("Election/Resign"), proclaim({}, "x"), resign({})],
     },
     {
       name: "a leader is followed",
-      rows: ["Q6"],
       setup: [grant(60n, 100n), grant(60n, 101n), campaign("e", 100n, "one")],
       steps: [
         { kind: "open", stream: "o", method: "Election/Observe" },
@@ -110,7 +100,6 @@ export const ownership: Group = {
     },
     {
       name: "a second call under the same lease",
-      rows: ["Q1", "Q3"],
       setup: [grant(60n, 100n)],
       steps: [
         lock("a", 100n),

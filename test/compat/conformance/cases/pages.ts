@@ -7,9 +7,8 @@ const page = (line: string, headers: { readonly [name: string]: string } = {}): 
   const [method = "", path = ""] = line.split(" ");
   return { kind: "http", method, path, body: "", headers, shown: ["allow"] };
 };
-const one = (row: string, name: string, ...lines: readonly string[]): Case => ({
+const one = (name: string, ...lines: readonly string[]): Case => ({
   name,
-  rows: row.split(" "),
   steps: lines.map((line) => page(line)),
 });
 
@@ -34,49 +33,45 @@ export const pages: Group = {
   quorateFlags: ["--cors=*"],
   flags: [],
   cases: [
-    one("H1", "version", "GET /version"),
-    one("H1", "version by other methods", "POST /version", "PUT /version", "DELETE /version"),
-    one("H1", "below version", "GET /version/", "GET /version/x"),
-    one("H2", "health", "GET /health"),
-    one("H2", "health of this member alone", "GET /health?serializable=true", "GET /health?serializable=false"),
-    one("H2", "health with a switch that is neither", "GET /health?serializable=x", "GET /health?serializable="),
-    one("H2", "health without alarms that there are not", "GET /health?exclude=NOSPACE", "GET /health?exclude=nothing"),
-    one("H2", "health by other methods", "POST /health", "PUT /health", "DELETE /health"),
-    one("H3", "livez", "GET /livez"),
-    one("H3", "livez in words", "GET /livez?verbose", "GET /livez?verbose=false"),
-    one("H3", "one check of livez", "GET /livez/serializable_read", "GET /livez/serializable_read?verbose"),
-    one("H3", "checks that livez does not have", "GET /livez/linearizable_read", "GET /livez/", "GET /livez/x"),
+    one("version", "GET /version"),
+    one("version by other methods", "POST /version", "PUT /version", "DELETE /version"),
+    one("below version", "GET /version/", "GET /version/x"),
+    one("health", "GET /health"),
+    one("health of this member alone", "GET /health?serializable=true", "GET /health?serializable=false"),
+    one("health with a switch that is neither", "GET /health?serializable=x", "GET /health?serializable="),
+    one("health without alarms that there are not", "GET /health?exclude=NOSPACE", "GET /health?exclude=nothing"),
+    one("health by other methods", "POST /health", "PUT /health", "DELETE /health"),
+    one("livez", "GET /livez"),
+    one("livez in words", "GET /livez?verbose", "GET /livez?verbose=false"),
+    one("one check of livez", "GET /livez/serializable_read", "GET /livez/serializable_read?verbose"),
+    one("checks that livez does not have", "GET /livez/linearizable_read", "GET /livez/", "GET /livez/x"),
     one(
-      "H3",
       "livez without a check",
       "GET /livez?exclude=serializable_read",
       "GET /livez?verbose&exclude=serializable_read",
     ),
-    one("H3", "livez by other methods", "POST /livez", "DELETE /livez"),
-    one("H4", "readyz", "GET /readyz"),
-    one("H4", "readyz in words", "GET /readyz?verbose"),
+    one("livez by other methods", "POST /livez", "DELETE /livez"),
+    one("readyz", "GET /readyz"),
+    one("readyz in words", "GET /readyz?verbose"),
     one(
-      "H4",
       "each check of readyz",
       "GET /readyz/data_corruption",
       "GET /readyz/serializable_read",
       "GET /readyz/linearizable_read",
       "GET /readyz/non_learner",
     ),
-    one("H4", "checks that readyz does not have", "GET /readyz/x", "GET /readyz/"),
+    one("checks that readyz does not have", "GET /readyz/x", "GET /readyz/"),
     one(
-      "H4",
       "readyz without some checks",
       "GET /readyz?verbose&exclude=data_corruption",
       "GET /readyz?verbose&exclude=data_corruption&exclude=non_learner",
     ),
-    one("H4", "readyz without a check that is not there", "GET /readyz?exclude=x", "GET /readyz?verbose&exclude=x"),
-    one("H4", "readyz by other methods", "POST /readyz", "PUT /readyz"),
-    one("H9", "what is not there", "GET /", "GET /x", "POST /x", "GET /v4/kv/range", "GET /v2"),
-    one("H7 H8", "profiles that are switched off", "GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/requests"),
+    one("readyz without a check that is not there", "GET /readyz?exclude=x", "GET /readyz?verbose&exclude=x"),
+    one("readyz by other methods", "POST /readyz", "PUT /readyz"),
+    one("what is not there", "GET /", "GET /x", "POST /x", "GET /v4/kv/range", "GET /v2"),
+    one("profiles that are switched off", "GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/requests"),
     {
       name: "what browsers ask first",
-      rows: ["H10"],
       steps: ["OPTIONS /v3/kv/range", "OPTIONS /version", "OPTIONS /x"].map((line) => ({
         ...(page(line, { origin: "http://example.com", "access-control-request-method": "POST" }) as Extract<
           Step,
@@ -85,8 +80,8 @@ export const pages: Group = {
         shown: ["access-control-allow-origin", "access-control-allow-methods", "access-control-allow-headers"],
       })),
     },
-    { name: "with a NOSPACE alarm", rows: ["H2", "H4"], steps: [alarm(1, 1), ...pagesOfHealth, alarm(2, 1)] },
-    { name: "with a CORRUPT alarm", rows: ["H2", "H4"], steps: [alarm(1, 2), ...pagesOfHealth, alarm(2, 2)] },
+    { name: "with a NOSPACE alarm", steps: [alarm(1, 1), ...pagesOfHealth, alarm(2, 1)] },
+    { name: "with a CORRUPT alarm", steps: [alarm(1, 2), ...pagesOfHealth, alarm(2, 2)] },
   ],
 };
 
@@ -96,7 +91,6 @@ export const hosts: Group = {
   cases: [
     {
       name: "a host that is not on the list",
-      rows: ["H11"],
       steps: ["example.com", "127.0.0.1", "127.0.0.1:1", "localhost"].map((host) => page("GET /health", { host })),
     },
   ],

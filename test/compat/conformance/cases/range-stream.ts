@@ -9,13 +9,11 @@ export const rangeStream: Group = {
   cases: [
     {
       name: "a short range",
-      rows: ["KV11"],
       setup: ["a", "b", "c"].map((key) => put(key, key)),
       steps: [open("KV/RangeStream"), send("s", { key: "a", rangeEnd: "c" }), finish("s")],
     },
     {
       name: "over everything, more than one chunk",
-      rows: ["KV11"],
       setup: Array.from({ length: 35 }, (_, index) => put(`k${String(index).padStart(2, "0")}`, `${index}`)),
       steps: [
         open("KV/RangeStream"),
@@ -28,7 +26,6 @@ export const rangeStream: Group = {
     },
     {
       name: "of nothing, one key, a count, keys alone",
-      rows: ["KV11"],
       setup: ["a", "b", "c"].map((key) => put(key, key)),
       steps: [
         { key: "zz" },
@@ -46,7 +43,6 @@ export const rangeStream: Group = {
     },
     {
       name: "refused",
-      rows: ["KV11"],
       setup: [put("a", "1"), put("a", "2"), compact(rev(2))],
       steps: [
         { key: "" },
@@ -66,7 +62,6 @@ export const rangeStream: Group = {
     },
     {
       name: "whose keys fill chunks exactly",
-      rows: ["KV11"],
       setup: Array.from({ length: 30 }, (_, index) => put(`k${String(index).padStart(2, "0")}`, "v")),
       steps: [
         { key: "k", rangeEnd: "k10" },
@@ -82,7 +77,6 @@ export const rangeStream: Group = {
     },
     {
       name: "with a sort target",
-      rows: ["KV11"],
       setup: [put("b", "1"), put("a", "2"), put("b", "3")],
       steps: [
         { key: "a", rangeEnd: "c", sortTarget: 3 },

@@ -40,7 +40,6 @@ export const restarts: Group = {
   cases: [
     {
       name: "keys, their history, and the revision",
-      rows: ["KV2", "KV29"],
       setup: history,
       steps: [
         restart,
@@ -54,7 +53,6 @@ export const restarts: Group = {
     },
     {
       name: "events of before, in the same order",
-      rows: ["W4", "W7", "W9"],
       setup: history,
       steps: [
         restart,
@@ -67,7 +65,6 @@ export const restarts: Group = {
     },
     {
       name: "a compaction",
-      rows: ["KV24", "KV26", "W5", "W6"],
       setup: [...history, compact(rev(4))],
       steps: [
         restart,
@@ -85,7 +82,6 @@ export const restarts: Group = {
     },
     {
       name: "leases and what is attached to them",
-      rows: ["L1", "L4", "L8", "L13"],
       setup: [
         grant(600n, 5n),
         grant(700n, -6n),
@@ -115,7 +111,6 @@ export const restarts: Group = {
     },
     {
       name: "a lease that runs out afterwards",
-      rows: ["L10"],
       setup: [grant(2n, 5n), put("b", "1", { lease: 5n }), put("a", "1", { lease: 5n })],
       steps: [
         restart,
@@ -130,7 +125,6 @@ export const restarts: Group = {
     },
     {
       name: "refused requests leave nothing that comes back",
-      rows: ["KV21"],
       setup: [put("a", "1")],
       steps: [
         put("b", "1", { lease: 99n }),
@@ -144,7 +138,6 @@ export const restarts: Group = {
     },
     {
       name: "three times in a row",
-      rows: ["KV29"],
       setup: [put("a", "1"), restart, put("a", "2"), restart, del("a"), put("b", "1"), restart],
       steps: [all(), ...[1, 2, 3, 4].map((offset) => all({ revision: rev(offset) })), put("a", "3"), all()],
     },

@@ -27,15 +27,8 @@ const perhapsNotServed: readonly (readonly [string, object])[] = [
   ["Election/Resign", {}],
 ];
 
-const rowsOf: { readonly [method: string]: readonly string[] } = {
-  "Cluster/MemberUpdate": ["C5"],
-  "Maintenance/Defragment": ["M3"],
-  "Auth/AuthStatus": ["A19"],
-};
-
 const notServed: readonly Case[] = perhapsNotServed.map(([method, request]) => ({
   name: `${method}`,
-  rows: ["X5", ...(rowsOf[method] ?? [])],
   steps: [call(method, request)],
 }));
 
@@ -44,13 +37,11 @@ export const services: Group = {
   cases: [
     {
       name: "member list",
-      rows: ["C7", "X5"],
       setup: [put("a", "1")],
       steps: [call("Cluster/MemberList"), call("Cluster/MemberList", { linearizable: true })],
     },
     {
       name: "downgrades that cannot be",
-      rows: ["M9"],
       steps: [
         ...["", "3", "3.x", "v3.5.0", "3.0.0", "9.9.9"].map((version) =>
           call("Maintenance/Downgrade", { action: 0, version }),
@@ -59,10 +50,9 @@ export const services: Group = {
         call("Maintenance/Downgrade", { action: 7, version: "3.0.0" }),
       ],
     },
-    { name: "status", rows: ["M2", "X5"], setup: [put("a", "1")], steps: [call("Maintenance/Status")] },
+    { name: "status", setup: [put("a", "1")], steps: [call("Maintenance/Status")] },
     {
       name: "health",
-      rows: ["S9"],
       steps: [
         call("Health/Check", {}),
         call("Health/Check", { service: "etcdserverpb.KV" }),
@@ -75,7 +65,6 @@ export const services: Group = {
     },
     {
       name: "health of an unknown service, watched",
-      rows: ["S9"],
       steps: [
         open("Health/Watch"),
         send("s", { service: "nothing" }),
@@ -86,7 +75,6 @@ export const services: Group = {
     },
     {
       name: "an unknown method and an unknown service",
-      rows: ["S1"],
       steps: [
         call("/etcdserverpb.KV/Nothing", { $raw: new Uint8Array() }),
         call("/etcdserverpb.Nothing/Range", { $raw: new Uint8Array() }),
@@ -94,7 +82,6 @@ export const services: Group = {
     },
     {
       name: "metadata that clients send",
-      rows: ["X1", "X2"],
       steps: [
         call("KV/Put", { key: "a", value: "1" }, { metadata: { hasleader: "true", "client-api-version": "3.5.30" } }),
         call("KV/Range", { key: "a" }, { metadata: { token: "", authorization: "" } }),
@@ -103,7 +90,6 @@ export const services: Group = {
     },
     {
       name: "a deadline that has room and garbage on a stream",
-      rows: ["X6"],
       steps: [
         call("KV/Range", { key: "a" }, { deadlineMs: 5000 }),
         open("Watch/Watch", "w"),

@@ -57,7 +57,6 @@ export const smallLimits: Group = {
   cases: [
     {
       name: "three operations and four",
-      rows: ["KV17"],
       steps: [
         txn({ success: [op.put("a", "1"), op.put("b", "1"), op.put("c", "1")] }),
         txn({ success: [op.put("a", "1"), op.put("b", "1"), op.put("c", "1"), op.put("d", "1")] }),
@@ -68,17 +67,14 @@ export const smallLimits: Group = {
     },
     {
       name: "requests of more than 4 KiB",
-      rows: ["N1"],
       steps: [put("a", "x".repeat(3900)), put("a", "x".repeat(4100)), range("a")],
     },
     {
       name: "messages of more than the limit and 512 KiB",
-      rows: ["N2", "X7"],
       steps: [range("x".repeat(400 * KiB)), range("x".repeat(600 * KiB))],
     },
     {
       name: "fragments are of the same size",
-      rows: ["W10"],
       setup: Array.from({ length: 150 }, (_, index) => put(`a${String(index).padStart(3, "0")}`, "x".repeat(3700))),
       steps: [
         openWatch(),
@@ -97,7 +93,6 @@ export const quickProgress: Group = {
   cases: [
     {
       name: "an idle watcher hears of progress",
-      rows: ["W11", "W13"],
       setup: [put("a", "1")],
       steps: [
         openWatch(),
@@ -112,12 +107,10 @@ export const quickProgress: Group = {
     },
     {
       name: "a watcher that did not ask hears nothing",
-      rows: ["W11"],
       steps: [openWatch(), create("b"), receive(1), silent("w", 1500)],
     },
     {
       name: "a watcher of the future hears nothing",
-      rows: ["W11"],
       steps: [
         openWatch(),
         create("b", { progressNotify: true, startRevision: rev(100) }),
@@ -136,7 +129,6 @@ export const smallQuota: Group = {
   cases: [
     {
       name: "a full store",
-      rows: ["KV27"],
       note: "how many puts fit is the store's own affair; afterwards revisions count from there",
       setup: [
         grant(100n, 5n),
@@ -175,7 +167,6 @@ export const smallQuota: Group = {
     },
     {
       name: "a put inside a nested txn of a full store",
-      rows: ["KV27"],
       note: "etcd counts the puts of the outermost lists only",
       steps: [
         { kind: "until-error", method: "KV/Put", request: { key: "big", value: "x".repeat(100_000) }, timesMax: 1000 },
@@ -199,7 +190,6 @@ export const alarms: Group = {
   cases: [
     {
       name: "no space",
-      rows: ["KV27", "M1"],
       setup: [put("a", "1")],
       steps: [
         alarm(1, NOSPACE),
@@ -216,7 +206,6 @@ export const alarms: Group = {
     },
     {
       name: "no space for locks and candidates",
-      rows: ["KV27", "Q1", "Q3", "E2"],
       setup: [grant(100n, 5n)],
       steps: [
         alarm(1, NOSPACE),
@@ -229,7 +218,6 @@ export const alarms: Group = {
     },
     {
       name: "corrupt",
-      rows: ["KV28", "M1"],
       setup: [put("a", "1"), grant(100n, 5n)],
       steps: [
         alarm(1, CORRUPT),

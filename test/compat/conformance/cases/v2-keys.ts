@@ -186,11 +186,10 @@ const waits: readonly Row[] = [
   ],
 ];
 
-const casesOf = (row: string, rows: readonly Row[]): readonly Case[] =>
+const casesOf = (rows: readonly Row[]): readonly Case[] =>
   rows.map(([name, lines, before = []]) => ({
     name,
     v2: true,
-    rows: [row],
     setup: before.map(ask),
     steps: lines.map(ask),
   }));
@@ -207,16 +206,15 @@ export const v2Keys: Group = {
   name: "v2-keys",
   ...confined,
   cases: [
-    ...casesOf("V1", keys),
-    ...casesOf("V2", directories),
-    ...casesOf("V3", conditions),
-    ...casesOf("V4", nonsense),
-    ...casesOf("V5", times),
-    ...casesOf("V6", order),
-    ...casesOf("V7", waits),
+    ...casesOf(keys),
+    ...casesOf(directories),
+    ...casesOf(conditions),
+    ...casesOf(nonsense),
+    ...casesOf(times),
+    ...casesOf(order),
+    ...casesOf(waits),
     ...["/v2/members", "/v2/members/leader", "/v2/machines", "/v2/stats/self"].map((path) => ({
       name: path,
-      rows: ["V8"],
       steps: [page(path)],
     })),
   ],

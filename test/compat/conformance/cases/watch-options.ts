@@ -26,7 +26,6 @@ export const watchOptions: Group = {
   cases: [
     {
       name: "no puts",
-      rows: ["W8"],
       steps: [
         openWatch(),
         create("a", { filters: [NOPUT] }),
@@ -39,7 +38,6 @@ export const watchOptions: Group = {
     },
     {
       name: "no deletes",
-      rows: ["W8"],
       steps: [
         openWatch(),
         create("a", { filters: [NODELETE] }),
@@ -52,12 +50,10 @@ export const watchOptions: Group = {
     },
     {
       name: "neither: silence",
-      rows: ["W8"],
       steps: [openWatch(), create("a", { filters: [NOPUT, NODELETE] }), receive(1), put("a", "1"), del("a"), silent()],
     },
     {
       name: "filters inside a txn's response",
-      rows: ["W8", "W7"],
       setup: [put("d", "1")],
       steps: [
         openWatch(),
@@ -71,7 +67,6 @@ export const watchOptions: Group = {
     },
     {
       name: "filters on history",
-      rows: ["W8"],
       setup: history,
       steps: [
         openWatch(),
@@ -84,7 +79,6 @@ export const watchOptions: Group = {
     },
     {
       name: "unknown and repeated filters",
-      rows: ["W8"],
       steps: [
         openWatch(),
         create("a", { filters: [9 as 0, NODELETE, NODELETE] }),
@@ -97,7 +91,6 @@ export const watchOptions: Group = {
     },
     {
       name: "previous kv, live",
-      rows: ["W9"],
       setup: [grant(100n, 5n)],
       steps: [
         openWatch(),
@@ -112,19 +105,16 @@ export const watchOptions: Group = {
     },
     {
       name: "previous kv from history",
-      rows: ["W9"],
       setup: history,
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(1), prevKv: true }), receive(2)],
     },
     {
       name: "previous kv that is compacted",
-      rows: ["W9", "W6"],
       setup: [...history, compact(rev(3))],
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(3), prevKv: true }), receive(2)],
     },
     {
       name: "previous kv at the edge of the compaction",
-      rows: ["W9", "W6"],
       setup: [...history, compact(rev(5))],
       steps: [
         openWatch(),
@@ -136,7 +126,6 @@ export const watchOptions: Group = {
     },
     {
       name: "previous kv inside a txn",
-      rows: ["W9", "W7"],
       setup: [put("a", "1"), put("b", "1")],
       steps: [
         openWatch(),
@@ -148,7 +137,6 @@ export const watchOptions: Group = {
     },
     {
       name: "previous kv with filters",
-      rows: ["W8", "W9"],
       setup: [put("a", "1")],
       steps: [
         openWatch(),
@@ -161,7 +149,6 @@ export const watchOptions: Group = {
     },
     {
       name: "one watcher with and one without previous kv",
-      rows: ["W9"],
       setup: [put("a", "1")],
       steps: [
         openWatch("one"),
@@ -177,7 +164,6 @@ export const watchOptions: Group = {
     },
     {
       name: "a start below the compaction",
-      rows: ["W5"],
       setup: [...history, compact(rev(5))],
       steps: [
         openWatch(),
@@ -197,25 +183,21 @@ export const watchOptions: Group = {
     },
     {
       name: "a start below the compaction, of a key without events",
-      rows: ["W5"],
       setup: [...history, compact(rev(5))],
       steps: [openWatch(), create("zz", { startRevision: rev(4), progressNotify: true, prevKv: true }), receive(2)],
     },
     {
       name: "a start at the compaction",
-      rows: ["W6"],
       setup: [...history, compact(rev(5))],
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(5) }), receive(2)],
     },
     {
       name: "a start at a compaction that is a delete",
-      rows: ["W6", "KV26"],
       setup: [...history, compact(rev(4))],
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(4), prevKv: true }), receive(2)],
     },
     {
       name: "a start at a compaction that is the current revision",
-      rows: ["W6"],
       setup: [...history, compact(rev(6))],
       steps: [
         openWatch(),
@@ -229,7 +211,6 @@ export const watchOptions: Group = {
     },
     {
       name: "a start at a compacted version that a later one replaced",
-      rows: ["W6", "KV26"],
       note: "the compaction keeps the newest version at its revision, so older ones of the range are gone without a word",
       setup: [put("a", "1"), put("b", "1"), put("a", "2"), put("c", "1"), compact(rev(3))],
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(3) }), receive(2)],

@@ -26,7 +26,6 @@ export const watchOrder: Group = {
   cases: [
     {
       name: "all events of a txn in one response",
-      rows: ["W7"],
       steps: [
         openWatch(),
         create("\x00", everything),
@@ -40,7 +39,6 @@ export const watchOrder: Group = {
     },
     {
       name: "only the events of a txn that are in the range",
-      rows: ["W7"],
       steps: [
         openWatch(),
         create("b", { rangeEnd: "d" }),
@@ -53,13 +51,11 @@ export const watchOrder: Group = {
     },
     {
       name: "one key written once and deleted many times in a txn",
-      rows: ["W7"],
       setup: [put("a", "1")],
       steps: [openWatch(), create("a"), receive(1), txn({ success: [op.del("a"), op.del("a")] }), receive(1)],
     },
     {
       name: "txns in history",
-      rows: ["W7"],
       setup: [
         txn({ success: [op.put("b", "1"), op.put("a", "1")] }),
         txn({ success: [op.del("a"), op.put("c", "2")] }),
@@ -69,19 +65,16 @@ export const watchOrder: Group = {
     },
     {
       name: "a range delete tells every key in order",
-      rows: ["W7"],
       setup: ["c", "a", "b", "\xff"].map((key) => put(key, "1")),
       steps: [openWatch(), create("\x00", everything), receive(1), del("\x00", everything), receive(1)],
     },
     {
       name: "a revoke tells all keys in one response",
-      rows: ["W7", "L4"],
       setup: [grant(100n, 5n), put("b", "1", { lease: 5n }), put("a", "1", { lease: 5n })],
       steps: [openWatch(), create("a", everything), receive(1), revoke(5n), receive(1)],
     },
     {
       name: "leases and versions in events",
-      rows: ["W9"],
       setup: [grant(100n, 5n)],
       steps: [
         openWatch(),
@@ -94,7 +87,6 @@ export const watchOrder: Group = {
     },
     {
       name: "several watchers, overlapping ranges",
-      rows: ["W1", "W17"],
       steps: [
         openWatch("one"),
         openWatch("two"),
@@ -109,7 +101,6 @@ export const watchOrder: Group = {
     },
     {
       name: "forty puts in order, none lost, none twice",
-      rows: ["W17"],
       steps: [
         openWatch(),
         create("k", everything),
@@ -120,7 +111,6 @@ export const watchOrder: Group = {
     },
     {
       name: "forty puts from history, then three live",
-      rows: ["W7", "W17"],
       setup: Array.from({ length: 40 }, (_, index) => put(`k${index % 3}`, `${index}`)),
       steps: [
         openWatch(),
@@ -134,7 +124,6 @@ export const watchOrder: Group = {
     },
     {
       name: "going on where another stream stopped",
-      rows: ["W17"],
       steps: [
         openWatch("one"),
         create("a", {}, "one"),
@@ -152,12 +141,10 @@ export const watchOrder: Group = {
     },
     {
       name: "cancelling",
-      rows: ["W14"],
       steps: [openWatch(), create("a"), receive(1), cancel(0n), receive(1), put("a", "1"), silent()],
     },
     {
       name: "cancelling unknown ids is silent",
-      rows: ["W14"],
       steps: [
         openWatch(),
         cancel(0n),
@@ -172,28 +159,23 @@ export const watchOrder: Group = {
     },
     {
       name: "cancelling twice answers once",
-      rows: ["W14"],
       steps: [openWatch(), create("a"), receive(1), cancel(0n), cancel(0n), receive(1), silent()],
     },
     {
       name: "a request without content is ignored",
-      rows: ["W14"],
       steps: [openWatch(), send("w", {}), silent(), create("a"), receive(1), put("a", "1"), receive(1)],
     },
     {
       name: "half-closing does not end the stream",
-      rows: ["W19"],
       note: "events go on until the client cancels the call",
       steps: [openWatch(), create("a"), receive(1), halfClose(), silent("w", 150), put("a", "1"), receive(1)],
     },
     {
       name: "a unary call with nothing to do with watching goes on meanwhile",
-      rows: ["W1"],
       steps: [openWatch(), create("a"), receive(1), call("KV/Range", { key: "a" }), put("a", "1"), receive(1)],
     },
     {
       name: "a compaction does not disturb who is up to date",
-      rows: ["W5"],
       setup: [put("a", "1"), put("a", "2")],
       steps: [openWatch(), create("a"), receive(1), compact(rev(2)), silent(), put("a", "3"), receive(1)],
     },

@@ -27,29 +27,24 @@ export const watchProgress: Group = {
   cases: [
     {
       name: "progress of an idle stream",
-      rows: ["W12", "W13"],
       setup: [put("a", "1")],
       steps: [openWatch(), create("a"), receive(1), progress(), receive(1), put("b", "1"), progress(), receive(1)],
     },
     {
       name: "progress after events",
-      rows: ["W12", "W13"],
       steps: [openWatch(), create("a"), receive(1), put("a", "1"), receive(1), progress(), receive(1)],
     },
     {
       name: "progress of a stream without watchers",
-      rows: ["W12"],
       setup: [put("a", "1")],
       steps: [openWatch(), progress(), silent()],
     },
     {
       name: "progress after the last watcher was cancelled",
-      rows: ["W12", "W14"],
       steps: [openWatch(), create("a"), receive(1), cancel(0n), receive(1), progress(), silent()],
     },
     {
       name: "progress with a watcher of the future",
-      rows: ["W12"],
       steps: [
         openWatch(),
         create("a", { startRevision: rev(3) }),
@@ -65,7 +60,6 @@ export const watchProgress: Group = {
     },
     {
       name: "progress with one watcher of the future among others",
-      rows: ["W12"],
       steps: [
         openWatch(),
         create("a"),
@@ -81,18 +75,15 @@ export const watchProgress: Group = {
     },
     {
       name: "progress once a catching-up watcher has caught up",
-      rows: ["W12", "W13"],
       setup: history,
       steps: [openWatch(), create("a", { startRevision: rev(1) }), receive(2), progress(), receive(1)],
     },
     {
       name: "progress after a refused watcher",
-      rows: ["W12", "W2"],
       steps: [openWatch(), create("a"), create("b", { rangeEnd: "a" }), receive(2), progress(), receive(1)],
     },
     {
       name: "progress after a watcher was compacted away",
-      rows: ["W12", "W5"],
       setup: [...history, compact(rev(5))],
       steps: [
         openWatch(),
@@ -110,7 +101,6 @@ export const watchProgress: Group = {
     },
     {
       name: "several progress requests in a row",
-      rows: ["W12"],
       steps: [
         openWatch(),
         create("a"),
@@ -125,12 +115,10 @@ export const watchProgress: Group = {
     },
     {
       name: "progress notification is quiet at first",
-      rows: ["W11"],
       steps: [openWatch(), create("a", { progressNotify: true }), receive(1), silent(), put("a", "1"), receive(1)],
     },
     {
       name: "small events with fragments allowed",
-      rows: ["W10"],
       steps: [
         openWatch(),
         create("a", { ...everything, fragment: true }),
@@ -141,19 +129,16 @@ export const watchProgress: Group = {
     },
     {
       name: "a long history with fragments allowed",
-      rows: ["W10"],
       setup: Array.from({ length: 5 }, (_, index) => put(`a${index}`, `${index}`.repeat(600_000))),
       steps: [openWatch(), create("a", { ...everything, fragment: true, startRevision: rev(1) }), receiveEvents(5)],
     },
     {
       name: "a long history without fragments",
-      rows: ["W10", "W7"],
       setup: Array.from({ length: 5 }, (_, index) => put(`a${index}`, `${index}`.repeat(600_000))),
       steps: [openWatch(), create("a", { ...everything, startRevision: rev(1) }), receiveEvents(5)],
     },
     {
       name: "one revision just below and above the fragment size",
-      rows: ["W10"],
       note: "the limit is 1.5 MiB and 512 KiB, of the whole response",
       setup: [put("a", "x".repeat(1_048_000)), put("b", "x".repeat(1_048_000)), put("c", "x".repeat(2_000))],
       steps: [
@@ -167,7 +152,6 @@ export const watchProgress: Group = {
     },
     {
       name: "previous kvs count towards the fragment size",
-      rows: ["W10", "W9"],
       setup: [
         put("a", "x".repeat(700_000)),
         put("b", "y".repeat(700_000)),
@@ -183,7 +167,6 @@ export const watchProgress: Group = {
     },
     {
       name: "one event larger than a fragment is not split",
-      rows: ["W10"],
       setup: [put("a", "x".repeat(1_300_000))],
       steps: [
         openWatch(),
@@ -195,7 +178,6 @@ export const watchProgress: Group = {
     },
     {
       name: "a fragmented response, live",
-      rows: ["W10"],
       setup: [put("a", "x".repeat(1_200_000)), put("b", "y".repeat(1_200_000))],
       steps: [
         openWatch(),
@@ -207,12 +189,10 @@ export const watchProgress: Group = {
     },
     {
       name: "a wait of a whole second changes nothing",
-      rows: ["W11"],
       steps: [openWatch(), create("a", { progressNotify: true }), receive(1), sleep(1000), silent("w", 50)],
     },
     {
       name: "hasleader metadata is accepted",
-      rows: ["X1", "X2"],
       steps: [
         openWatch("w", { hasleader: "true", "client-api-version": "3.6.0" }),
         create("a"),

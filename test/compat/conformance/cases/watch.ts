@@ -21,18 +21,15 @@ export const watch: Group = {
   cases: [
     {
       name: "created first, then events",
-      rows: ["W1", "W4"],
       setup: [put("a", "0")],
       steps: [openWatch(), create("a"), receive(1), put("a", "1"), put("b", "1"), del("a"), receive(2)],
     },
     {
       name: "a put, an overwrite and a delete",
-      rows: ["W1", "W9"],
       steps: [openWatch(), create("a"), receive(1), put("a", "1"), put("a", "2"), del("a"), put("a", "3"), receive(4)],
     },
     {
       name: "deleting what is not there says nothing",
-      rows: ["W1"],
       steps: [
         openWatch(),
         create("a", everything),
@@ -45,13 +42,11 @@ export const watch: Group = {
     },
     {
       name: "a failed put says nothing",
-      rows: ["W1"],
       steps: [openWatch(), create("a", everything), receive(1), put("a", "1", { lease: 99n }), silent()],
     },
-    { name: "an empty stream", rows: ["W1"], steps: [openWatch(), silent("w", 150), halfClose(), silent("w", 150)] },
+    { name: "an empty stream", steps: [openWatch(), silent("w", 150), halfClose(), silent("w", 150)] },
     {
       name: "a prefix",
-      rows: ["W2"],
       steps: [
         openWatch(),
         create("p/", { rangeEnd: "p0" }),
@@ -66,7 +61,6 @@ export const watch: Group = {
     },
     {
       name: "from a key on",
-      rows: ["W2"],
       steps: [
         openWatch(),
         create("b", everything),
@@ -79,7 +73,6 @@ export const watch: Group = {
     },
     {
       name: "an empty key watches from the first key on",
-      rows: ["W2"],
       steps: [
         openWatch(),
         create("", everything),
@@ -94,7 +87,6 @@ export const watch: Group = {
     },
     {
       name: "an empty request",
-      rows: ["W2"],
       steps: [
         openWatch(),
         send("w", { requestUnion: { $case: "createRequest", value: {} } }),
@@ -105,7 +97,6 @@ export const watch: Group = {
     },
     {
       name: "an empty range is refused",
-      rows: ["W2"],
       setup: [put("a", "1")],
       steps: [
         openWatch(),
@@ -123,7 +114,6 @@ export const watch: Group = {
     },
     {
       name: "a range end of two zero bytes",
-      rows: ["W2"],
       steps: [
         openWatch(),
         create("\x00", { rangeEnd: "\x00\x00" }),
@@ -135,7 +125,6 @@ export const watch: Group = {
     },
     {
       name: "the server numbers watchers from zero",
-      rows: ["W3"],
       steps: [
         openWatch(),
         create("a"),
@@ -152,7 +141,6 @@ export const watch: Group = {
     },
     {
       name: "ids of one's own",
-      rows: ["W3"],
       steps: [
         openWatch(),
         create("a", { watchId: 7n }),
@@ -169,7 +157,6 @@ export const watch: Group = {
     },
     {
       name: "a used id is refused, the first watcher stays",
-      rows: ["W3"],
       steps: [
         openWatch(),
         create("a", { watchId: 7n }),
@@ -183,7 +170,6 @@ export const watch: Group = {
     },
     {
       name: "an id used again after cancelling",
-      rows: ["W3", "W14"],
       steps: [
         openWatch(),
         create("a", { watchId: 7n }),
@@ -199,7 +185,6 @@ export const watch: Group = {
     },
     {
       name: "chosen ids go around ids of one's own",
-      rows: ["W3"],
       steps: [
         openWatch(),
         create("a", { watchId: 1n }),
@@ -212,7 +197,6 @@ export const watch: Group = {
     },
     {
       name: "two streams number alone",
-      rows: ["W3"],
       steps: [
         openWatch("one"),
         openWatch("two"),
@@ -227,7 +211,6 @@ export const watch: Group = {
     },
     {
       name: "the same key twice on one stream",
-      rows: ["W1", "W3"],
       steps: [
         openWatch(),
         create("a"),
@@ -241,13 +224,11 @@ export const watch: Group = {
     },
     {
       name: "the next revision as start",
-      rows: ["W4"],
       setup: [put("a", "0")],
       steps: [openWatch(), create("a", { startRevision: rev(2) }), receive(1), put("a", "1"), receive(1)],
     },
     {
       name: "a future start stays silent until it is reached",
-      rows: ["W4"],
       steps: [
         openWatch(),
         create("a", { startRevision: rev(4) }),
@@ -264,12 +245,10 @@ export const watch: Group = {
     },
     {
       name: "the largest start revision",
-      rows: ["W4"],
       steps: [openWatch(), create("a", { startRevision: 2n ** 63n - 1n }), receive(1), put("a", "1"), silent()],
     },
     {
       name: "negative start revisions",
-      rows: ["W4"],
       setup: [put("a", "0")],
       steps: [
         openWatch(),
@@ -283,25 +262,21 @@ export const watch: Group = {
     },
     {
       name: "history from a start revision",
-      rows: ["W4", "W7"],
       setup: [put("a", "1"), put("b", "1"), put("a", "2"), del("a"), put("a", "3")],
       steps: [openWatch(), create("a", { startRevision: rev(1) }), receive(2), put("a", "4"), receive(1)],
     },
     {
       name: "history from the middle",
-      rows: ["W4", "W7"],
       setup: [put("a", "1"), put("b", "1"), put("a", "2"), del("a"), put("a", "3")],
       steps: [openWatch(), create("\x00", { ...everything, startRevision: rev(3) }), receive(2)],
     },
     {
       name: "history of a range that saw nothing",
-      rows: ["W4"],
       setup: [put("a", "1"), put("b", "1")],
       steps: [openWatch(), create("zz", { startRevision: rev(1) }), receive(1), silent(), put("zz", "1"), receive(1)],
     },
     {
       name: "the current revision as start",
-      rows: ["W4"],
       setup: [put("a", "1"), put("a", "2")],
       steps: [openWatch(), create("a", { startRevision: rev(2) }), receive(2)],
     },
