@@ -181,14 +181,14 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
 async function buildMember(
   env: Env,
   config: MemberConfig,
-  { logger: everyLine, logLevel, onFailed, onRemoved }: Required<Omit<StartOptions, "signal">>,
+  { logger: rootLogger, logLevel, onFailed, onRemoved }: Required<Omit<StartOptions, "signal">>,
   parts: DisposableStack,
 ): Promise<OpenMember> {
   const { clock, disk } = env;
   const random = createRandom(randomInt(2 ** 32));
   const metrics = new PrometheusMetrics({ hasOwnProcess: env.hasOwnProcess });
   parts.add(() => metrics.close());
-  const audit = openAudit(config, everyLine, clock, metrics);
+  const audit = openAudit(config, rootLogger, clock, metrics);
   parts.add(() => audit.close());
   const { logger } = audit;
 
@@ -200,10 +200,10 @@ async function buildMember(
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
   const timeouts = peerTimeouts(config.electionTimeoutMs);
-  const ask = (urls: readonly string[]) =>
+  const fetchClusterFrom = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger: logger.child("peers/fetch-cluster"), ...callTls });
   const listenerTls = await openTls(context, "peer", peerTls);
-  const identity = await loadIdentity(disk, dir, config, ask, () =>
+  const identity = await loadIdentity(disk, dir, config, fetchClusterFrom, () =>
     joinOverNetwork(context, dir, callTls, listenerTls, pki?.hasNewCas),
   );
   // The certificate with which a member joins is not valid for its listener.
@@ -234,7 +234,7 @@ async function buildMember(
     ...config,
     ...env,
     ...dirs,
-    fetchMembers: memberListFetcher(config, identity, ask),
+    fetchMembers: memberListFetcher(config, identity, fetchClusterFrom),
     catchUpEntries: config.snapshotCatchUpEntries,
     identity,
     store,
@@ -268,7 +268,7 @@ async function buildMember(
     },
     onEvents: (batch) => events.add(batch.eventCount),
     onRoleState: (state) => {
-      noteRole(metrics, logger, identity, state);
+      reportRole(metrics, logger, identity, state);
       if (state.leader !== undefined) ready.resolve();
     },
     onRemoved,
@@ -297,10 +297,10 @@ async function buildMember(
   const membership = openMembership(context, core, identity.clusterId, tokenScope);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
-    connectionsMax: connections.peers,
+    maxConnections: connections.peers,
     onNewMember: (request) => membership.handle(request),
     protocol: pki?.enrollment(replica, tokenScope),
-    onCaller: (caller) => transport?.meet(caller),
+    onCaller: (caller) => transport?.onPeerConnected(caller),
     versions,
     timeouts,
     clock,
@@ -317,8 +317,8 @@ async function buildMember(
     logger: logger.child("backup/snapshots"),
   });
   parts.add(() => snapshots.close());
-  const accounts = await openAccountsOf(config, replica, clock);
-  parts.add(() => accounts.passwords.close());
+  const auth = await openAuth(config, replica, clock);
+  parts.add(() => auth.passwords.close());
   const serving = new ServingState();
   const waitingCalls = new WaitingCalls(
     new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") }),
@@ -332,9 +332,9 @@ async function buildMember(
     replica,
     checkPeerUrls: peerUrlChecker(config, replica),
     storeSizeBytes: () => backend.sizeBytes(),
-    hasDivergedPeer: () => core.peerVerifier.meetsOtherHistory,
+    hasDivergedPeer: () => core.peerVerifier.hasDivergedPeer,
     snapshots,
-    authComponents: accounts,
+    authComponents: auth,
     tokenAuthority: pki?.tokenAuthority,
     hub,
     responsePool: memory.transportPools.sendQuota.large,
@@ -347,8 +347,8 @@ async function buildMember(
     logger: logger.child("services/grpc"),
   });
   let isStarting = true;
-  const pageOptions = { replica, metrics, isStarting: () => isStarting };
-  const pages = createHttpRoutes({ ...pageOptions, apiVersion: config.apiVersion });
+  const routeOptions = { replica, metrics, isStarting: () => isStarting };
+  const routes = createHttpRoutes({ ...routeOptions, apiVersion: config.apiVersion });
   const profiles = config.enablePprof ? new Profiles(clock) : undefined;
   if (profiles !== undefined) parts.add(() => profiles.close());
   const debug = createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel });
@@ -357,32 +357,32 @@ async function buildMember(
   const callMetrics = createCallMetrics(metrics);
   metrics.beforeScrape(callMetrics.initializeSeries);
   const observer = audit.observe(callMetrics);
-  const site = createClientHttpHandler({
+  const httpHandler = createClientHttpHandler({
     config,
     memory,
-    access: accounts.access,
+    access: auth.access,
     services,
     observer,
     clock,
     random: random.fork("v2"),
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
-    pages,
+    routes,
     mounts: { debug },
     isStarting: () => isStarting,
   });
   const hasHttpUrls = config.listenClientHttpUrls.length > 0;
-  const createGrpc = (connectionsMax: number): GrpcServer =>
+  const createGrpc = (maxConnections: number): GrpcServer =>
     new GrpcServer({
       pools: memory.transportPools,
       limits: {
         ...memory.transportLimits,
-        maxConnections: Math.min(connectionsMax, memory.transportLimits.maxConnections),
+        maxConnections: Math.min(maxConnections, memory.transportLimits.maxConnections),
         maxReceiveMessageBytes: config.maxRequestBytes + grpcOverheadBytes,
         maxStreams: config.maxConcurrentStreams,
       },
       keepalive: config.keepalive,
-      ...(hasHttpUrls ? {} : { http: site }),
+      ...(hasHttpUrls ? {} : { http: httpHandler }),
       logger: logger.child("transport/grpc-server"),
       clock: callClock,
       observer,
@@ -403,19 +403,19 @@ async function buildMember(
     await certificatesOf(config.clientTls, dir, "client", listenUrls, clock),
   );
   const { reusePort } = config;
-  const clientDoor = new ConnectionMux({
+  const clientMux = new ConnectionMux({
     grpc,
-    http: site,
+    http: httpHandler,
     logger,
     clock: callClock,
     reusePort,
     isStarting,
     ...clientTls,
   });
-  memory.trackConnections(() => clientDoor.connectionCount, clientTls.tls !== undefined);
-  const metricsDoor = new ConnectionMux({
+  memory.trackConnections(() => clientMux.connectionCount, clientTls.tls !== undefined);
+  const metricsMux = new ConnectionMux({
     grpc: createGrpc(connections.metrics),
-    http: guardMemberHttp(config, createHttpRoutes({ ...pageOptions, apiVersion: undefined })),
+    http: guardMemberHttp(config, createHttpRoutes({ ...routeOptions, apiVersion: undefined })),
     logger,
     clock: callClock,
     reusePort,
@@ -425,16 +425,16 @@ async function buildMember(
     serving.set(false);
     await waitingCalls.stop(drainMs.queues);
     await replica.leaderTransfer.transferToBest();
-    await Promise.all([clientDoor, metricsDoor].map((door) => door.drain(drainMs.calls, drainMs.idle)));
+    await Promise.all([clientMux, metricsMux].map((mux) => mux.drain(drainMs.calls, drainMs.idle)));
   });
   const clientUrls: string[] = [];
   for (const url of config.listenClientUrls) {
-    clientUrls.push((await clientDoor.listen(url, hasHttpUrls ? "grpc" : "all")).url);
+    clientUrls.push((await clientMux.listen(url, hasHttpUrls ? "grpc" : "all")).url);
   }
   const httpUrls: string[] = [];
-  for (const url of config.listenClientHttpUrls) httpUrls.push((await clientDoor.listen(url, "http")).url);
+  for (const url of config.listenClientHttpUrls) httpUrls.push((await clientMux.listen(url, "http")).url);
   const metricsUrls: string[] = [];
-  for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsDoor.listen(url, "http")).url);
+  for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsMux.listen(url, "http")).url);
 
   // The listeners are opened first, so that probes and monitoring can tell a member without a quorum from a dead one.
   await fence?.wait();
@@ -442,10 +442,10 @@ async function buildMember(
     throw error instanceof DataDirMismatchError ? dataDirMismatchError(identity, config, error) : error;
   });
   await ready.promise;
-  await untilCurrent(replica, clock);
+  await waitForFirstRead(replica, clock);
   await beginHistory(replica, fence?.lineageId ?? 0, { randomId, clock, logger });
   await fence?.finish();
-  if (config.initialCorruptCheck) await compareBeforeServing(replica);
+  if (config.initialCorruptCheck) await runInitialCorruptionCheck(replica);
   const versionMonitor = new FeatureVersionMonitor({
     replica,
     maxVersion: supported.max,
@@ -461,7 +461,7 @@ async function buildMember(
   membership.start();
   const joinToken = await pki?.start(replica);
   isStarting = false;
-  clientDoor.onStarted();
+  clientMux.onStarted();
 
   const maintenance = { ...env, ...identity, config, core, memory, dirs, random, randomId, logger, metrics };
   parts.add(await startAutoMaintenance(maintenance));
@@ -484,7 +484,7 @@ async function buildMember(
   };
 }
 
-async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
+async function openAuth(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
   try {
     return await createAuthComponents({ ...config, replica, clock });
   } catch (cause) {
@@ -493,7 +493,7 @@ async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clo
 }
 
 /** Resolves after the first successful linearizable read. The member must not serve clients before that. */
-async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
+async function waitForFirstRead(replica: Replica, clock: Clock): Promise<void> {
   for (;;) {
     try {
       await replica.readBarrier();
@@ -510,7 +510,7 @@ async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
 /**
  * @throws StartError if this member's hash differs from the majority's, or if hashes differ and there is no majority.
  */
-async function compareBeforeServing(replica: Replica): Promise<void> {
+async function runInitialCorruptionCheck(replica: Replica): Promise<void> {
   const { differing, revision } = await replica.maintenance.checks.examine();
   if (!differing.includes(replica.memberId) && !differing.includes(0n)) return;
   throw new StartError(
@@ -523,7 +523,7 @@ async function openPeerListener(
   config: MemberConfig,
   identity: Identity,
   { replica, peerHandler, peerVerifier }: MemberCore,
-  { logger, ...doors }: Omit<PeerListenerOptions, "clusterId" | "ownId" | "handler" | "peerVerifier" | "members">,
+  { logger, ...rest }: Omit<PeerListenerOptions, "clusterId" | "ownId" | "handler" | "peerVerifier" | "members">,
 ): Promise<PeerListener> {
   const { members } = replica.machine;
   const listener = new PeerListener({
@@ -531,7 +531,7 @@ async function openPeerListener(
     ownId: identity.memberId,
     reusePort: config.reusePort,
     checksAddresses: config.verifyPeerAddresses,
-    ...doors,
+    ...rest,
     logger: logger.child("peers/peer-listener"),
     handler: peerHandler,
     peerVerifier,
@@ -541,7 +541,7 @@ async function openPeerListener(
   return listener;
 }
 
-function noteRole(metrics: PrometheusMetrics, logger: Logger, identity: Identity, state: RoleState): void {
+function reportRole(metrics: PrometheusMetrics, logger: Logger, identity: Identity, state: RoleState): void {
   metrics.gauge("etcd_server_has_leader").set(state.leader === undefined ? 0 : 1);
   metrics.gauge("etcd_server_is_leader").set(state.role === "leader" ? 1 : 0);
   logger.child("replica/replica").log("info", "raft state changed", {

@@ -34,13 +34,13 @@ export class ExportThread {
       if (response.kind === "failed") waiting?.reject(new ExportError(response.code, response.message));
       else waiting?.resolve(response);
     });
-    this.#worker.on("error", (cause) => this.#onGone(cause));
-    this.#worker.on("exit", () => this.#onGone());
+    this.#worker.on("error", (cause) => this.#onExit(cause));
+    this.#worker.on("exit", () => this.#onExit());
   }
 
-  #onGone(cause?: unknown): void {
+  #onExit(cause?: unknown): void {
     this.#isGone = true;
-    for (const waiting of this.#waiting.splice(0)) waiting.reject(goneError(cause));
+    for (const waiting of this.#waiting.splice(0)) waiting.reject(exitError(cause));
   }
 
   /**
@@ -110,7 +110,7 @@ export class ExportThread {
   }
 
   async #request<Kind extends ExportResponse["kind"]>(request: ExportRequest): Promise<ResponseOf<Kind>> {
-    if (this.#isGone) throw goneError();
+    if (this.#isGone) throw exitError();
     const response = createDeferred<ExportResponse>();
     this.#waiting.push(response);
     this.#worker.postMessage(request, "buffer" in request ? [request.buffer] : []);
@@ -120,11 +120,11 @@ export class ExportThread {
   /** Terminates the thread and rejects pending requests. Idempotent. */
   async close(): Promise<void> {
     // Reject first, because the worker may still respond while it terminates.
-    this.#onGone();
+    this.#onExit();
     await this.#worker.terminate();
   }
 }
 
-function goneError(cause?: unknown): ExportError {
+function exitError(cause?: unknown): ExportError {
   return new ExportError("gone", "the snapshot export thread exited", { cause });
 }

@@ -35,7 +35,7 @@ export interface BackupSchedulerOptions {
 export const maxCheckIntervalMs = 12_000;
 const leaderCheckIntervalMs = 100;
 /** How often the leader looks for foreign backups between two of its own. */
-const surveyIntervalMs = 60_000;
+const refreshIntervalMs = 60_000;
 const minRetryMs = 10_000;
 const maxRetryMs = 10 * 60_000;
 /** An attempt may take one interval, but at least this long. */
@@ -54,7 +54,7 @@ export class BackupScheduler {
   #verifiedMs: number | undefined;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
-  #surveyAtMs = Number.NEGATIVE_INFINITY;
+  #refreshAtMs = Number.NEGATIVE_INFINITY;
   #foreignCount = 0;
   /** The clusters whose backups the last listing found, so that each is logged once. */
   #foreignClusters = new Set<string>();
@@ -95,7 +95,7 @@ export class BackupScheduler {
     const { signal } = this.#closed;
     while (!signal.aborted) {
       if (isLeader() && clock.nowMs() >= this.#retryAtMs && this.#isDue()) await this.#attempt();
-      else if (isLeader() && clock.nowMs() >= this.#surveyAtMs) await this.#survey();
+      else if (isLeader() && clock.nowMs() >= this.#refreshAtMs) await this.#refreshBackups();
       await sleep(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
     }
   }
@@ -152,10 +152,10 @@ export class BackupScheduler {
     }
   }
 
-  async #survey(): Promise<void> {
+  async #refreshBackups(): Promise<void> {
     const { clock, logger, catchUp } = this.#options;
-    this.#surveyAtMs = clock.nowMs() + surveyIntervalMs;
-    await this.#whileLeader(surveyIntervalMs, async (signal) => this.#listOwn(await catchUp(), signal)).catch(
+    this.#refreshAtMs = clock.nowMs() + refreshIntervalMs;
+    await this.#whileLeader(refreshIntervalMs, async (signal) => this.#listOwn(await catchUp(), signal)).catch(
       // If the cause persists, the next backup fails and reports it.
       (error: Error) => logger.log("debug", "failed to check the backup location", { error: error.message }),
     );
@@ -164,7 +164,7 @@ export class BackupScheduler {
   /** Returns this cluster's backups, oldest first, and reports the others. */
   async #listOwn(revision: number, signal: AbortSignal): Promise<StoredBackup[]> {
     const { location, ledger, clock, logger } = this.#options;
-    this.#surveyAtMs = clock.nowMs() + surveyIntervalMs;
+    this.#refreshAtMs = clock.nowMs() + refreshIntervalMs;
     const backups = await location.list(signal).catch(ignoreMissingDir);
     const fromCopy = backups.find((backup) => ledger.isFromCopy(backup));
     if (fromCopy !== undefined) {

@@ -83,7 +83,7 @@ export async function importSnapshot(
   const auth = importAuth(file, backend);
   const history = new HistoryImporter(mvcc, leases);
   const lockLeases = new Set<bigint>();
-  const pause = createPause(backend, options);
+  const pause = createThrottle(backend, options);
   const lastRevision = await importChanges(file, history, pause, ({ key, lease }) => {
     if (lease !== 0n && leases.has(lease) && isLockKey(key, lease)) lockLeases.add(lease);
   });
@@ -98,7 +98,7 @@ export async function importSnapshot(
   let sub = 0;
   let maxLockTtlMs = 0;
   for (const { id, ttlSeconds } of sessions) {
-    for (const key of leases.fewKeysOf(id, Number.MAX_SAFE_INTEGER) ?? []) {
+    for (const key of leases.tryKeysOf(id, Number.MAX_SAFE_INTEGER) ?? []) {
       history.delete({ main: revision, sub: sub++ }, key);
       await pause();
     }
@@ -132,7 +132,7 @@ function isLockKey(key: string, lease: bigint): boolean {
 }
 
 /** Returns a function to call after each row. It bounds the write buffer and keeps the import abortable. */
-function createPause(backend: Backend, { clock, signal }: ImportOptions): () => Promise<void> | undefined {
+function createThrottle(backend: Backend, { clock, signal }: ImportOptions): () => Promise<void> | undefined {
   let rows = 0;
   const pause = async (): Promise<void> => {
     if (backend.bufferedBytes > maxBufferedBytes) await backend.flush(() => undefined);

@@ -9,7 +9,7 @@ import {
   getUint64,
   type Meta,
   maxPageBytes,
-  pageBytesMin,
+  minPageBytes,
   pageFlags,
   pageHeaderBytes,
 } from "./page-layout.ts";
@@ -130,18 +130,18 @@ export class BboltReader {
 /** Returns the valid meta page with the highest transaction ID. */
 function readMeta(file: ReadableFile): Meta {
   const metas: Meta[] = [];
-  const first = decodeMetaPage(file.read(0, pageBytesMin));
+  const first = decodeMetaPage(file.read(0, minPageBytes));
   if (first !== undefined) metas.push(first);
   // If the first meta page is corrupt, the page size is unknown, so try each possible size.
-  for (let pageBytes = pageBytesMin; pageBytes <= maxPageBytes; pageBytes *= 2) {
+  for (let pageBytes = minPageBytes; pageBytes <= maxPageBytes; pageBytes *= 2) {
     if (first !== undefined && first.pageBytes !== pageBytes) continue;
-    const second = decodeMetaPage(file.read(pageBytes, pageBytesMin));
+    const second = decodeMetaPage(file.read(pageBytes, minPageBytes));
     if (second?.pageBytes === pageBytes) metas.push(second);
   }
   const meta = metas.sort((a, b) => b.transactionId - a.transactionId)[0];
   if (meta === undefined) throw new CorruptFileError("not an etcd database: no valid meta page found");
   const { pageBytes } = meta;
-  if (pageBytes < pageBytesMin || pageBytes > maxPageBytes || !Number.isInteger(Math.log2(pageBytes))) {
+  if (pageBytes < minPageBytes || pageBytes > maxPageBytes || !Number.isInteger(Math.log2(pageBytes))) {
     throw new CorruptFileError(`invalid page size ${pageBytes}`);
   }
   return meta;

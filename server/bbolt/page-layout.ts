@@ -19,7 +19,7 @@ export const pageFlags = { branch: 1, leaf: 2, meta: 4, freelist: 16 } as const;
 export const bucketFlag = 1;
 
 export const pageBytesDefault = 4096;
-export const pageBytesMin = 1024;
+export const minPageBytes = 1024;
 export const maxPageBytes = 65_536;
 
 const magic = 0xed0cdaed;

@@ -41,12 +41,12 @@ const maxPeerUrls = 32;
 const fileName = "former-cluster.json";
 
 /** Whether these flags make a member with an empty data directory found a cluster without consulting another member. */
-export const foundsAlone = ({ join, initialClusterState, initialCluster }: FounderConfig): boolean =>
+export const bootstrapsSingleMember = ({ join, initialClusterState, initialCluster }: FounderConfig): boolean =>
   join === undefined && initialClusterState === "new" && initialCluster.length === 1;
 
 /** Whether the member must listen for former peers before it founds a cluster. One on localhost starts at once. */
 export const mayHaveFormerPeers = (config: FounderConfig): boolean =>
-  foundsAlone(config) && !areLoopback(config.initialAdvertisePeerUrls);
+  bootstrapsSingleMember(config) && !areLoopback(config.initialAdvertisePeerUrls);
 
 /**
  * Returns the cluster whose members dial this one, if any. The result is stored in the data directory, because they

@@ -9,7 +9,7 @@ import { type ImportOptions, type ImportResult, importSnapshot, revisionOf } fro
 import { readOrigin, type SnapshotOrigin } from "../backup/snapshot-origin.ts";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { MemberConfig } from "../config.ts";
-import { parentsToSync, syncNames } from "../datadir/data-dir.ts";
+import { fsyncParents, parentsToSync } from "../datadir/data-dir.ts";
 import { DataDirLockedError, lockDir } from "../datadir/dir-lock.ts";
 import {
   type FirstMember,
@@ -180,7 +180,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     renameSync(dir, memberDir);
     isRenamed = true;
     await systemDisk.syncDir(dataDir);
-    await syncNames(parents);
+    await fsyncParents(parents);
     return { ...imported, record };
   } catch (error) {
     await lock.release();

@@ -12,7 +12,7 @@ import { StartError, unfinishedName } from "./identity.ts";
 export function openDataDir(dataDir: string): Promise<string> {
   return explained(`the data directory ${dataDir}`, async () => {
     const dir = join(dataDir, "member");
-    const made = parentsToSync(resolve(dataDir));
+    const parents = parentsToSync(resolve(dataDir));
     systemDisk.makeDir(dataDir);
     const names = systemDisk.list(dataDir);
     if (names.includes("member")) {
@@ -24,7 +24,7 @@ export function openDataDir(dataDir: string): Promise<string> {
       throw new StartError(`${dataDir} contains an incomplete restore; run the restore again, or empty the directory`);
     }
     systemDisk.makeDir(dir);
-    await syncNames(made);
+    await fsyncParents(parents);
     await systemDisk.syncDir(dataDir);
     return dir;
   });
@@ -38,9 +38,9 @@ export function openDataDir(dataDir: string): Promise<string> {
 export function openWalDir(walDir: string): Promise<string> {
   return explained(`the WAL directory ${walDir}`, async () => {
     const dir = resolve(walDir);
-    const made = parentsToSync(dir);
+    const parents = parentsToSync(dir);
     systemDisk.makeDir(dir);
-    await syncNames(made);
+    await fsyncParents(parents);
     return dir;
   });
 }
@@ -52,8 +52,8 @@ export function parentsToSync(dir: string): readonly string[] {
 }
 
 /** Fsyncs the parents of new directories. */
-export async function syncNames(folders: readonly string[]): Promise<void> {
-  for (const dir of folders) {
+export async function fsyncParents(dirs: readonly string[]): Promise<void> {
+  for (const dir of dirs) {
     await systemDisk.syncDir(dir).catch((error: NodeJS.ErrnoException) => {
       // A parent can be writable without being readable, and then cannot be opened for an fsync.
       if (error.code !== "EACCES" && error.code !== "EPERM") throw error;

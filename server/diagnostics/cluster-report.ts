@@ -133,7 +133,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
   const probes = all.map((found) => withoutForeignStatus(found, clusterId, listed.lineageId));
   const members = listed.members.length > 0 ? listed.members : withKnownMembers(membersFromProbes(probes), known);
   const statuses = probes.flatMap(({ status }) => (status === undefined ? [] : [status]));
-  const leaderId = mostKnownLeader(statuses);
+  const leaderId = mostReportedLeader(statuses);
   const committed = Math.max(
     0,
     ...statuses
@@ -250,12 +250,12 @@ function membersFromProbes(probes: readonly Probe[]): readonly Member[] {
 }
 
 /** Reuses the earlier list, which has names and unreachable members, if it contains every member that responded. */
-function withKnownMembers(answering: readonly Member[], known: readonly Member[]): readonly Member[] {
+function withKnownMembers(responding: readonly Member[], known: readonly Member[]): readonly Member[] {
   const ids = new Set(known.map(({ id }) => id));
-  return answering.length > 0 && answering.every(({ id }) => ids.has(id)) ? known : answering;
+  return responding.length > 0 && responding.every(({ id }) => ids.has(id)) ? known : responding;
 }
 
-function mostKnownLeader(statuses: readonly MemberStatus[]): bigint | undefined {
+function mostReportedLeader(statuses: readonly MemberStatus[]): bigint | undefined {
   const votes = new Map<bigint, number>();
   for (const { leaderId } of statuses) if (leaderId !== 0n) votes.set(leaderId, (votes.get(leaderId) ?? 0) + 1);
   return [...votes].sort(([, a], [, b]) => b - a)[0]?.[0];

@@ -50,7 +50,7 @@ const progressIntervalMs = 40;
 
 /** Returns the most recent deletions in a range. Rejects if the watch does not catch up within the timeout. */
 export function readDepartures(client: Client, keys: KeyOrRange, options: DeparturesOptions = {}): Promise<Departures> {
-  return withOwnClient(client, options, (own, signal) => lookBack(own, keys, options, signal));
+  return withOwnClient(client, options, (own, signal) => scanDeletions(own, keys, options, signal));
 }
 
 /**
@@ -80,7 +80,7 @@ export async function withOwnClient<T>(
   }
 }
 
-async function lookBack(
+async function scanDeletions(
   client: Client,
   keys: KeyOrRange,
   { until, maxRevisions = 10_000n, maxDepartures = 100 }: DeparturesOptions,

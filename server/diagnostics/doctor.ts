@@ -52,7 +52,7 @@ const confirmAfterMs = 1500;
 const order: readonly Level[] = ["problem", "warning", "note", "good"];
 
 /** Runs all checks and returns the findings, most severe first. */
-export const judge = (context: CheckContext): readonly Finding[] =>
+export const evaluateChecks = (context: CheckContext): readonly Finding[] =>
   checks.flatMap((check) => check(context)).sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level));
 
 /**
@@ -61,10 +61,10 @@ export const judge = (context: CheckContext): readonly Finding[] =>
  * @param client A client for the cluster. It need not be connected (`lazy`).
  * @throws The same errors as {@link reportCluster}.
  */
-export async function examine(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
+export async function runDoctor(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
   const sample = async (): Promise<readonly Finding[]> => {
     const report = await reportCluster(client, options);
-    return judge({ report, ...(await probeEndpoints(report, options)) });
+    return evaluateChecks({ report, ...(await probeEndpoints(report, options)) });
   };
   const findings = await sample();
   if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;

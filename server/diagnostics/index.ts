@@ -2,7 +2,7 @@
 export { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 export { readDepartures } from "./deleted-keys.ts";
 export type { EndpointProbes } from "./doctor/check-context.ts";
-export { examine, judge, probeEndpoints } from "./doctor.ts";
+export { evaluateChecks, probeEndpoints, runDoctor } from "./doctor.ts";
 export { type Explanation, explain, type Kind } from "./explain.ts";
 export { type Finding, type LanguageName, type Level, translate } from "./finding.ts";
 export { type KeyVersion, readHistory, storedValue } from "./history.ts";

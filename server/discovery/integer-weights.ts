@@ -12,9 +12,9 @@ const tolerance = 1e-9;
  */
 export function integerWeights(instances: readonly Instance[], unit: number): (instance: Instance) => number {
   const maxScale = maxWeight / instances.reduce((max, { weight }) => Math.max(max, weight), 0);
-  const isWhole = (value: number): boolean => Math.abs(value - Math.round(value)) <= tolerance * value;
+  const isNearInteger = (value: number): boolean => Math.abs(value - Math.round(value)) <= tolerance * value;
   let power = 1;
-  while (power * unit < maxScale && !instances.every(({ weight }) => isWhole(weight * power))) power *= 10;
+  while (power * unit < maxScale && !instances.every(({ weight }) => isNearInteger(weight * power))) power *= 10;
   const scale = Math.min(power * unit, maxScale);
   return ({ weight }) => (weight === 0 ? 0 : Math.max(1, Math.min(maxWeight, Math.round(weight * scale))));
 }

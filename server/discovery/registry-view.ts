@@ -22,9 +22,9 @@ export interface ServiceView {
   /** `instances` and the unhealthy ones, sorted by ID. */
   readonly all: readonly Instance[];
   /** The subset of `instances` that has expired and is listed because of self-preservation. */
-  readonly kept: ReadonlySet<Instance>;
+  readonly preserved: ReadonlySet<Instance>;
   /** How long self-preservation has been active for this service, or `undefined` if it is not. */
-  readonly keptForMs: number | undefined;
+  readonly preservedForMs: number | undefined;
 }
 
 /** Receives the names of the services whose instances changed. */
@@ -37,7 +37,7 @@ const stepsPerRevision = 1000;
 const nextIndex = (index: number): number => Math.max(index + 1, index * (1 + Number.EPSILON));
 
 /** Maximum number of removed services whose index is retained. */
-const maxGoneServices = 10_000;
+const maxRemovedServices = 10_000;
 
 /** Retry interval after a permanent error, which needs an operator to fix it. */
 const retryMs = 10_000;
@@ -53,7 +53,7 @@ const warningIntervalMs = 60_000;
 export class RegistryView {
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #guard: SelfPreservation;
+  readonly #preservation: SelfPreservation;
   readonly #ending = new AbortController();
   readonly #listeners = new Set<ViewListener>();
   readonly #services = new Map<string, readonly Instance[]>();
@@ -66,7 +66,7 @@ export class RegistryView {
   #firstIndex = 0;
   #lastIndex = 0;
   #timer: Timer | undefined;
-  #refusal: Error | undefined;
+  #rejection: Error | undefined;
   #deniedMs = Number.NEGATIVE_INFINITY;
   /** The last warning that was logged. */
   #lastWarning: { readonly message: string; readonly atMs: number } | undefined;
@@ -82,7 +82,7 @@ export class RegistryView {
     this.prefix = prefix;
     this.#clock = clock;
     this.#logger = logger.child("discovery/registry-view");
-    this.#guard = new SelfPreservation(losses);
+    this.#preservation = new SelfPreservation(losses);
     this.ready = this.#start(client, prefix);
     this.ready.catch(() => undefined);
   }
@@ -96,8 +96,8 @@ export class RegistryView {
   }
 
   /** The permanent error that prevents loading the list, if any. */
-  get refusal(): Error | undefined {
-    return this.#refusal;
+  get rejection(): Error | undefined {
+    return this.#rejection;
   }
 
   /** Names of all services that have healthy instances, sorted. */
@@ -125,13 +125,13 @@ export class RegistryView {
   }
 
   service(name: string): ServiceView {
-    const keptSinceMs = this.#guard.keptSinceMs(name);
+    const preservedSinceMs = this.#preservation.preservedSinceMs(name);
     return {
       name,
       instances: this.instances(name),
       all: this.allInstances(name),
-      kept: new Set(this.#guard.keptOf(name)),
-      keptForMs: keptSinceMs === undefined ? undefined : this.#clock.nowMs() - keptSinceMs,
+      preserved: new Set(this.#preservation.preservedOf(name)),
+      preservedForMs: preservedSinceMs === undefined ? undefined : this.#clock.nowMs() - preservedSinceMs,
     };
   }
 
@@ -180,11 +180,11 @@ export class RegistryView {
     try {
       catalog = await new Registry(client).catalog({ prefix, signal, timeout: Number.POSITIVE_INFINITY });
     } catch (error) {
-      if (!signal.aborted) this.#onRefused(error as Error, () => this.#start(client, prefix));
+      if (!signal.aborted) this.#onRejected(error as Error, () => this.#start(client, prefix));
       throw error;
     }
     if (signal.aborted) return catalog.close();
-    this.#refusal = undefined;
+    this.#rejection = undefined;
     this.#catalog = catalog;
     catalog.on("warning", (error) => {
       if (!(error instanceof AuthError)) return this.#onWarning(error);
@@ -193,9 +193,9 @@ export class RegistryView {
     });
     catalog.on("change", (change) => this.#onChange(catalog, change));
     if (this.#lastIndex === 0) this.#firstIndex = Number(catalog.revision) * stepsPerRevision;
-    const names = new Set([...catalog.services, ...this.#all.keys(), ...this.#guard.services]);
+    const names = new Set([...catalog.services, ...this.#all.keys(), ...this.#preservation.services]);
     // Changes were missed while access was denied, so nothing shows that the preserved instances are still there.
-    this.#guard.forget(() => true);
+    this.#preservation.forget(() => true);
     this.#show(catalog, names);
   }
 
@@ -204,12 +204,12 @@ export class RegistryView {
     const nowMs = this.#clock.nowMs();
     const isRepeated = nowMs - this.#deniedMs < retryMs;
     this.#deniedMs = nowMs;
-    if (isRepeated) this.#onRefused(error, start);
+    if (isRepeated) this.#onRejected(error, start);
     else start().catch(() => undefined);
   }
 
-  #onRefused(error: Error, start: () => Promise<void>): void {
-    this.#refusal = error;
+  #onRejected(error: Error, start: () => Promise<void>): void {
+    this.#rejection = error;
     const advice = error instanceof AuthError ? { advice: accessAdvice } : {};
     this.#logger.log("error", "failed to read the registry", { error, ...advice });
     this.#timer?.cancel();
@@ -240,7 +240,7 @@ export class RegistryView {
   #onChange(catalog: Catalog, { services, isFullState }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     const { isAfterOutage } = catalog;
-    if (!isAfterOutage && !this.#guard.hasLosses) {
+    if (!isAfterOutage && !this.#preservation.hasLosses) {
       this.#show(catalog, services.keys());
       return;
     }
@@ -248,11 +248,11 @@ export class RegistryView {
     for (const [name, { vanished, removed }] of services) {
       // What a restore brings back is older than what it loses, and replaces nothing.
       if (!isFullState)
-        this.#guard.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
+        this.#preservation.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
       if (!isAfterOutage || vanished.size === 0) continue;
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
       const gone = this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
-      this.#guard.onVanished(name, gone, nowMs);
+      this.#preservation.onVanished(name, gone, nowMs);
       for (const instance of gone) expired.add(instance);
     }
     const forgotten = this.#endPreservation(catalog, [...services.keys()], expired);
@@ -266,7 +266,7 @@ export class RegistryView {
   #endPreservation(catalog: Catalog, changed: readonly string[], expired: ReadonlySet<Instance>): ReadonlySet<string> {
     const all = expired.size === 0 ? [] : catalog.services;
     const expiries = new Map(changed.map((name) => [name, catalog.expiryById(name)]));
-    return this.#guard.forget((instance) => {
+    return this.#preservation.forget((instance) => {
       // An instance that has just expired is compared with all services, and an earlier one with those that changed.
       if (catalog.isAddressUsed(instance, expired.has(instance) ? all : changed)) return true;
       const byId = expiries.get(instance.service);
@@ -283,9 +283,9 @@ export class RegistryView {
       name === undefined
         ? catalog.services.reduce((sum, service) => sum + catalog.endpoints(service).length, 0)
         : catalog.endpoints(name).length;
-    const judged = this.#guard.evaluate(count, nowMs);
-    for (const name of judged) {
-      const kept = this.#guard.keptOf(name).length;
+    const evaluated = this.#preservation.evaluate(count, nowMs);
+    for (const name of evaluated) {
+      const kept = this.#preservation.preservedOf(name).length;
       if (kept > 0)
         this.#logger.log("warn", "instances expired after an outage of the cluster; entering self-preservation", {
           name,
@@ -294,13 +294,13 @@ export class RegistryView {
       else this.#logger.log("info", "leaving self-preservation", { name });
     }
     this.#setTimer(catalog, nowMs);
-    const changed = new Set([...names, ...judged]);
+    const changed = new Set([...names, ...evaluated]);
     if (changed.size === 0 && this.#lastIndex > 0) return;
     this.#lastIndex = Math.max(nextIndex(this.#lastIndex), Number(catalog.revision) * stepsPerRevision);
     for (const name of changed) {
-      const kept = this.#guard.keptOf(name);
-      const keptIds = new Set(kept.map(({ id }) => id));
-      const all = [...instancesOf(catalog, name).filter(({ id }) => !keptIds.has(id)), ...kept].sort(byId);
+      const preserved = this.#preservation.preservedOf(name);
+      const preservedIds = new Set(preserved.map(({ id }) => id));
+      const all = [...instancesOf(catalog, name).filter(({ id }) => !preservedIds.has(id)), ...preserved].sort(byId);
       if (all.length === 0) this.#all.delete(name);
       else this.#all.set(name, all);
       const instances = all.filter(isListed);
@@ -314,7 +314,7 @@ export class RegistryView {
 
   #setTimer(catalog: Catalog, nowMs: number): void {
     this.#timer?.cancel();
-    const { nextAtMs } = this.#guard;
+    const { nextAtMs } = this.#preservation;
     if (nextAtMs === undefined || this.#ending.signal.aborted) return;
     this.#timer = this.#clock.setTimer(Math.max(0, nextAtMs - nowMs), () => this.#show(catalog, []));
   }
@@ -323,7 +323,7 @@ export class RegistryView {
    * Bounds memory by dropping the indexes of removed services. Blocking queries for them may return once spuriously.
    */
   #forgetIndexes(): void {
-    if (this.#indexes.size - this.#all.size <= maxGoneServices) return;
+    if (this.#indexes.size - this.#all.size <= maxRemovedServices) return;
     this.#firstIndex = this.#lastIndex;
     const listed = new Set([...this.#all.keys()].map(indexName));
     for (const name of this.#indexes.keys()) if (!listed.has(name)) this.#indexes.delete(name);

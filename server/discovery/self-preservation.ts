@@ -31,7 +31,7 @@ class Losses {
   /** Start of the suspected outage. Instances that expire during it are also preserved. */
   outageSinceMs: number | undefined;
 
-  get kept(): readonly Loss[] {
+  get preserved(): readonly Loss[] {
     return [...this.missing.values()].filter(({ untilMs }) => untilMs !== undefined);
   }
 
@@ -122,11 +122,11 @@ export class SelfPreservation {
       if (outageSinceMs !== undefined && nowMs - outageSinceMs >= keepMs) losses.outageSinceMs = undefined;
       recentOfAll += losses.countRecent(nowMs);
     }
-    const isOutage = this.#isMuch(recentOfAll, () => countListed());
+    const isOutage = this.#exceedsThreshold(recentOfAll, () => countListed());
     for (const [service, losses] of this.#services) {
       if (losses.outageSinceMs === undefined) {
         const recent = losses.countRecent(nowMs);
-        if (recent === 0 || (!isOutage && !this.#isMuch(recent, () => countListed(service)))) continue;
+        if (recent === 0 || (!isOutage && !this.#exceedsThreshold(recent, () => countListed(service)))) continue;
         losses.outageSinceMs = nowMs;
         changed.add(service);
       }
@@ -137,18 +137,18 @@ export class SelfPreservation {
   }
 
   /** Returns the preserved instances of a service. */
-  keptOf(service: string): readonly Instance[] {
-    return this.#services.get(service)?.kept.map(({ instance }) => instance) ?? [];
+  preservedOf(service: string): readonly Instance[] {
+    return this.#services.get(service)?.preserved.map(({ instance }) => instance) ?? [];
   }
 
   /** Services that have preserved instances. */
   get services(): readonly string[] {
-    return [...this.#services].filter(([, { kept }]) => kept.length > 0).map(([service]) => service);
+    return [...this.#services].filter(([, { preserved }]) => preserved.length > 0).map(([service]) => service);
   }
 
   /** Returns the time at which self-preservation started for a service, or `undefined` if it is not active. */
-  keptSinceMs(service: string): number | undefined {
-    const untilMs = earliest(this.#services.get(service)?.kept.map((loss) => loss.untilMs!) ?? []);
+  preservedSinceMs(service: string): number | undefined {
+    const untilMs = earliest(this.#services.get(service)?.preserved.map((loss) => loss.untilMs!) ?? []);
     return untilMs === undefined ? undefined : untilMs - this.#rules.keepMs;
   }
 
@@ -158,7 +158,7 @@ export class SelfPreservation {
     return earliest(losses.map(({ atMs, untilMs }) => untilMs ?? atMs + windowMs));
   }
 
-  #isMuch(missing: number, countListed: () => number): boolean {
+  #exceedsThreshold(missing: number, countListed: () => number): boolean {
     return missing > this.#rules.share * (missing + countListed());
   }
 }

@@ -10,5 +10,5 @@ export function showView(view: RegistryView, metrics: Metrics): void {
   metrics.gauge("quorate_discovery_age_seconds").set(view.staleForMs() / 1000);
   metrics.gauge("quorate_discovery_services").set(services.length);
   metrics.gauge("quorate_discovery_instances").set(sum(services.map(({ instances }) => instances.length)));
-  metrics.gauge("quorate_discovery_preserved_instances").set(sum(services.map(({ kept }) => kept.size)));
+  metrics.gauge("quorate_discovery_preserved_instances").set(sum(services.map(({ preserved }) => preserved.size)));
 }

@@ -55,7 +55,7 @@ export class Spool {
   async #drain(source: SpoolSource): Promise<void> {
     try {
       for await (const chunk of source.chunks) {
-        await this.#hand(chunk);
+        await this.#deliver(chunk);
         if (this.#failure !== undefined) return;
       }
     } finally {
@@ -67,7 +67,7 @@ export class Spool {
   }
 
   /** Resolves when the chunk has been read or spilled, or the spool has failed. */
-  async #hand(chunk: Uint8Array): Promise<void> {
+  async #deliver(chunk: Uint8Array): Promise<void> {
     while (this.#failure === undefined) {
       if (this.#isSpilling) this.#isSpilling = await this.#spill(chunk);
       if (!this.#isSpilling) this.#offered = chunk;

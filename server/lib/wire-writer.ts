@@ -5,10 +5,10 @@
 import { putVarint, putVarint64, varint64Length, varintLength } from "./wire-put.ts";
 
 /** Shorter byte arrays are copied, which is cheaper than a separate chunk. */
-const referenceBytesMin = 4096;
+const minReferenceBytes = 4096;
 
 /** Minimum size of a new buffer when the current one is full. */
-const grownBytesMin = 64;
+const minGrownBytes = 64;
 
 const wireVarint = 0;
 const wireBytes = 2;
@@ -54,7 +54,7 @@ export class WireWriter {
    * Like {@link WireWriter.raw}, but large inputs are referenced instead of copied. They must not be modified later.
    */
   reference(bytes: Uint8Array): void {
-    if (bytes.length < referenceBytesMin) {
+    if (bytes.length < minReferenceBytes) {
       this.raw(bytes);
       return;
     }
@@ -130,7 +130,7 @@ export class WireWriter {
 
   #grow(count: number): void {
     const length = this.#bytes.length - this.#start;
-    const grown = Buffer.allocUnsafe(Math.max(this.#bytes.length * 2, length + count, grownBytesMin));
+    const grown = Buffer.allocUnsafe(Math.max(this.#bytes.length * 2, length + count, minGrownBytes));
     this.#bytes.copy(grown, grown.length - length, this.#start);
     this.#bytes = grown;
     this.#start = grown.length - length;

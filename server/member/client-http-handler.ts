@@ -36,7 +36,7 @@ export interface ClientHttpHandlerOptions {
   readonly clusterId: bigint;
   readonly appliedIndex: () => number;
   /** Serves the version, health and metrics endpoints. */
-  readonly pages: HttpHandler;
+  readonly routes: HttpHandler;
   /** Additional handlers, each mounted at `/<name>/`. */
   readonly mounts: Mounts;
   /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
@@ -54,7 +54,7 @@ export function createClientHttpHandler({
   memory,
   services,
   observer,
-  pages,
+  routes,
   mounts: others,
   isStarting,
   ...options
@@ -69,18 +69,18 @@ export function createClientHttpHandler({
     clock,
   );
   const bodyPool = memory.transportPools.receive;
-  const accounts = new BasicAuth(calls, clock);
+  const auth = new BasicAuth(calls, clock);
   const mounts: { [name: string]: Mounts[string] } = {};
   if (config.enableGrpcGateway) {
     const gateway = createGateway({ calls, callers, maxMessageBytes, bodyPool, clock });
     for (const root of gatewayRoots) mounts[root] = gateway;
-    mounts["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
+    mounts["events"] = createKeyEvents({ calls, callers, basicAuth: auth, clock });
   }
-  if (config.enableV2) mounts["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
+  if (config.enableV2) mounts["v2"] = createV2({ ...options, calls, callers, basicAuth: auth, bodyPool });
   for (const [name, handler] of Object.entries(mounts)) {
     mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
-  const router = createRouter({ ...others, ...mounts }, pages);
+  const router = createRouter({ ...others, ...mounts }, routes);
   return requireListedHost(config.httpAccess.hostWhitelist, guardMemberHttp(config, router));
 }
 

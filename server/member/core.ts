@@ -56,7 +56,7 @@ type ReplicaSettings = Pick<
 >;
 
 /** Interval for polling whether WAL replay has finished. */
-const replayLookMs = 5;
+const replayPollMs = 5;
 
 export interface MemberCoreOptions extends ReplicaSettings {
   readonly identity: Identity;
@@ -127,10 +127,10 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());
   const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
-  const beginning = beginningOf(identity);
+  const bootstrap = bootstrapPositionOf(identity);
   if (identity.initialMembers.length > 0) {
-    machine.bootstrap(identity.initialMembers, beginning.index, beginning.term);
-    if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(beginning.confState));
+    machine.bootstrap(identity.initialMembers, bootstrap.index, bootstrap.term);
+    if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(bootstrap.confState));
   }
 
   const wal = await Wal.open({
@@ -143,15 +143,15 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     metrics,
     random: random.fork("log"),
     bootstrap: {
-      base: { index: beginning.index, term: beginning.term },
-      hardState: { term: beginning.term, vote: undefined, commit: beginning.index },
+      base: { index: bootstrap.index, term: bootstrap.term },
+      hardState: { term: bootstrap.term, vote: undefined, commit: bootstrap.index },
     },
     onSaved: (saveId) => replica.onSaved(saveId),
     onFailed: (error) => replica.fail(error),
   });
   onOpened(() => wal.close());
   const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
-  const unfinished = matchLogToState(wal, machine, snapshots, walDir);
+  const unfinished = checkWalMatchesStore(wal, machine, snapshots, walDir);
   if (unfinished !== undefined)
     logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });
   const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
@@ -190,7 +190,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     () => hub,
     clock,
     logger.child("services/watch-driver"),
-    (error) => replica.maintenance.reportDamage(error),
+    (error) => replica.maintenance.reportCorruption(error),
   );
   onOpened(() => watchDriver.close());
   const transport = options.createTransport(() => replica.peerHandler, peerVerifier);
@@ -207,7 +207,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     snapshots,
     unfinished,
     transport,
-    meetsOtherHistory: () => peerVerifier.meetsOtherHistory,
+    hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
     onFailed: withQuarantine({ disk, dir }, options.onFailed),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
@@ -219,7 +219,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   let hasStarted = false;
   const watchReplay = (): void => {
     if (machine.appliedIndex >= committed) caughtUp.resolve();
-    else clock.setTimer(replayLookMs, watchReplay);
+    else clock.setTimer(replayPollMs, watchReplay);
   };
   watchReplay();
   const start = async (): Promise<void> => {
@@ -246,7 +246,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
 }
 
 /** Returns the initial position and configuration of a new member's WAL and state. */
-function beginningOf({ initialMembers }: Identity): SnapshotMeta {
+function bootstrapPositionOf({ initialMembers }: Identity): SnapshotMeta {
   // A joining member starts empty and receives its state from the leader.
   if (initialMembers.length === 0) return { ...noEntryId, confState: emptyConfState };
   return bootstrapSnapshot(initialMembers.map(({ id }) => id));
@@ -256,7 +256,7 @@ function beginningOf({ initialMembers }: Identity): SnapshotMeta {
  * Verifies that the WAL contains the store's applied entry; a gap means that data was lost. The exception is a WAL that
  * starts at a snapshot that was received but not yet installed. That snapshot is returned.
  */
-function matchLogToState(
+function checkWalMatchesStore(
   wal: Wal,
   machine: StateMachine,
   snapshots: SnapshotStore,

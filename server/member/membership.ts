@@ -1,6 +1,6 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
-import { foundsAlone } from "../bootstrap/former-cluster.ts";
+import { bootstrapsSingleMember } from "../bootstrap/former-cluster.ts";
 import type { JoinConfig } from "../bootstrap/join.ts";
 import { type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
@@ -79,7 +79,7 @@ export class Membership {
   /** If this member's flags would found a cluster after a wipe, only the rejoin file reliably prevents a second one. */
   async #protectFounder(addedPeerUrls: readonly string[]): Promise<string | undefined> {
     const { config, rejoinFile } = this.#options;
-    const isFounder = foundsAlone(config);
+    const isFounder = bootstrapsSingleMember(config);
     try {
       if (isFounder) await this.#writer?.write(addedPeerUrls);
       return undefined;

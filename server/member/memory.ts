@@ -103,7 +103,7 @@ export class MemberMemory {
       },
       maxWriteBufferBytes: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
       // A write's response is dropped if it does not fit, so always allow room for one value.
-      responseBytesMax: () => Math.max(maxMessageBytes, largeResponses.spareBytes),
+      maxResponseBytes: () => Math.max(maxMessageBytes, largeResponses.spareBytes),
     };
     this.waitingCallsBytes = this.transportPools.requests.maxBytes / 4;
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);

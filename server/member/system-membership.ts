@@ -84,7 +84,7 @@ export async function joinOverNetwork(
       ...handlers,
       reusePort: config.reusePort,
       checksAddresses: config.verifyPeerAddresses,
-      connectionsMax: maxConnections,
+      maxConnections,
       timeouts,
       clock,
       metrics,
@@ -95,7 +95,7 @@ export async function joinOverNetwork(
     return () => listener.close();
   };
   const shared = { config, disk, dir, clock, logger: logger.child("bootstrap/join"), signal: stopped.signal };
-  const stillFounding: NewMemberResponse = { kind: "wait", reason: "it is starting" };
+  const stillStarting: NewMemberResponse = { kind: "wait", reason: "it is starting" };
   return joinIfNeeded({
     ...shared,
     rejoinFile: rejoinFileOf(env, config),
@@ -107,7 +107,7 @@ export async function joinOverNetwork(
         ? undefined
         : findFormerCluster({
             ...shared,
-            listen: (onHello) => listen({ onHello, onNewMember: async () => stillFounding }),
+            listen: (onHello) => listen({ onHello, onNewMember: async () => stillStarting }),
           }),
     // This also finds a port that is in use before the cluster has added the member.
     listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),

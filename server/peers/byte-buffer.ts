@@ -3,7 +3,7 @@
 import { crc32 } from "../lib/crc32.ts";
 
 /** A buffer that grew beyond this size is shrunk after the message is taken. */
-const maxKeptBytes = 256 * 1024;
+const maxRetainedBytes = 256 * 1024;
 
 const viewOf = (bytes: Buffer): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
@@ -81,7 +81,7 @@ export class ByteWriter {
     this.#bytes.copy(taken, 0, 0, this.#length);
     this.#length = 0;
     // Do not retain the memory of one large message.
-    if (this.#bytes.length > maxKeptBytes) this.#resize(maxKeptBytes);
+    if (this.#bytes.length > maxRetainedBytes) this.#resize(maxRetainedBytes);
     return taken;
   }
 

@@ -118,7 +118,7 @@ export function encodeHelloResponse(answer: HelloResponse): string {
 }
 
 /** Encodes a rejection that is sent before the handshake is read. `reason` is human-readable. */
-export const encodeRefusal = (reason: string): string => `${JSON.stringify({ kind: "refused", reason })}\n`;
+export const encodeRejection = (reason: string): string => `${JSON.stringify({ kind: "refused", reason })}\n`;
 
 /** @throws PeerProtocolError */
 export function decodeHelloResponse(line: string): HelloResponse {

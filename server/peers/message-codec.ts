@@ -111,7 +111,7 @@ const snapshotMeta: FieldKind<SnapshotMeta> = {
   read: (reader) => ({ index: reader.number(), term: reader.number(), confState: confState.read(reader) }),
 };
 
-const refusals: readonly ProposalRejection[] = [
+const rejections: readonly ProposalRejection[] = [
   "no-leader",
   "not-leader",
   "leader-transfer",
@@ -120,9 +120,9 @@ const refusals: readonly ProposalRejection[] = [
   "leader-not-ready",
   "conf-change-invalid",
 ];
-const refusal: FieldKind<ProposalRejection> = {
-  write: (writer, value) => writer.byte(refusals.indexOf(value)),
-  read: (reader) => kindOf(refusals, reader.byte()),
+const rejection: FieldKind<ProposalRejection> = {
+  write: (writer, value) => writer.byte(rejections.indexOf(value)),
+  read: (reader) => kindOf(rejections, reader.byte()),
 };
 
 type FieldsOf<M> = { readonly [K in Exclude<keyof M, "type" | "from" | "to" | "term">]: FieldKind<M[K]> };
@@ -141,7 +141,7 @@ const layouts: Layouts = {
   "pre-vote-response": { granted: boolean, committed: entryId },
   "timeout-now": {},
   propose: { session: number, sequence: number, proposals: listOf(proposal) },
-  "propose-rejected": { session: number, sequence: number, count: number, reason: refusal },
+  "propose-rejected": { session: number, sequence: number, count: number, reason: rejection },
   "read-request": { session: number, id: number },
   "read-response": { session: number, id: number, index: number },
   "newer-term": {},

@@ -26,16 +26,16 @@ export class PeerConnection {
   /** Unanswered pings, oldest first, with the bytes sent since the previous one. The silence limit bounds their number. */
   readonly #pings: { readonly sentMs: number; readonly bytesAhead: number }[] = [];
   #unpingedBytes = 0;
-  #lastHeardMs: number;
+  #lastReceivedMs: number;
   #isSilent = false;
   #timer: Timer | undefined;
 
   constructor({ socket, rest }: Dialled, options: PeerConnectionOptions) {
     this.#options = options;
-    this.#lastHeardMs = options.clock.nowMs();
+    this.#lastReceivedMs = options.clock.nowMs();
     this.#socket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {
-        this.#lastHeardMs = options.clock.nowMs();
+        this.#lastReceivedMs = options.clock.nowMs();
         if (kind === "response") options.onResponse?.(payload);
         const ping = kind === "pong" ? this.#pings.shift() : undefined;
         if (ping !== undefined) options.onPong?.(payload, ping.sentMs);
@@ -65,7 +65,7 @@ export class PeerConnection {
     const { clock, silenceMs } = this.#options;
     // The next pong cannot be sent before the bytes ahead of its ping have arrived.
     const limitMs = silenceMs + Math.floor((this.#pings[0]?.bytesAhead ?? this.#unpingedBytes) / minBytesPerMs);
-    if (clock.nowMs() - this.#lastHeardMs > limitMs) {
+    if (clock.nowMs() - this.#lastReceivedMs > limitMs) {
       this.#isSilent = true;
       this.close(new Error(`no response to pings for ${limitMs} ms`));
       return;

@@ -54,11 +54,11 @@ const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
 /** Only a connection that lasted this long is redialed immediately, which prevents a busy loop. */
 const stableMs = 100;
 /** Refusals are reported for this many failures after a connection was lost, about a second. Later ones are no news. */
-const maxRefusalsReported = 7;
+const maxRejectionsReported = 7;
 /** A pong that took longer than this is too imprecise to report the peer's clock. */
 const maxClockSampleMs = 1000;
 /** Target frame size for batching messages. The receiver limits the frame size and buffers each frame whole. */
-const frameBytesWanted = 1024 * 1024;
+const targetFrameBytes = 1024 * 1024;
 /** Maximum number of distinct failures that are logged between two successful connections. */
 const maxReports = 16;
 
@@ -145,7 +145,7 @@ export class PeerLink {
     for (let at = 0; at < messages.length; ) {
       const sentBytes = connection.send("messages", (writer) => {
         do writeMessage(writer, messages[at++] as Message);
-        while (at < messages.length && writer.length < frameBytesWanted);
+        while (at < messages.length && writer.length < targetFrameBytes);
       });
       this.#sentBytes.add(sentBytes);
       if (sentBytes > 0) continue;
@@ -237,8 +237,8 @@ export class PeerLink {
       // A build that predates feature versions accepts every dialer, so check on this side too.
       const conflict = versions.conflictWith(answer.versions);
       if (conflict !== undefined) throw new PeerProtocolError(conflict);
-      const refusal = await peerVerifier.admit({ ...answer, memberId: to });
-      if (refusal !== undefined) throw new PeerProtocolError(`peer failed verification: ${refusal}`);
+      const rejection = await peerVerifier.admit({ ...answer, memberId: to });
+      if (rejection !== undefined) throw new PeerProtocolError(`peer failed verification: ${rejection}`);
       // A build that predates directory IDs has not recorded this member's.
       if (answer.directoryId !== 0n) peerVerifier.onAdmittedBy(to);
       return dialled;
@@ -299,7 +299,7 @@ export class PeerLink {
   #onRefused(url: string): void {
     if (this.#state.kind === "closed") return;
     this.#isRefused = true;
-    if (url === this.#lostUrl && this.#failedAttempts <= maxRefusalsReported) this.#options.onRefused();
+    if (url === this.#lostUrl && this.#failedAttempts <= maxRejectionsReported) this.#options.onRefused();
   }
 
   #onDialled(url: string, control: Dialled, bulk: Dialled | undefined): void {

@@ -21,7 +21,7 @@ import { FramedSocket } from "./framed-socket.ts";
 import {
   decodeHello,
   encodeHelloResponse,
-  encodeRefusal,
+  encodeRejection,
   type Hello,
   type HelloResponse,
   maxHelloBytes,
@@ -59,7 +59,7 @@ export interface PeerListenerOptions {
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   /** Maximum number of open connections. Each peer needs two, and a third for a snapshot. */
-  readonly connectionsMax: number;
+  readonly maxConnections: number;
   /** Sets `SO_REUSEPORT`. Default: false. */
   readonly reusePort?: boolean;
   /** Called with the address of each accepted peer, which this member may not know yet. */
@@ -104,11 +104,11 @@ export class PeerListener {
   }
 
   #acceptor(isTls: boolean): (socket: Socket) => void {
-    if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#greet(plain));
+    if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#handshake(plain));
     const { tls, protocol } = this.#options;
     if (tls === undefined) throw new Error("an https peer URL requires a certificate and a key");
-    const close = (socket: Socket, refusal: Rejection): void => {
-      this.#note(socket, refusal);
+    const close = (socket: Socket, rejection: Rejection): void => {
+      this.#logRejection(socket, rejection);
       socket.destroy();
     };
     const startTls = createTlsAcceptor({
@@ -121,10 +121,10 @@ export class PeerListener {
           return;
         }
         this.#verify(socket, verdict).then(
-          (refusal) => {
-            if (refusal === undefined)
-              this.#greet(socket, verdict.kind === "accepted" ? verdict.certificate?.commonName : undefined);
-            else this.#refuse(socket, refusal);
+          (rejection) => {
+            if (rejection === undefined)
+              this.#handshake(socket, verdict.kind === "accepted" ? verdict.certificate?.commonName : undefined);
+            else this.#rejectWithReason(socket, rejection);
           },
           (error: unknown) => this.#reject(socket, String((error as Error).message)),
         );
@@ -136,7 +136,7 @@ export class PeerListener {
   }
 
   #accept(socket: Socket, start: (socket: Socket) => void): void {
-    if (this.#sockets.size >= this.#options.connectionsMax) {
+    if (this.#sockets.size >= this.#options.maxConnections) {
       this.#reject(socket, "too many connections");
       return;
     }
@@ -147,7 +147,7 @@ export class PeerListener {
     start(socket);
   }
 
-  #greet(socket: Socket, commonName = ""): void {
+  #handshake(socket: Socket, commonName = ""): void {
     this.#handleHandshake(socket, commonName).catch((error: unknown) =>
       this.#reject(socket, String((error as Error).message)),
     );
@@ -162,7 +162,7 @@ export class PeerListener {
     const hello = request === undefined || onNewMember === undefined ? decodeHello(text) : undefined;
     const reason = options.protocol?.check(commonName, hello === undefined || hello.purpose === "members");
     if (reason !== undefined) {
-      this.#refuse(socket, { reason, error: reason });
+      this.#rejectWithReason(socket, { reason, error: reason });
       return;
     }
     if (request !== undefined && onNewMember !== undefined) {
@@ -189,7 +189,7 @@ export class PeerListener {
       );
       return;
     }
-    const answer = await this.#answerTo(options, hello);
+    const answer = await this.#respondTo(options, hello);
     if (answer.kind !== "welcome" || hello === undefined) {
       endWith(socket, encodeHelloResponse(answer), clock);
       return;
@@ -207,18 +207,18 @@ export class PeerListener {
     return this.#options.metrics.counter("etcd_network_peer_received_bytes_total", { From: peerId.toString(16) });
   }
 
-  async #answerTo(options: PeerListenerOptions, hello: Hello | undefined): Promise<HelloResponse> {
+  async #respondTo(options: PeerListenerOptions, hello: Hello | undefined): Promise<HelloResponse> {
     const { clusterId, ownId, handler, peerVerifier, versions } = options;
     if (hello === undefined) return { kind: "refused", reason: "unknown-version" };
     if (hello.clusterId !== clusterId) return { kind: "refused", reason: "cluster-mismatch" };
     if (hello.to !== ownId) return { kind: "refused", reason: "wrong-member" };
     await peerVerifier.ready;
-    const refusal = await peerVerifier.admit({ ...hello, memberId: hello.from });
+    const rejection = await peerVerifier.admit({ ...hello, memberId: hello.from });
     // Check this first: a removal in one history does not apply to a member of another.
-    if (refusal === "other-history" || refusal === "superseded") return { kind: "refused", reason: refusal };
+    if (rejection === "other-history" || rejection === "superseded") return { kind: "refused", reason: rejection };
     // Unknown members are accepted, because this member's list may be out of date.
     if (handler.isRemoved(hello.from)) return { kind: "refused", reason: "removed" };
-    if (refusal !== undefined) return { kind: "refused", reason: refusal };
+    if (rejection !== undefined) return { kind: "refused", reason: rejection };
     const conflict = versions.conflictWith(hello.versions);
     if (conflict !== undefined) return { kind: "refused", reason: conflict, versions: versions.own };
     const { directoryId, historyId } = peerVerifier.identity;
@@ -235,7 +235,7 @@ export class PeerListener {
         if (handler.isRemoved(from)) framed.close(new Error("peer was removed from the cluster"));
         else if (kind === "ping")
           framed.send("pong", (writer) => writer.number(Math.max(0, Math.floor(this.#options.clock.wallMs()))));
-        else if (kind === "request") this.#answerRequest(handler, framed, payload);
+        else if (kind === "request") this.#handleRequest(handler, framed, payload);
         else if (kind === "messages") {
           const reader = new ByteReader(payload);
           while (reader.hasMore) {
@@ -251,7 +251,7 @@ export class PeerListener {
     });
   }
 
-  #answerRequest(handler: PeerHandler, framed: FramedSocket, payload: Buffer): void {
+  #handleRequest(handler: PeerHandler, framed: FramedSocket, payload: Buffer): void {
     const reader = new ByteReader(payload);
     const id = reader.uint32();
     handler.onRequest(readRequest(reader)).then(
@@ -281,17 +281,17 @@ export class PeerListener {
   }
 
   /** Rejects a connection and sends the reason to the peer. */
-  #refuse(socket: Socket, refusal: Rejection): void {
-    this.#note(socket, refusal);
-    endWith(socket, encodeRefusal(refusal.reason), this.#options.clock);
+  #rejectWithReason(socket: Socket, rejection: Rejection): void {
+    this.#logRejection(socket, rejection);
+    endWith(socket, encodeRejection(rejection.reason), this.#options.clock);
   }
 
   #reject(socket: Socket, reason: string): void {
-    this.#note(socket, { reason, error: reason });
+    this.#logRejection(socket, { reason, error: reason });
     socket.destroy();
   }
 
-  #note(socket: Socket, rejection: Rejection): void {
+  #logRejection(socket: Socket, rejection: Rejection): void {
     logRejection(this.#options.logger, isProbe(socket) ? "debug" : "warn", "peer", socket, rejection);
   }
 

@@ -49,7 +49,7 @@ export class PeerTransport implements Transport {
    * its member list yet, but may be the leader. Without responses, it could never bring this member up to date. An
    * existing link stops waiting for the peer to come back.
    */
-  meet({ id, peerUrls }: PeerAddress): void {
+  onPeerConnected({ id, peerUrls }: PeerAddress): void {
     this.#links.get(id)?.redialIfRefused();
     if (this.#isClosed || id === this.#options.ownId || this.#links.has(id) || peerUrls.length === 0) return;
     for (const oldest of this.#unlisted) {

@@ -30,7 +30,7 @@ export interface PeerIdentity {
 export type PeerRejection = "emptied" | "other-history" | "superseded";
 
 /** How long a member with a diverged history counts as running. While it runs, it dials about once per second. */
-const otherHistoryMs = 10_000;
+const divergedPeerTtlMs = 10_000;
 
 export interface PeerVerifierOptions {
   readonly memberId: bigint;
@@ -70,7 +70,7 @@ export class PeerVerifier {
   readonly #admittedBy = new Set<bigint>();
   readonly #registered = createDeferred<void>();
   /** When each member with a diverged history was last seen. */
-  readonly #otherHistories = new Map<bigint, number>();
+  readonly #divergedPeers = new Map<bigint, number>();
   #otherVoters: readonly bigint[];
   #isReady = false;
 
@@ -100,11 +100,11 @@ export class PeerVerifier {
   }
 
   /** Whether a member with a diverged history of this cluster was seen recently. */
-  get meetsOtherHistory(): boolean {
-    if (this.#otherHistories.size === 0) return false;
-    const oldestMs = this.#options.clock.nowMs() - otherHistoryMs;
-    for (const [id, seenMs] of this.#otherHistories) if (seenMs < oldestMs) this.#otherHistories.delete(id);
-    return this.#otherHistories.size > 0;
+  get hasDivergedPeer(): boolean {
+    if (this.#divergedPeers.size === 0) return false;
+    const oldestMs = this.#options.clock.nowMs() - divergedPeerTtlMs;
+    for (const [id, seenMs] of this.#divergedPeers) if (seenMs < oldestMs) this.#divergedPeers.delete(id);
+    return this.#divergedPeers.size > 0;
   }
 
   /**
@@ -161,7 +161,7 @@ export class PeerVerifier {
     }
     // Check again: another directory ID may have been recorded for this member in the meantime.
     const verdict = this.verify(identity);
-    if (verdict === "other-history") this.#noteOtherHistory(identity.memberId);
+    if (verdict === "other-history") this.#recordDivergedPeer(identity.memberId);
     if (verdict === "superseded") {
       const member = identity.memberId.toString(16);
       this.#options.logger.log("warn", "rejected a member of the cluster that --force-new-cluster replaced", {
@@ -178,28 +178,28 @@ export class PeerVerifier {
   }
 
   /** Called when a peer has rejected this member. */
-  onRejectedBy(memberId: bigint, refusal: PeerRejection): void {
+  onRejectedBy(memberId: bigint, rejection: PeerRejection): void {
     // Ignore removed members. In particular, two members that were both forced never stop each other.
     if (this.#options.wasRemoved(memberId)) return;
-    if (refusal === "superseded") this.#options.onSuperseded(memberId);
-    if (refusal === "other-history") this.#noteOtherHistory(memberId);
+    if (rejection === "superseded") this.#options.onSuperseded(memberId);
+    if (rejection === "other-history") this.#recordDivergedPeer(memberId);
     // Fatal only before registration. Afterwards a majority knows this directory, so the peer's record is of one that
     // never took part.
-    if (refusal === "emptied" && !this.#options.directories.isRegistered) {
+    if (rejection === "emptied" && !this.#options.directories.isRegistered) {
       this.#registered.reject(new DataDirMismatchError(memberId));
     }
   }
 
-  #noteOtherHistory(memberId: bigint): void {
+  #recordDivergedPeer(memberId: bigint): void {
     const { clock, logger } = this.#options;
-    if (!this.meetsOtherHistory) {
+    if (!this.hasDivergedPeer) {
       logger.log("error", "rejected a peer whose history has diverged from this member's", {
         member: memberId.toString(16),
         advice:
           "Keep one of the two histories. Stop the members of the other, empty their data directories and start them with --join.",
       });
     }
-    this.#otherHistories.set(memberId, clock.nowMs());
+    this.#divergedPeers.set(memberId, clock.nowMs());
   }
 
   /** Rejects a pending wait for registration. Idempotent. */

@@ -18,7 +18,7 @@ const maxMessageBytes = 1024 * 1024;
 /** A transfer that makes no progress for this long is aborted. */
 const stallMs = 30_000;
 /** Timeout for the response. The receiver fsyncs the whole file first. */
-const answerMs = 120_000;
+const responseTimeoutMs = 120_000;
 
 /** @throws PeerProtocolError if the peer did not store the snapshot. */
 export async function sendSnapshot(
@@ -36,7 +36,7 @@ export async function sendSnapshot(
     await write(socket, [writer.take()], clock);
     for await (const chunk of snapshot.raw(chunkBytes)) await write(socket, [lengthOf(chunk.length), chunk], clock);
     await write(socket, [lengthOf(0)], clock);
-    const { text } = await readLine(socket, clock, 4096, answerMs);
+    const { text } = await readLine(socket, clock, 4096, responseTimeoutMs);
     if (text !== "stored") throw new PeerProtocolError(`snapshot rejected: ${text}`);
   } finally {
     socket.destroy();

@@ -82,7 +82,7 @@ export class GrpcProxy implements AsyncDisposable {
     const upstream = new Upstream(client);
     const namespace = options.namespace.length === 0 ? undefined : createNamespace(options.namespace);
     const rewrites = namespace?.rewrites ?? new Map();
-    const { request: rangeThere = same, response: rangeHere = same } = rewrites.get(rangePath) ?? {};
+    const { request: prefixRange = same, response: stripRange = same } = rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
     const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes, queuePool });
@@ -112,15 +112,15 @@ export class GrpcProxy implements AsyncDisposable {
         rangePath,
         {
           decode: (message) => {
-            const request = rangeThere(message);
+            const request = prefixRange(message);
             return { request, isSerializable: isSerializable(request) };
           },
           answer: async ({ request, isSerializable }: RangeCall, context) => {
-            if (!isSerializable) return rangeHere(await upstream.unary(rangePath, request, context));
+            if (!isSerializable) return stripRange(await upstream.unary(rangePath, request, context));
             const least = options.isOrdered ? upstream.revision : 0;
             const answer = await reads.read(request, context);
-            if (revisionOf(answer) >= least) return rangeHere(answer);
-            return rangeHere(await upstream.unary(rangePath, toLinearizable(request), context));
+            if (revisionOf(answer) >= least) return stripRange(answer);
+            return stripRange(await upstream.unary(rangePath, toLinearizable(request), context));
           },
         },
       ],
@@ -211,8 +211,8 @@ function createPages({ client, metrics, endpoints, tls }: PagesOptions): HttpHan
     try {
       await client.kv.get("health", { timeout: healthMs });
     } catch (error) {
-      const isAnswer = error instanceof ClientError && ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(error.code);
-      if (!isAnswer) reason = (error as Error).message;
+      const isAuthError = error instanceof ClientError && ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(error.code);
+      if (!isAuthError) reason = (error as Error).message;
     }
     const isHealthy = reason === "";
     const body = JSON.stringify({ health: String(isHealthy), reason });

@@ -12,7 +12,7 @@ const staggerTicks = 2;
 /** Starts suspecting `id` if it is this follower's leader. Returns false if that changes nothing. */
 export function suspectLeader(raft: RaftState, id: MemberId): boolean {
   if (!raft.options.preVote || raft.role !== "follower" || raft.leader !== id || !raft.leaderIsAlive) return false;
-  raft.suspicion = { askAtTicks: raft.nowTicks + rankOf(raft) * staggerTicks, isAsking: false };
+  raft.suspicion = { preVoteAtTicks: raft.nowTicks + rankOf(raft) * staggerTicks, hasRequestedPreVotes: false };
   tickSuspicion(raft);
   return true;
 }
@@ -29,15 +29,16 @@ function rankOf(raft: RaftState): number {
 export function tickSuspicion(raft: RaftState): void {
   if (raft.electionElapsed >= raft.options.electionTicks) raft.suspicion = undefined;
   const { suspicion } = raft;
-  if (suspicion === undefined || raft.nowTicks < suspicion.askAtTicks || campaignRejection(raft) !== undefined) return;
-  if (!suspicion.isAsking) raft.tracker.clearVotes();
-  suspicion.isAsking = true;
+  if (suspicion === undefined || raft.nowTicks < suspicion.preVoteAtTicks || campaignRejection(raft) !== undefined)
+    return;
+  if (!suspicion.hasRequestedPreVotes) raft.tracker.clearVotes();
+  suspicion.hasRequestedPreVotes = true;
   requestPreVotes(raft);
 }
 
 /** Counts a pre-vote on a follower. Rejections are not recorded, because the voter may grant a later request. */
 export function countEarlyPreVote(raft: RaftState, { from, term, granted }: PreVoteResponseMessage): void {
-  if (raft.suspicion?.isAsking !== true || !granted || term !== raft.term + 1) return;
+  if (raft.suspicion?.hasRequestedPreVotes !== true || !granted || term !== raft.term + 1) return;
   raft.tracker.recordVote(from, true);
   if (raft.tracker.voteResult() === "won" && campaignRejection(raft) === undefined) startElection(raft, false);
 }
@@ -47,12 +48,12 @@ export function countEarlyPreVote(raft: RaftState, { from, term, granted }: PreV
  * granted each other's pre-vote, both would become candidates and split the vote.
  */
 export function precedesRival(raft: RaftState, { from, last }: PreVoteRequestMessage): boolean {
-  if (raft.suspicion?.isAsking !== true) return false;
+  if (raft.suspicion?.hasRequestedPreVotes !== true) return false;
   return raft.id < from && last.term === raft.log.lastTerm && last.index === raft.log.lastIndex;
 }
 
 /** Gives a rival that was granted a pre-vote time to win, and discards the pre-votes that this member has collected. */
 export function yieldToRival(raft: RaftState): void {
   if (raft.suspicion === undefined) return;
-  raft.suspicion = { askAtTicks: raft.nowTicks + (rankOf(raft) + 1) * staggerTicks, isAsking: false };
+  raft.suspicion = { preVoteAtTicks: raft.nowTicks + (rankOf(raft) + 1) * staggerTicks, hasRequestedPreVotes: false };
 }

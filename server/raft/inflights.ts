@@ -57,9 +57,12 @@ export class Inflights {
   #grow(): void {
     const length = this.#lastIndexes.length;
     const ordered = Array.from({ length: this.#count }, (_, i) => (this.#head + i) % length);
-    const room = Math.max(8, length);
-    this.#lastIndexes = [...ordered.map((at) => this.#lastIndexes[at] as number), ...new Array<number>(room).fill(0)];
-    this.#sizes = [...ordered.map((at) => this.#sizes[at] as number), ...new Array<number>(room).fill(0)];
+    const capacity = Math.max(8, length);
+    this.#lastIndexes = [
+      ...ordered.map((at) => this.#lastIndexes[at] as number),
+      ...new Array<number>(capacity).fill(0),
+    ];
+    this.#sizes = [...ordered.map((at) => this.#sizes[at] as number), ...new Array<number>(capacity).fill(0)];
     this.#head = 0;
   }
 }

@@ -40,7 +40,7 @@ export function applyConfChange(raft: RaftState, entry: Entry): ConfState {
   // This is the last opportunity to send the commit index to the members that are being removed.
   if (raft.role === "leader") sendAppends(raft);
   adoptConfState(raft, result.confState);
-  if (raft.leadership !== undefined) followUpAsLeader(raft, raft.leadership, entry.index);
+  if (raft.leadership !== undefined) onLeaderAppliedConfChange(raft, raft.leadership, entry.index);
   return raft.tracker.confState;
 }
 
@@ -52,7 +52,7 @@ export function adoptConfState(raft: RaftState, confState: ConfState): void {
   for (const { id } of raft.tracker.members) raft.removed.delete(id);
 }
 
-function followUpAsLeader(raft: RaftState, leadership: Leadership, index: number): void {
+function onLeaderAppliedConfChange(raft: RaftState, leadership: Leadership, index: number): void {
   raft.appendsDue = true;
   const { transferee } = leadership;
   if (transferee !== undefined && !raft.tracker.isVoter(transferee)) leadership.transferee = undefined;

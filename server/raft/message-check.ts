@@ -8,7 +8,7 @@ export function isWellFormed(message: Message): boolean {
   if (!isCounter(message.term)) return false;
   switch (message.type) {
     case "append":
-      return isCounter(message.commit) && isEntryId(message.previous) && followEachOther(message);
+      return isCounter(message.commit) && isEntryId(message.previous) && hasContiguousEntries(message);
     case "append-accepted":
       return isCounter(message.index) && isCounter(message.commit);
     case "append-rejected":
@@ -49,7 +49,7 @@ function isEntryId(id: EntryId): boolean {
   return isCounter(id.index) && isCounter(id.term);
 }
 
-function followEachOther({ term: messageTerm, previous, entries }: AppendMessage): boolean {
+function hasContiguousEntries({ term: messageTerm, previous, entries }: AppendMessage): boolean {
   let { index, term } = previous;
   for (const entry of entries) {
     if (entry.index !== ++index || entry.term < term || !Number.isSafeInteger(entry.term)) return false;

@@ -12,7 +12,7 @@ import type { MemberId } from "./types.ts";
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
 /** A follower with at most this many unacknowledged bytes counts as caught up. */
-const maxKeepingUpBytes = 1024 * 1024;
+const maxCaughtUpBytes = 1024 * 1024;
 
 export type ProgressOptions = {
   readonly id: MemberId;
@@ -42,7 +42,7 @@ export class Progress {
   /** In `probe`, whether a probe is in flight. The next one waits for its response or a heartbeat response. */
   probeSent = false;
   /** Forces an append even without new entries or a new commit index, in order to get a response. */
-  appendOwed = true;
+  needsAppend = true;
   /** The highest commit index sent to the follower. */
   commitSent = 0;
   /** The commit index that the follower is waiting for, because of its forwarded proposals or reads. */
@@ -66,7 +66,7 @@ export class Progress {
     if (this.state === "snapshot") this.installing = this.pendingSnapshot;
     this.next = this.neededAfter + 1;
     this.#enter("probe");
-    this.appendOwed = true;
+    this.needsAppend = true;
   }
 
   becomeReplicate(): void {
@@ -81,7 +81,7 @@ export class Progress {
     this.installing = 0;
     this.pendingSnapshot = index;
     this.next = index + 1;
-    this.appendOwed = false;
+    this.needsAppend = false;
   }
 
   /** Records a sent append. For an empty one, `sizeBytes` is 0 and `lastIndex` is `next - 1`. */
@@ -93,7 +93,7 @@ export class Progress {
       this.next = lastIndex + 1;
       this.inflights.add(lastIndex, sizeBytes);
     }
-    this.appendOwed = false;
+    this.needsAppend = false;
     this.commitSent = Math.max(this.commitSent, commit);
   }
 
@@ -123,13 +123,13 @@ export class Progress {
     this.installing = 0;
     this.next = Math.max(Math.min(rejected, maxShared + 1), this.match + 1);
     this.probeSent = false;
-    this.appendOwed = true;
+    this.needsAppend = true;
     return true;
   }
 
   /** Ends recovery once all entries up to `lastIndex` have been sent and few bytes are unacknowledged. */
-  noteKeepingUp(lastIndex: number): void {
-    if (this.state === "replicate" && this.next > lastIndex && this.inflights.bytes <= maxKeepingUpBytes)
+  maybeEndRecovery(lastIndex: number): void {
+    if (this.state === "replicate" && this.next > lastIndex && this.inflights.bytes <= maxCaughtUpBytes)
       this.isRecovering = false;
   }
 
@@ -139,7 +139,7 @@ export class Progress {
   }
 
   /** Called on a heartbeat response. Allows another probe, since the last one may have been lost. */
-  answered(): void {
+  onHeartbeatResponse(): void {
     this.probeSent = false;
   }
 

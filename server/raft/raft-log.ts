@@ -59,7 +59,7 @@ export class RaftLog {
     for (let low = this.#applying + 1; low <= lastIndex; ) {
       const entries = reader.entries(low, lastIndex + 1, maxScanBytes);
       assert(typeof entries !== "string", () => `failed to read unapplied entry ${low}: ${entries}`);
-      this.#noteConfChanges(entries);
+      this.#trackConfChanges(entries);
       low += entries.length;
     }
   }
@@ -175,7 +175,7 @@ export class RaftLog {
   append(entry: Entry): void {
     this.#unstable.push(entry);
     this.#lastTerm = entry.term;
-    if (entry.kind === "conf-change") this.#noteConfChanges([entry]);
+    if (entry.kind === "conf-change") this.#trackConfChanges([entry]);
   }
 
   /**
@@ -204,7 +204,7 @@ export class RaftLog {
     assert(first.index === this.lastIndex + 1, () => `gap in the log: entry ${first.index} follows ${this.lastIndex}`);
     for (const entry of entries) this.#unstable.push(entry);
     this.#lastTerm = (entries.at(-1) as Entry).term;
-    this.#noteConfChanges(entries);
+    this.#trackConfChanges(entries);
   }
 
   /**
@@ -212,7 +212,7 @@ export class RaftLog {
    * the previous one is committed. Without this inference, a member could campaign under a configuration that is two
    * changes old, whose majorities need not overlap the current ones.
    */
-  #noteConfChanges(entries: readonly Entry[]): void {
+  #trackConfChanges(entries: readonly Entry[]): void {
     for (const { kind, index } of entries) {
       if (kind !== "conf-change") continue;
       const before = this.#confChanges.at(-1);
@@ -269,10 +269,12 @@ export class RaftLog {
     if (this.#unstable.snapshot !== undefined) return "compacted";
     const durable = this.#reader.entries(low, Math.min(high, offset), maxBytes);
     if (typeof durable === "string" || high <= offset || low + durable.length < offset) return durable;
-    let room = maxBytes;
-    for (const entry of durable) room -= entrySizeBytes(entry);
+    let remainingBytes = maxBytes;
+    for (const entry of durable) remainingBytes -= entrySizeBytes(entry);
     const first = this.#unstable.entry(offset);
-    return room < entrySizeBytes(first) ? durable : [...durable, ...this.#unstable.slice(offset, high, room)];
+    return remainingBytes < entrySizeBytes(first)
+      ? durable
+      : [...durable, ...this.#unstable.slice(offset, high, remainingBytes)];
   }
 
   // --- Output for the application, and its acknowledgements.

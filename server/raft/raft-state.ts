@@ -34,9 +34,9 @@ export type Leadership = {
 /** A follower's state while it suspects that its leader has exited. See early-election.ts. */
 export type Suspicion = {
   /** The tick from which this member requests pre-votes. */
-  readonly askAtTicks: number;
+  readonly preVoteAtTicks: number;
   /** Whether it has requested them. The tracker then holds the granted ones. */
-  isAsking: boolean;
+  hasRequestedPreVotes: boolean;
 };
 
 export class RaftState {
@@ -131,9 +131,9 @@ export class RaftState {
    * campaigning (Raft §5.2).
    */
   becomeFollower(term: number, leader: MemberId | undefined): void {
-    const led = this.role === "leader";
+    const wasLeader = this.role === "leader";
     this.#changeRole("follower", term, leader);
-    if (led || leader !== undefined) this.restartElectionTimer();
+    if (wasLeader || leader !== undefined) this.restartElectionTimer();
   }
 
   /**
@@ -231,9 +231,9 @@ export class RaftState {
    */
   restartElectionTimer(): void {
     const { electionTicks } = this.options;
-    const isAsking = this.role === "candidate" || this.role === "pre-candidate";
-    const ticksMin = isAsking ? Math.ceil(electionTicks / 2) : electionTicks;
+    const hasRequestedPreVotes = this.role === "candidate" || this.role === "pre-candidate";
+    const minTicks = hasRequestedPreVotes ? Math.ceil(electionTicks / 2) : electionTicks;
     this.electionElapsed = 0;
-    this.electionTimeoutTicks = ticksMin + 1 + this.#random.below(electionTicks);
+    this.electionTimeoutTicks = minTicks + 1 + this.#random.below(electionTicks);
   }
 }

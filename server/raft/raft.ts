@@ -7,9 +7,9 @@ import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
 import type { Message, PreVoteRequestMessage, VoteRequestMessage } from "./message.ts";
 import { isWellFormed } from "./message-check.ts";
 import type { RaftState } from "./raft-state.ts";
-import { campaign, countOwnVote, noteRivalCandidate, stepCandidate } from "./step-candidate.ts";
+import { campaign, countOwnVote, recordRivalCandidate, stepCandidate } from "./step-candidate.ts";
 import { stepFollower, stepFromLeader } from "./step-follower.ts";
-import { countOwnSave, receiveForwarded, stepLeader, tickLeader } from "./step-leader.ts";
+import { receiveForwarded, stepLeader, tickLeader, updateOwnMatch } from "./step-leader.ts";
 import type { MemberId } from "./types.ts";
 
 /** Advances the logical clock by one tick. */
@@ -115,7 +115,7 @@ function rejection(raft: RaftState, request: VoteRequestMessage | PreVoteRequest
 function handleVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
   const { from: to, last } = message;
   const isPreVote = message.type === "pre-vote-request";
-  if (!isPreVote) noteRivalCandidate(raft, message);
+  if (!isPreVote) recordRivalCandidate(raft, message);
   const isFree = isPreVote ? message.term > raft.term && !precedesRival(raft, message) : isVoteFree(raft, to);
   if (!isFree || !raft.log.isUpToDate(last)) {
     raft.send(rejection(raft, message));
@@ -146,7 +146,7 @@ export function saved(raft: RaftState, id: number): void {
   if (outcome.beginning !== undefined) adoptConfState(raft, outcome.beginning.confState);
   const { term, vote } = outcome.hardState;
   if (raft.role === "candidate" && term === raft.term && vote === raft.id) countOwnVote(raft);
-  else if (raft.role === "leader") countOwnSave(raft);
+  else if (raft.role === "leader") updateOwnMatch(raft);
 }
 
 /** Records that the state machine has applied all entries up to `index`. */

@@ -25,7 +25,7 @@ export function hasAppendsDue(raft: RaftState): boolean {
 
 function isAppendDue(raft: RaftState, progress: Progress): boolean {
   if (progress.state === "snapshot" || (progress.state === "probe" && progress.probeSent)) return false;
-  if (progress.appendOwed) return true;
+  if (progress.needsAppend) return true;
   if (progress.inflights.full) return false;
   return progress.next <= raft.log.lastIndex || isCommitDue(raft, progress);
 }

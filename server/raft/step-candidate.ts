@@ -36,7 +36,7 @@ function startPreVote(raft: RaftState): void {
 /** Records this member's own pre-vote and requests those of the other voters. */
 export function requestPreVotes(raft: RaftState): void {
   raft.tracker.recordVote(raft.id, true);
-  for (const id of votersToAsk(raft))
+  for (const id of otherVotersOf(raft))
     raft.send({ type: "pre-vote-request", from: raft.id, to: id, term: raft.term + 1, last: raft.log.lastId });
 }
 
@@ -50,7 +50,7 @@ export function startElection(raft: RaftState, transfer: boolean): void {
     raft.becomeLeader();
     return;
   }
-  for (const id of votersToAsk(raft))
+  for (const id of otherVotersOf(raft))
     raft.sendAfterAppend({
       type: "vote-request",
       from: raft.id,
@@ -61,7 +61,7 @@ export function startElection(raft: RaftState, transfer: boolean): void {
     });
 }
 
-function votersToAsk(raft: RaftState) {
+function otherVotersOf(raft: RaftState) {
   return raft.tracker.members.map(({ id }) => id).filter((id) => id !== raft.id && raft.tracker.isVoter(id));
 }
 
@@ -98,7 +98,7 @@ function countPreVotes(raft: RaftState): void {
  * Shortens the election timeout of a candidate that has a rival in its term, because the vote may be split. Only the one
  * with the newer log, or else the lower ID, retries early, so that the two do not collide again.
  */
-export function noteRivalCandidate(raft: RaftState, { from, last }: VoteRequestMessage): void {
+export function recordRivalCandidate(raft: RaftState, { from, last }: VoteRequestMessage): void {
   const isTied = last.term === raft.log.lastTerm && last.index === raft.log.lastIndex;
   if (raft.role !== "candidate" || (isTied ? from < raft.id : raft.log.isUpToDate(last))) return;
   const retryTicks = raft.electionElapsed + Math.ceil(raft.options.electionTicks / 5);

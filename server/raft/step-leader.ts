@@ -93,10 +93,10 @@ function handleAccepted(
     default:
       progress.state satisfies never;
   }
-  if (progress.isRecovering) progress.noteKeepingUp(raft.log.lastIndex);
+  if (progress.isRecovering) progress.maybeEndRecovery(raft.log.lastIndex);
   raft.appendsDue = true;
   if (advanced) advanceCommit(raft);
-  noteDurableCommit(raft, progress, commit);
+  recordDurableCommit(raft, progress, commit);
   if (raft.role === "leader" && leadership.transferee === progress.id) maybeSendTimeoutNow(raft, progress);
 }
 
@@ -112,20 +112,20 @@ function handleHeartbeatResponse(
   progress: Progress,
   { round, commit }: HeartbeatResponseMessage,
 ): void {
-  progress.answered();
+  progress.onHeartbeatResponse();
   // Appends may have been lost. Another one, even if empty, detects that.
   if (progress.state !== "snapshot" && (progress.match < raft.log.lastIndex || progress.state === "probe")) {
-    progress.appendOwed = true;
+    progress.needsAppend = true;
     raft.appendsDue = true;
   }
   if (round > progress.roundAcked && round <= raft.reads.round) {
     progress.roundAcked = round;
     confirmReads(raft);
   }
-  noteDurableCommit(raft, progress, commit);
+  recordDurableCommit(raft, progress, commit);
 }
 
-function noteDurableCommit(raft: RaftState, progress: Progress, commit: number): void {
+function recordDurableCommit(raft: RaftState, progress: Progress, commit: number): void {
   if (commit <= progress.durableCommit) return;
   progress.durableCommit = commit;
   maybeStepDown(raft);
@@ -194,7 +194,7 @@ export function transferLeader(raft: RaftState, target: MemberId): TransferRejec
   if (!canTakeOver(raft, progress)) return "not-ready";
   leadership.transferee = target;
   leadership.transferTicks = 0;
-  progress.appendOwed = true;
+  progress.needsAppend = true;
   raft.appendsDue = true;
   maybeSendTimeoutNow(raft, progress);
   return undefined;
@@ -209,8 +209,10 @@ function maybeSendTimeoutNow(raft: RaftState, target: Progress): void {
 export function tickLeader(raft: RaftState, leadership: Leadership): void {
   const { electionTicks, heartbeatTicks } = raft.options;
   // CheckQuorum: a leader that is partitioned from its quorum steps down (dissertation §6.2).
-  const heard = raft.tracker.reachedByQuorum(({ id, contactTicks }) => (id === raft.id ? raft.nowTicks : contactTicks));
-  if (raft.nowTicks - heard >= electionTicks) {
+  const quorumContactTicks = raft.tracker.reachedByQuorum(({ id, contactTicks }) =>
+    id === raft.id ? raft.nowTicks : contactTicks,
+  );
+  if (raft.nowTicks - quorumContactTicks >= electionTicks) {
     raft.becomeFollower(raft.term, undefined);
     return;
   }
@@ -223,7 +225,7 @@ export function tickLeader(raft: RaftState, leadership: Leadership): void {
 }
 
 /** Updates the leader's own match index once its entries are durable (Raft §5.3; dissertation §10.2.1). */
-export function countOwnSave(raft: RaftState): void {
+export function updateOwnMatch(raft: RaftState): void {
   const own = raft.tracker.progress(raft.id);
   if (own === undefined) return;
   assert(raft.role === "leader", () => `${raft.role} ${raft.id} updated its own progress, but is not leader`);

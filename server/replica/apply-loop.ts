@@ -59,7 +59,7 @@ const deletionMs = 2;
  */
 const minDeletionMs = 0.25;
 /** Initial and minimum rows per step. The step size then adapts to `stepMs`. */
-const stepRowsMin = 32;
+const minStepRows = 32;
 const stepMs = 1;
 /** The clock is read once per this many bytes of entries. */
 const clockCheckBytes = 32 * 1024;
@@ -107,7 +107,7 @@ export class ApplyLoop {
   #pendingEvents: PendingEvents[] = [];
   #deliveredCount = 0;
   /** Resolved at the next command boundary. */
-  #quiet: Deferred<void> | undefined;
+  #commandBoundary: Deferred<void> | undefined;
   /** When the batch started or its latest command finished. The next command is timed from here, which saves a clock read. */
   #markMs = 0;
   #isScheduled = false;
@@ -116,8 +116,8 @@ export class ApplyLoop {
   constructor(options: ApplyLoopOptions) {
     this.#options = options;
     const { stepRows } = options.machine.options;
-    this.#stepSize = new StepSize(stepRowsMin, stepRows, stepMs);
-    this.#deletionStepSize = new StepSize(stepRowsMin, stepRows, minDeletionMs);
+    this.#stepSize = new StepSize(minStepRows, stepRows, stepMs);
+    this.#deletionStepSize = new StepSize(minStepRows, stepRows, minDeletionMs);
     this.#durations = new CommandDurations(options.metrics, "etcd_server_apply_duration_seconds", (op) => ({
       version: "v3",
       op,
@@ -155,8 +155,8 @@ export class ApplyLoop {
   betweenCommands(): Promise<void> | undefined {
     if (this.#isAtBoundary || (this.#isClosed && this.#options.machine.isAtCommandBoundary)) return undefined;
     if (this.#isClosed) throw new ReplicaError("stopped");
-    this.#quiet ??= createDeferred<void>();
-    return this.#quiet.promise;
+    this.#commandBoundary ??= createDeferred<void>();
+    return this.#commandBoundary.promise;
   }
 
   /** Resolves when {@link ApplyLoop.betweenCommands} would return undefined. */
@@ -191,11 +191,11 @@ export class ApplyLoop {
       this.#options.onFailed(error);
       return;
     }
-    this.#noteTime(clock.nowMs() - startedMs, "batch of entries");
+    this.#recordDuration(clock.nowMs() - startedMs, "batch of entries");
     if (!this.#isAtBoundary || (this.backlog > 0 && canContinue)) this.#schedule();
-    if (this.#isAtBoundary && this.#quiet !== undefined) {
-      this.#quiet.resolve();
-      this.#quiet = undefined;
+    if (this.#isAtBoundary && this.#commandBoundary !== undefined) {
+      this.#commandBoundary.resolve();
+      this.#commandBoundary = undefined;
     }
     this.#options.onApplied(machine.appliedIndex);
   }
@@ -216,14 +216,14 @@ export class ApplyLoop {
           this.#beginDeleting(this.#stepping);
           this.#stepping = undefined;
         } else {
-          this.#noteTime(clock.nowMs() - beganMs, kind, entry);
+          this.#recordDuration(clock.nowMs() - beganMs, kind, entry);
           this.#stepping = undefined;
           this.#finish(entry, id, outcome, kind, beganMs);
         }
         unchecked = clockCheckBytes;
       } else {
         // Stop at the boundary if a caller is waiting for one. Back-to-back large commands would otherwise starve it.
-        if (this.#quiet !== undefined && this.#isAtBoundary) return true;
+        if (this.#commandBoundary !== undefined && this.#isAtBoundary) return true;
         if (this.#head >= this.#queue.length || this.#options.isPaused()) return false;
         if (this.#pendingEvents.length - this.#deliveredCount >= maxPendingEvents) return true;
         const entry = this.#queue[this.#head] as Entry;
@@ -256,7 +256,7 @@ export class ApplyLoop {
     // Undelivered events may refer to revisions that the compaction would remove.
     if (command.kind === "compact" && !this.#isDelivered) return false;
     // Followers and WAL replay have no client to respond to.
-    const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.responseBytesMax() : 0;
+    const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.maxResponseBytes() : 0;
     const begun = machine.begin(
       entry.index,
       entry.term,
@@ -287,7 +287,7 @@ export class ApplyLoop {
     return { kind, beganMs: this.#options.clock.nowMs() };
   }
 
-  #noteTime(tookMs: number, what: string, entry?: Entry): void {
+  #recordDuration(tookMs: number, what: string, entry?: Entry): void {
     const { slowMs = slowMsDefault, logger } = this.#options;
     if (tookMs < slowMs) return;
     this.#slowApplies.add(1);
@@ -336,7 +336,7 @@ export class ApplyLoop {
         continue;
       }
       assert(outcome.events !== undefined, "incremental delete produced no events");
-      this.#noteTime(clock.nowMs() - beganMs, kind, entry);
+      this.#recordDuration(clock.nowMs() - beganMs, kind, entry);
       this.#durations.observe(kind, true, clock.nowMs() - beganMs);
       pendingEvents.batch = outcome.events;
       this.#deleting = undefined;
@@ -375,7 +375,7 @@ export class ApplyLoop {
 
   close(): void {
     this.#isClosed = true;
-    this.#quiet?.reject(new ReplicaError("stopped"));
-    this.#quiet = undefined;
+    this.#commandBoundary?.reject(new ReplicaError("stopped"));
+    this.#commandBoundary = undefined;
   }
 }

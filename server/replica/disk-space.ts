@@ -28,7 +28,7 @@ const mebibyte = 2 ** 20;
 /** The reserve is a quarter of the volume, up to this size. */
 const maxReserveBytes = 128 * mebibyte;
 /** With more free space than this, there is time to create the reserve later. */
-const ampleBytes = 2048 * mebibyte;
+const deferReserveAboveBytes = 2048 * mebibyte;
 const reserveRetryMs = 60_000;
 
 export class DiskSpace {
@@ -37,7 +37,7 @@ export class DiskSpace {
   #isFull = false;
   #totalBytes = Number.POSITIVE_INFINITY;
   /** Whether a defragmentation is using the reserve's space. */
-  #isLent = false;
+  #isReserveInUse = false;
   #nextGrowMs = 0;
   #lastError = "";
 
@@ -87,8 +87,8 @@ export class DiskSpace {
     const isStoreShort = size !== undefined && size.total - size.inUse < missingBytes;
     this.#isFull = isWriteFailing() || availableBytes < minBytes || isStoreShort;
 
-    if (this.#isFull || this.#isLent || freeBytes < marginBytes) this.#releaseReserve();
-    else if (this.#reserve.sizeBytes < reserveBytes && freeBytes < ampleBytes) {
+    if (this.#isFull || this.#isReserveInUse || freeBytes < marginBytes) this.#releaseReserve();
+    else if (this.#reserve.sizeBytes < reserveBytes && freeBytes < deferReserveAboveBytes) {
       const fits = availableBytes >= reserveBytes + 2 * marginBytes;
       if (fits && clock.nowMs() >= this.#nextGrowMs) this.#growReserve(reserveBytes);
     }
@@ -129,12 +129,12 @@ export class DiskSpace {
 
   /** Runs `work` with the reserve's space released. Calls must not overlap. */
   async withReserve(work: () => Promise<void>): Promise<void> {
-    this.#isLent = true;
+    this.#isReserveInUse = true;
     try {
       this.#releaseReserve();
       await work();
     } finally {
-      this.#isLent = false;
+      this.#isReserveInUse = false;
     }
   }
 

@@ -84,7 +84,7 @@ export function rejectionError(reason: ProposalRejection): ReplicaError {
 }
 
 /** Maps a flush that found the disk full to `timed-out`: the data was not rejected and will be written later. */
-export function fromLateFlush(error: unknown): unknown {
+export function toFlushTimeout(error: unknown): unknown {
   if (!(error instanceof StorageError) || error.code !== "no-space") return error;
   return new ReplicaError("timed-out", "the disk is full", { cause: error });
 }

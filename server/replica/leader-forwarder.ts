@@ -72,7 +72,7 @@ export class LeaderForwarder {
       let response: PeerResponse;
       if (role === "leader") response = await this.handle(request);
       else if (leader === undefined) response = { kind: "failed", code: "no-leader" satisfies ReplicaErrorCode };
-      else response = await this.#forward(leader, request).catch((error: unknown) => unanswered(request, error));
+      else response = await this.#forward(leader, request).catch((error: unknown) => toForwardFailure(request, error));
       if (response.kind !== "failed") return response;
       const isMoving = response.code === "not-leader" || response.code === "no-leader";
       if (!isMoving || clock.nowMs() + retryMs >= deadlineMs) throw fromFailure(response.code);
@@ -139,7 +139,7 @@ export class LeaderForwarder {
  * Maps a transport error to a response. Lease requests are safe to retry. A promotion may have been applied, so it is
  * reported as `leader-changed` (outcome unknown) and is not retried.
  */
-function unanswered({ kind }: LeaderRequest, error: unknown): ReturnType<typeof toFailure> {
+function toForwardFailure({ kind }: LeaderRequest, error: unknown): ReturnType<typeof toFailure> {
   const failure = toFailure(error);
   const isChange = kind === "member-promote" && failure.code === ("no-leader" satisfies ReplicaErrorCode);
   return isChange ? { kind: "failed", code: "leader-changed" satisfies ReplicaErrorCode } : failure;

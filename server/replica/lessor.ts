@@ -50,8 +50,8 @@ const maxHeapOpsPerCheck = 5000;
 interface LeaseEnd {
   readonly id: bigint;
   /** The deadline reported to clients and used for checkpoints. */
-  promisedMs: number;
-  /** `promisedMs` plus the slack. The lease is not revoked before this. */
+  reportedDeadlineMs: number;
+  /** `reportedDeadlineMs` plus the slack. The lease is not revoked before this. */
   endMs: number;
   /** The key in the heap: `endMs` or earlier, because renewals update the heap lazily. */
   rankMs: number;
@@ -130,17 +130,17 @@ export class Lessor {
   #extend(id: bigint, ttlSeconds: number, extraMs = 0): void {
     // A renewal may be the first event after a pause. If the pause were detected later, it would be added to this
     // deadline.
-    this.#noteStall();
-    const promisedMs = this.#nowMs + extraMs + ttlSeconds * 1000;
-    const endMs = promisedMs + ttlSeconds * 1000 * (this.#options.slack ?? slackDefault);
+    this.#detectStall();
+    const reportedDeadlineMs = this.#nowMs + extraMs + ttlSeconds * 1000;
+    const endMs = reportedDeadlineMs + ttlSeconds * 1000 * (this.#options.slack ?? slackDefault);
     const known = this.#ends.get(id);
     if (known === undefined) {
-      const end = { id, promisedMs, endMs, rankMs: endMs };
+      const end = { id, reportedDeadlineMs, endMs, rankMs: endMs };
       this.#ends.set(id, end);
       this.#order.set(end, endMs);
       return;
     }
-    known.promisedMs = promisedMs;
+    known.reportedDeadlineMs = reportedDeadlineMs;
     known.endMs = endMs;
     // When a deadline is extended, the heap entry is updated only once its old deadline is reached. This skips the
     // updates for all renewals in between.
@@ -238,7 +238,7 @@ export class Lessor {
    * Synchronous variant of {@link Lessor.renew}. Returns the TTL, or 0 if the lease does not exist or is being revoked.
    * Returns undefined, without any effect, if the renewal requires a checkpoint.
    */
-  renewAtOnce(id: bigint): number | undefined {
+  tryRenewSync(id: bigint): number | undefined {
     const lease = this.#renewable(id);
     if (lease === undefined) return 0;
     if (this.#isShort(lease)) return undefined;
@@ -276,13 +276,13 @@ export class Lessor {
   }
 
   #remainingMs({ id, ttlSeconds }: Lease): number {
-    const remainingMs = (this.#ends.get(id)?.promisedMs ?? 0) - this.#nowMs;
+    const remainingMs = (this.#ends.get(id)?.reportedDeadlineMs ?? 0) - this.#nowMs;
     return Math.max(0, Math.min(remainingMs, ttlSeconds * 1000));
   }
 
   /** Sets the timer to the next deadline, but at most `checkMs` ahead, so that process pauses are detected. */
   #schedule(): void {
-    this.#noteStall();
+    this.#detectStall();
     const next = this.#order.peek();
     if (this.#isClosed || this.#leaderTerm === undefined || next === undefined) return;
     const isFull = this.#revoking.size >= maxRevokesPending;
@@ -296,7 +296,7 @@ export class Lessor {
    * Detects a process pause. Call before reading lease time or setting the timer, since any event may run first after a
    * pause.
    */
-  #noteStall(): void {
+  #detectStall(): void {
     const nowMs = this.#options.clock.nowMs();
     const lateMs = nowMs - this.#dueMs;
     if (lateMs <= stallMs) return;
@@ -307,7 +307,7 @@ export class Lessor {
 
   #check(): void {
     this.#timer = undefined;
-    this.#noteStall();
+    this.#detectStall();
     this.#dueMs = Number.POSITIVE_INFINITY;
     this.#revokeEnded();
     this.#checkpointLong();

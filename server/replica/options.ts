@@ -23,7 +23,7 @@ export interface ReplicaMemory {
   /** Above this, applying pauses until the store's write buffer has been flushed. */
   readonly maxWriteBufferBytes: number;
   /** The largest response that a write may build now. */
-  readonly responseBytesMax: () => number;
+  readonly maxResponseBytes: () => number;
 }
 
 export interface ReplicaOptions {
@@ -73,7 +73,7 @@ export interface ReplicaOptions {
   /** How long a simple token stays valid after its last use on this member. */
   readonly authTokenTtlMs: number;
   /** Whether a member with a diverged history of this cluster is running. */
-  readonly meetsOtherHistory: () => boolean;
+  readonly hasDivergedPeer: () => boolean;
   /** Called in order with the events of each applied command, before its proposer gets the response. */
   readonly onEvents: (batch: AppliedBatch) => void;
   readonly onRoleState: (state: RoleState) => void;

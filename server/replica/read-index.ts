@@ -17,7 +17,7 @@ export interface ReadIndexOptions {
    * Whether this member is the leader and only member, and has applied an entry of its term. Every acknowledged write
    * has then been applied here, so reads need no round trip.
    */
-  readonly leadsAlone: () => boolean;
+  readonly isSingleMemberLeader: () => boolean;
   /** Schedules an iteration of the ready loop, which calls {@link ReadIndex.request}. */
   readonly schedule: () => void;
 }
@@ -61,7 +61,7 @@ export class ReadIndex {
    * @throws ReplicaError `timed-out`, `stopped`
    */
   barrier(): Promise<void> | undefined {
-    if (this.#options.leadsAlone()) return undefined;
+    if (this.#options.isSingleMemberLeader()) return undefined;
     if (this.#isClosed) return Promise.reject(new ReplicaError("stopped"));
     if (this.#unrequested === undefined) {
       const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;

@@ -126,7 +126,7 @@ export class Replica {
       table: this.#proposals,
       clock,
       electionTimeoutMs: options.electionTimeoutMs,
-      isLoneVoter: () => this.#membership.isLoneVoter,
+      isSoleVoter: () => this.#membership.isSoleVoter,
       isRemoved: () => machine.members.wasRemoved(options.memberId),
       schedule: () => this.#readyLoop.schedule(),
     });
@@ -144,7 +144,7 @@ export class Replica {
         this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
       onFailed: (error: unknown) => this.fail(error),
     };
-    const reads = { ...shared, leadsAlone: () => this.#leadsAlone };
+    const reads = { ...shared, isSingleMemberLeader: () => this.#isSingleMemberLeader };
     this.#linearizable = new ReadIndex({ ...reads, appliedIndex: () => machine.appliedIndex });
     this.#leadership = new ReadIndex({ ...reads, appliedIndex: () => Number.POSITIVE_INFINITY });
     this.#flusher = new Flusher({
@@ -176,10 +176,10 @@ export class Replica {
       diskSpace,
       times: options.maintenanceIntervals ?? maintenanceIntervals,
 
-      handOver: () => this.leaderTransfer.transferToBest(),
+      transferLeadership: () => this.leaderTransfer.transferToBest(),
 
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
-      onWrites: () => this.#flusher.noteWrites(),
+      onWrites: () => this.#flusher.onWrites(),
       flush: () => this.#flusher.flush(),
       propose: (command, request) => this.propose(command, request, systemUser),
       onDefragmented: () => this.#measureStore(),
@@ -341,7 +341,7 @@ export class Replica {
   start(): void {
     this.#membership.updatePeers();
     if (this.#options.unfinished !== undefined) this.#installer.begin(this.#options.unfinished.meta);
-    if (this.#membership.isLoneVoter) this.#node.campaign();
+    if (this.#membership.isSoleVoter) this.#node.campaign();
     this.#readyLoop.start();
     this.maintenance.start();
     this.health.start();
@@ -368,9 +368,9 @@ export class Replica {
   /**
    * Requires that there are no learners: one may have applied and served an entry that this member has only committed.
    */
-  get #leadsAlone(): boolean {
+  get #isSingleMemberLeader(): boolean {
     const { role, term } = this.#roleState;
-    return role === "leader" && this.machine.appliedTerm === term && !this.#isClosed && this.#membership.isAlone;
+    return role === "leader" && this.machine.appliedTerm === term && !this.#isClosed && this.#membership.isSingleMember;
   }
 
   /**
@@ -480,7 +480,7 @@ export class Replica {
   #assertRunning(): void {
     if (this.#isClosed || this.#hasFailed) throw new ReplicaError("stopped");
     // Only without a leader: a member with an old disk that comes back must not stop a working cluster.
-    if (this.#roleState.leader === undefined && this.#options.meetsOtherHistory())
+    if (this.#roleState.leader === undefined && this.#options.hasDivergedPeer())
       throw new ReplicaError("other-history");
   }
 
@@ -513,8 +513,8 @@ export class Replica {
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
     this.#linearizable.onApplied(index);
-    if (this.#membership.isAlone) this.#options.wal.forget(index);
-    this.#flusher.noteWrites();
+    if (this.#membership.isSingleMember) this.#options.wal.forget(index);
+    this.#flusher.onWrites();
     this.#readyLoop.schedule();
   }
 

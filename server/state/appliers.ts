@@ -81,7 +81,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
       return done({ kind: "ignored", reason: `lease expired in term ${expiry.term}, logged in term ${entryTerm}` });
     }
     if (!machine.leases.has(id)) throw new StateError("lease-not-found");
-    const keys = machine.leases.fewKeysOf(id, machine.options.incrementalDeleteThreshold);
+    const keys = machine.leases.tryKeysOf(id, machine.options.incrementalDeleteThreshold);
     if (keys === undefined) return IncrementalDelete.ofLease(machine, id);
     const outcome = machine.write((txn) => {
       for (const key of keys) {

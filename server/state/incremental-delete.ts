@@ -201,7 +201,7 @@ export class IncrementalDelete {
       }
       case "lease-revoke":
         // A client's retry of the revoke that is in progress finds no lease.
-        return leases.has(command.id) ? leases.fewKeysOf(command.id, maxKeys) : [];
+        return leases.has(command.id) ? leases.tryKeysOf(command.id, maxKeys) : [];
       // The new lease would inherit the keys that are still attached to the revoked one.
       case "lease-grant":
         return command.id === this.#target ? undefined : [];

@@ -282,8 +282,8 @@ function readsEntireRange(operation: RangeOperation): boolean {
 function scanLimit(operation: RangeOperation): number {
   // A count needs no versions, but a limit of 0 would mean all of them.
   if (operation.isCountOnly) return 1;
-  const isCutByOrder = operation.sortOrder !== "none" && !isKeyAscending(operation);
-  if (operation.limit <= 0 || isCutByOrder || hasFilters(operation)) return 0;
+  const isLimitedAfterSort = operation.sortOrder !== "none" && !isKeyAscending(operation);
+  if (operation.limit <= 0 || isLimitedAfterSort || hasFilters(operation)) return 0;
   return operation.limit + 1;
 }
 

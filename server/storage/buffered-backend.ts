@@ -178,19 +178,19 @@ export class BufferedBackend implements Backend {
     }
     const runFrom = this.#deletedRanges[table].remove(key);
     // The check relies on row counts, which are not valid for a table that is written with `set`.
-    if (runFrom !== undefined && table !== "meta") this.#noteIfEmpty(table, runFrom, `${key}\0`);
+    if (runFrom !== undefined && table !== "meta") this.#recordIfEmpty(table, runFrom, `${key}\0`);
   }
 
   /**
    * Records [from, to) as deleted if it is empty. The check is bounded, because the range may contain many tombstones.
    */
-  #noteIfEmpty(table: TableName, from: ByteString, to: ByteString): void {
+  #recordIfEmpty(table: TableName, from: ByteString, to: ByteString): void {
     const below = this.#store.count(table, from, to, maxEmptyCheckRows);
     let { rows } = below;
-    let looked = 0;
+    let visited = 0;
     for (const layerRows of this.#layersWith(table, from, to)) {
       for (const walk = layerRows.walk(from, to); walk.row !== -1; walk.next()) {
-        if (++looked > maxEmptyCheckRows) return;
+        if (++visited > maxEmptyCheckRows) return;
         rows += rowsAddedBy(layerRows, walk.row);
       }
     }

@@ -1,7 +1,7 @@
 // Cursors that combine the write buffer with the store, and the conversion of a cursor to an iterator.
 import { asBuffer, type ByteString } from "../lib/byte-string.ts";
 import type { Row, RowCursor, RowSpan, TableReader } from "./backend.ts";
-import { type DeletedRanges, deletedRangeRowsMin } from "./deleted-ranges.ts";
+import { type DeletedRanges, minDeletedRangeRows } from "./deleted-ranges.ts";
 import type { MemtableCursor } from "./memtable.ts";
 import type { TableName } from "./tables.ts";
 
@@ -137,7 +137,7 @@ export class MergeCursor extends BaseCursor {
   }
 
   #endGap(tombstones: number, nextKey: ByteString | undefined): void {
-    if (tombstones >= deletedRangeRowsMin) this.#onGap(this.#lastKey, nextKey);
+    if (tombstones >= minDeletedRangeRows) this.#onGap(this.#lastKey, nextKey);
     this.#lastKey = nextKey;
   }
 }

@@ -3,7 +3,7 @@
 import type { ByteString } from "../lib/byte-string.ts";
 
 /** The minimum run of tombstones that is worth recording. */
-export const deletedRangeRowsMin = 16;
+export const minDeletedRangeRows = 16;
 const maxRanges = 16;
 /** After this many deletes in ascending key order, check whether they left an empty range. */
 const runRows = 128;

@@ -163,8 +163,8 @@ if (port !== null) {
       port.postMessage(response, "buffer" in response ? [response.buffer] : []);
     } catch (cause) {
       const { code, message } = toStorageError(cause, `failed to access the store (${request.kind})`, freeBytes);
-      const remark = code === "no-space" && request.kind === "write-end" ? trimFile() : "";
-      port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterResponse);
+      const suffix = code === "no-space" && request.kind === "write-end" ? trimFile() : "";
+      port.postMessage({ kind: "failed", code, message: message + suffix } satisfies WriterResponse);
     }
   };
 

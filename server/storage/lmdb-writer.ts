@@ -117,12 +117,12 @@ export class LmdbWriter {
       if (response.kind === "failed") waiting?.reject(new StorageError(response.code, response.message));
       else waiting?.resolve(response);
     });
-    const onGone = (cause: unknown): void => {
+    const onExit = (cause: unknown): void => {
       this.#failure ??= new StorageError("io", "the store's writer thread exited", { cause });
       for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);
     };
-    worker.on("error", onGone);
-    worker.on("exit", onGone);
+    worker.on("error", onExit);
+    worker.on("exit", onExit);
     this.#worker = worker;
     return worker;
   }

@@ -18,7 +18,7 @@ export interface MemoryMeter {
 const maxChunkRows = 512;
 /** Estimated memory per row outside the arena: its entries in `#places`, the key order and the hash index. */
 const rowOverheadBytes = 32;
-const placesMin = 64;
+const minPlaces = 64;
 
 // Bits of a change's kind byte. `newKind` is used only by memtables; the store ignores it.
 const putKind = 1;
@@ -32,7 +32,7 @@ export class Memtable implements RowSpan {
   readonly #meter: MemoryMeter;
   readonly #blocks = new Arena();
   /** The arena address of each row's latest record, indexed by row number. */
-  #places = new Int32Array(placesMin);
+  #places = new Int32Array(minPlaces);
   #rowCount = 0;
   #size = 0;
   #hasRemovals = false;
@@ -98,7 +98,7 @@ export class Memtable implements RowSpan {
 
   /** Sets `#foundChunk` and `#foundAt` to the position of `key`, or to its insertion point. */
   #locate(key: ByteString): void {
-    if (this.#isBesideLast(key)) return;
+    if (this.#isNearLastLookup(key)) return;
     if (key.length > soughtKey.length) soughtKey = Buffer.alloc(key.length * 2);
     writeByteString(soughtKey, key, 0);
     // The bytes that the key has in common with the nearest rows found below and above it. Every row between them
@@ -154,7 +154,7 @@ export class Memtable implements RowSpan {
    * Checks whether `key` belongs at or directly after the last search position, and updates the position if so. This
    * avoids a binary search per key for sequential access, such as a range delete.
    */
-  #isBesideLast(key: ByteString): boolean {
+  #isNearLastLookup(key: ByteString): boolean {
     const chunk = this.#chunks[this.#foundChunk];
     if (chunk === undefined) return false;
     let at = this.#foundAt;

@@ -8,7 +8,7 @@ export interface RowKeys {
   hasKey(row: number, key: ByteString): boolean;
 }
 
-const slotsMin = 64;
+const minSlots = 64;
 const maxSlots = 32 * 1024;
 /** The low bits of a hash select the slot within a partition; the bits from this one up select the partition. */
 const partBitsFrom = 17;
@@ -50,7 +50,7 @@ class Part {
 export class RowIndex {
   readonly #keys: RowKeys;
   /** The directory, indexed by partition bits. A partition with a smaller local depth appears several times. */
-  #parts: Part[] = [new Part(0, slotsMin)];
+  #parts: Part[] = [new Part(0, minSlots)];
   /** The last key that was looked up, and its hash. A failed lookup is usually followed by `add`. */
   #lastKey: ByteString | undefined;
   #lastHash = 0;
@@ -101,7 +101,7 @@ export class RowIndex {
     const old = this.#partOf(hash);
     let rows = 0;
     for (const entry of old.slots) if (entry > 0) rows++;
-    let slotCount = slotsMin;
+    let slotCount = minSlots;
     while (slotCount < rows * 4) slotCount *= 2;
     // Once all partition bits are used, a partition cannot split and grows beyond `maxSlots` instead.
     const isSplit = slotCount > maxSlots && old.bits < maxPartBits;

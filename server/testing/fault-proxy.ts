@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { systemClock } from "../lib/system-clock.ts";
-import { breakOff, type Link, linkSockets } from "../proxy/tcp/link.ts";
+import { type Link, linkSockets, resetConnection } from "../proxy/tcp/link.ts";
 
 const host = "127.0.0.1";
 
@@ -48,13 +48,13 @@ export class FaultProxy {
       if (isHeld) link.hold();
       else link.release();
     }
-    if (isReset) this.breakOff();
+    if (isReset) this.resetConnection();
   }
 
   #accept(client: Socket): void {
     client.on("error", () => undefined);
     if (this.#isReset || this.#memberPort === undefined) {
-      breakOff(client);
+      resetConnection(client);
       return;
     }
     const member = connect({ host, port: this.#memberPort, allowHalfOpen: true, noDelay: true });
@@ -64,13 +64,13 @@ export class FaultProxy {
   }
 
   /** Resets all open connections. */
-  breakOff(): void {
-    for (const link of this.#links) link.breakOff();
+  resetConnection(): void {
+    for (const link of this.#links) link.resetConnection();
   }
 
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    this.breakOff();
+    this.resetConnection();
     await closed;
   }
 }

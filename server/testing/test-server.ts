@@ -254,7 +254,7 @@ export class TestServer implements AsyncDisposable {
     await this.#replaceMember(async (member) => {
       // The old member keeps the original environment, so nothing it does while shutting down is observable.
       this.#env = this.#env.copy();
-      this.#proxy.breakOff();
+      this.#proxy.resetConnection();
       await member.close();
     });
   }
@@ -288,7 +288,7 @@ export class TestServer implements AsyncDisposable {
   #onFailed(cause: unknown): void {
     this.#failure = new Error(`the test server failed: ${(cause as Error).message}`, { cause });
     this.#proxy.setUpstream(undefined);
-    this.#proxy.breakOff();
+    this.#proxy.resetConnection();
   }
 
   #assertOpen(): void {

@@ -278,12 +278,12 @@ export class ConnectionMux {
         startTls(socket);
       } else this.#serve(protocol, socket, info, serves, received);
     };
-    const onGiveUp = (reason: string): void => {
+    const onUndecided = (reason: string): void => {
       this.#undecided.delete(socket);
       this.#reject(socket, "protocol", reason);
     };
     this.#undecided.add(socket);
-    sniffProtocol(socket, options, onDecided, onGiveUp);
+    sniffProtocol(socket, options, onDecided, onUndecided);
   }
 
   #serve(

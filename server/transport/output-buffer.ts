@@ -12,7 +12,7 @@ const maxSlabsKept = { small: 1024, large: 128 } as const;
 /** A slab with less free space than this is not returned to the pool. */
 const minReusableSlabBytes = 1024;
 /** Payloads of at least this size are passed by reference instead of being copied. */
-export const referenceBytesMin = 4096;
+export const minReferenceBytes = 4096;
 
 interface Slab {
   readonly bytes: Buffer;
@@ -90,7 +90,7 @@ export class OutputBuffer {
 
   /** Appends `bytes`, which must not be modified afterwards. Large buffers are not copied. */
   append(bytes: Uint8Array): void {
-    if (bytes.length < referenceBytesMin) {
+    if (bytes.length < minReferenceBytes) {
       const at = this.reserve(bytes.length);
       this.bytes.set(bytes, at);
       return;

@@ -108,8 +108,8 @@ function checkTail(segment: OpenSegment, bytes: Buffer, offset: number, frame: F
   const isBlank = isZero(bytes, offset, bytes.length);
   if (isBlank) return 0;
   // Data after a frame is written only once that frame is durable, so it cannot be a torn write.
-  const isFollowed = frame.kind === "torn" && frame.end !== undefined && !isZero(bytes, frame.end, bytes.length);
-  if (frame.kind === "damaged" || !isLast || isFollowed) {
+  const hasDataAfter = frame.kind === "torn" && frame.end !== undefined && !isZero(bytes, frame.end, bytes.length);
+  if (frame.kind === "damaged" || !isLast || hasDataAfter) {
     throw new WalError("corrupt", `${path}: corrupt at byte ${offset}; durable entries are unreadable`);
   }
   for (let at = offset + 8; at < bytes.length; at += 8) {

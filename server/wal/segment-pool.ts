@@ -28,7 +28,7 @@ export class SegmentPool {
   #isShort = false;
   #blockedWrites = 0;
   #isClosed = false;
-  readonly #pauses = new Set<Deferred<void>>();
+  readonly #retryWaits = new Set<Deferred<void>>();
 
   constructor(options: SegmentPoolOptions) {
     this.#options = options;
@@ -142,16 +142,16 @@ export class SegmentPool {
     if (this.#isClosed) return;
     const pausing = createDeferred<void>();
     const timer = this.#options.clock.setTimer(retryMs, () => pausing.resolve());
-    this.#pauses.add(pausing);
+    this.#retryWaits.add(pausing);
     await pausing.promise;
-    this.#pauses.delete(pausing);
+    this.#retryWaits.delete(pausing);
     timer.cancel();
   }
 
   /** Makes all current and future waits for free space fail. */
   stopWaiting(): void {
     this.#isClosed = true;
-    for (const pausing of this.#pauses) pausing.resolve();
+    for (const pausing of this.#retryWaits) pausing.resolve();
   }
 
   async close(): Promise<void> {

@@ -102,7 +102,7 @@ export class WalIndex {
       this.#beginAfter({ index, term });
       return;
     }
-    if (index <= this.#lastIndex) this.#cutFrom(index);
+    if (index <= this.#lastIndex) this.#truncateFrom(index);
     if (this.#terms.at(-1)?.term !== term) this.#terms.push({ firstIndex: index, term });
     this.#lastIndex = index;
   }
@@ -119,7 +119,7 @@ export class WalIndex {
     this.#frames.length = 0;
   }
 
-  #cutFrom(index: number): void {
+  #truncateFrom(index: number): void {
     while ((this.#terms.at(-1)?.firstIndex ?? 0) >= index) this.#terms.pop();
     while ((this.#frames.at(-1)?.firstIndex ?? 0) >= index) this.#frames.pop();
     const last = this.#frames.at(-1);

@@ -86,13 +86,13 @@ export class WriteQueue {
       // Every frame needs a hard state, because earlier segments may be deleted.
       if (this.#hardState !== undefined) frame.encoder.addHardState(this.#hardState);
     }
-    if (entry.index <= frame.endIndex) this.#cutFrom(entry.index);
+    if (entry.index <= frame.endIndex) this.#dropFrom(entry.index);
     frame.addEntry(entry);
   }
 
   /** Appends a reset record, which restarts the log after a snapshot. */
   addReset(snapshot: SnapshotMeta): void {
-    this.#cutFrom(0);
+    this.#dropFrom(0);
     this.open().addReset(snapshot);
   }
 
@@ -101,7 +101,7 @@ export class WriteQueue {
     this.open().saveId = id;
   }
 
-  #cutFrom(index: number): void {
+  #dropFrom(index: number): void {
     for (const frame of this.#frames) frame.last = Math.min(frame.last, index - 1);
   }
 
@@ -134,7 +134,7 @@ export class WriteQueue {
     const frame = this.#frames.shift() as QueuedFrame;
     this.#end = { index: frame.endIndex, term: frame.endTerm };
     // Do not keep a buffer that grew for a very large entry.
-    const isWorthKeeping = this.#spares.length < maxSpares && frame.encoder.capacityBytes <= 2 * this.#maxBytes;
-    if (isWorthKeeping) this.#spares.push(frame);
+    const isReusable = this.#spares.length < maxSpares && frame.encoder.capacityBytes <= 2 * this.#maxBytes;
+    if (isReusable) this.#spares.push(frame);
   }
 }

@@ -165,8 +165,8 @@ export class WatchHub {
     if (request.startRevision < 0) return negativeRevisionReason;
     const bytes = sizeOfWatcher(request);
     // A client that has taken all the memory for watchers must not keep the others from creating a few.
-    const isModest = stream.watchers.size < guaranteed.watchers && bytes <= guaranteed.bytesEach;
-    const maxBytes = this.#limits.maxWatchersBytes * (isModest ? 2 : 1);
+    const isWithinGuarantee = stream.watchers.size < guaranteed.watchers && bytes <= guaranteed.bytesEach;
+    const maxBytes = this.#limits.maxWatchersBytes * (isWithinGuarantee ? 2 : 1);
     return this.#watcherBytes + bytes > maxBytes ? tooManyRequestsReason : undefined;
   }
 
@@ -199,9 +199,9 @@ export class WatchHub {
   notifyProgress(stream: WatchStream): void {
     const revision = this.#notifiedRevision;
     for (const watcher of stream.watchers.values()) {
-      const wasQuiet = !watcher.hasSentEvents;
+      const wasIdle = !watcher.hasSentEvents;
       watcher.hasSentEvents = false;
-      if (!watcher.options.wantsProgress || !wasQuiet || watcher.state !== "synced") continue;
+      if (!watcher.options.wantsProgress || !wasIdle || watcher.state !== "synced") continue;
       if (watcher.nextRevision <= revision + 1) stream.push({ kind: "progress", watchId: watcher.id, revision });
     }
   }

@@ -29,11 +29,11 @@ export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit
     throw badArguments("--user and --auth-jwt-token are mutually exclusive");
   const credentials = await readCredentials(flags, io, "");
   const tls = readTls(flags, "");
-  const receiveBytesMax = Number(flags.integer("max-recv-bytes"));
+  const maxReceiveBytes = Number(flags.integer("max-recv-bytes"));
   return {
     ...readTimes(flags),
     loadBalancingPolicy: "pickFirst",
-    ...(receiveBytesMax > 0 ? { maxReceiveBytes: receiveBytesMax } : {}),
+    ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
     ...(token === "" ? {} : { token }),
@@ -59,14 +59,14 @@ export function connectTo(
   options: Omit<ClientOptions, "endpoints">,
 ): Promise<Client> {
   const isTls = options.tls !== undefined || !flags.boolean("insecure-transport");
-  return connect({ ...options, ...followRenewals(flags, options), endpoints: withScheme(endpoints, isTls) });
+  return connect({ ...options, ...reloadingTls(flags, options), endpoints: withScheme(endpoints, isTls) });
 }
 
 /**
  * A file that holds both the certificate and its key is replaced atomically, as managed certificates are. It is read for
  * every connection, so that a long-running command outlives the certificate that it started with.
  */
-function followRenewals(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
+function reloadingTls(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): Pick<ClientOptions, "tls"> {
   const file = flags.string("cert");
   if (typeof tls !== "object" || tls.cert === undefined || file !== flags.string("key")) return {};
   const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;

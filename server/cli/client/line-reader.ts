@@ -31,7 +31,7 @@ export class LineReader {
   }
 
   /** The input after the last line terminator. */
-  get brokenOff(): string {
+  get unterminated(): string {
     return this.#rest;
   }
 }

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
 
 const replacement = "\uFFFD";
-const carriers = /[\uDC80-\uDCFF]/;
+const escapedBytes = /[\uDC80-\uDCFF]/;
 
 /** Returns the process arguments, re-read from /proc if any of them contains a replacement character. */
 export function exactArguments(args: readonly string[]): readonly string[] {
@@ -29,7 +29,7 @@ export function exactArguments(args: readonly string[]): readonly string[] {
 
 /** Encodes a key or value from the command line, restoring non-UTF-8 bytes. */
 export function toBytes(text: string): Buffer {
-  if (!carriers.test(text)) return Buffer.from(text);
+  if (!escapedBytes.test(text)) return Buffer.from(text);
   const parts: Buffer[] = [];
   // Iterate by code point: a surrogate pair is a character, and only a lone surrogate represents a raw byte.
   for (const character of text) {

@@ -47,7 +47,7 @@ async function runCommand(
   try {
     await command.run(context);
   } catch (error) {
-    if (local?.["QUORATECTL_ENDPOINTS"] === undefined || !isUnreached(error)) throw error;
+    if (local?.["QUORATECTL_ENDPOINTS"] === undefined || !isUnreachable(error)) throw error;
     const advice = `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
     throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
   }
@@ -79,7 +79,7 @@ function adviceFor(error: unknown): string {
   // The first line is etcdctl's. The SDK knows which permissions the request needs.
   const required = error instanceof AuthError ? error.requiredPermissions : undefined;
   if (required !== undefined) return `The request needs ${required}.\n`;
-  if (error instanceof CommandError || !isUnreached(error)) return "";
+  if (error instanceof CommandError || !isUnreachable(error)) return "";
   // A certificate error means that a member was reached.
   if (messageOf(error).includes("certificate")) return "";
   return "To start a member, run quorate; to connect to a different address, set --endpoints.\n";
@@ -96,9 +96,9 @@ function messageOf(error: unknown): string {
 function statusOf(error: unknown): number {
   if (error instanceof CommandError) return error.status;
   if (!(error instanceof ClientError)) return exitStatus.error;
-  return isUnreached(error) || error.code === "AUTH_FAILED" ? exitStatus.badConnection : exitStatus.error;
+  return isUnreachable(error) || error.code === "AUTH_FAILED" ? exitStatus.badConnection : exitStatus.error;
 }
 
 /** Whether no member was reached. An UNAVAILABLE status returned by a member has no `cause`. */
-const isUnreached = (error: unknown): boolean =>
+const isUnreachable = (error: unknown): boolean =>
   error instanceof ClientError && error.code === "UNAVAILABLE" && error.cause !== undefined;

@@ -157,8 +157,8 @@ const rotateCa: Command = {
       throw badArguments(`cert rotate-ca takes a step (${rotationSteps.join(", ")}) and a directory`);
     }
     const [dir, next] = [ownDir(context), openDir(context.args[1])];
-    const isBeginning = step === "trust" && !dir.authority("peer").key.equals(next.authority("peer").key);
-    const revokedTokens = isBeginning ? await revokeTokens(context, dir) : [];
+    const isFirstStep = step === "trust" && !dir.authority("peer").key.equals(next.authority("peer").key);
+    const revokedTokens = isFirstStep ? await revokeTokens(context, dir) : [];
     await rotateAuthorities(dir, next, step, Date.now());
     const revoked = lines(revokedTokens.map(({ id }) => `Token ${id} revoked`)) + usesTable(revokedTokens);
     await print(context, { step, next: nextSteps[step], revokedTokens }, () => `${revoked}Done. ${nextSteps[step]}\n`);

@@ -32,7 +32,7 @@ const amounts: { readonly [size in Size]: { readonly writes: number; readonly ca
 const maxSlowestMs = 500;
 const maxDeviationMs = 100;
 /** Minimum fraction of the target rate that passes the check. */
-const paceShareMin = 0.9;
+const minRateShare = 0.9;
 /** CPU usage of this process, as a fraction of one core, above which the client may have been the bottleneck. */
 const maxOwnShare = 0.9;
 
@@ -73,7 +73,7 @@ const perf: Command = {
 
     const hasErrors = await reportErrors(context, result.errors);
     const written = Math.floor(result.perSecond) + 1;
-    const isPaced = result.perSecond / perSecond > paceShareMin;
+    const isPaced = result.perSecond / perSecond > minRateShare;
     const isQuick = result.slowestMs <= maxSlowestMs;
     const isEven = result.deviationMs <= maxDeviationMs;
     const lines = [

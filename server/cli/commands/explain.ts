@@ -7,7 +7,7 @@ import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
-function sendToDoctor(context: CommandContext, error: unknown): never {
+function suggestDoctor(context: CommandContext, error: unknown): never {
   const isSilent = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
   if (!isSilent) throw error;
   const doctor = adviceWithFlags(context, "quorate doctor");
@@ -30,7 +30,7 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
     const found = await context
       .client()
       .then((client) => explain(client, kind, name, user === "" ? {} : { user }))
-      .catch((error: unknown) => sendToDoctor(context, error));
+      .catch((error: unknown) => suggestDoctor(context, error));
     const findings = withFlags(context, found.findings);
     await printFindings(context, findings, { kind: "explanation", explanation: { ...found, findings } });
     if (!found.isThere) throw new SilentExit(1);

@@ -19,7 +19,7 @@ import { runService } from "../client/service.ts";
 const defaultPort = 2379;
 /** File descriptors reserved for uses other than proxied connections. */
 const descriptorsReserved = 64;
-const connectionsMax = 50_000;
+const maxConnections = 50_000;
 
 /** Flags shared with `grpc-proxy start`. Names and defaults are etcd's. */
 export const proxyFlags = [
@@ -63,9 +63,9 @@ async function run(context: CommandContext): Promise<void> {
       retryDelayMs,
       connectTimeoutMs,
       // Each proxied connection uses two file descriptors.
-      connectionsMax: Math.max(
+      maxConnections: Math.max(
         1,
-        Math.min(connectionsMax, Math.floor((maxDescriptors() - descriptorsInUse() - descriptorsReserved) / 2)),
+        Math.min(maxConnections, Math.floor((maxDescriptors() - descriptorsInUse() - descriptorsReserved) / 2)),
       ),
       logger,
       clock: systemClock,
@@ -104,10 +104,10 @@ async function keepTrusted(
     new Promise((resolve) => {
       const { host, port } = parseHostPort(endpoint.replace("https://", ""), "--discovery-srv", defaultPort);
       const socket = connect({ host, port, ca, servername, allowPartialTrustChain: true });
-      const end = (isGood: boolean): void => {
+      const end = (isValid: boolean): void => {
         timer.cancel();
         socket.destroy();
-        resolve(isGood);
+        resolve(isValid);
       };
       const timer = new SystemTimer(timeoutMs, () => end(false), { keepsProcessAlive: true });
       socket.once("secureConnect", () => end(true)).on("error", () => end(false));

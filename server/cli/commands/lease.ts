@@ -21,7 +21,7 @@ const grant: Command = {
     if (fault !== undefined) throw badArguments(`bad TTL (${fault})`);
     const client = await context.client();
     const call = client.raw.call(methods.lease.grant, { TTL: BigInt(text), ID: 0n }, context.callOptions);
-    const response = await naming("failed to grant lease", call);
+    const response = await withContext("failed to grant lease", call);
     await context.print({ kind: "lease-grant", response });
   },
 };
@@ -35,7 +35,7 @@ const revoke: Command = {
     const id = parseLeaseId(text, badId);
     const client = await context.client();
     const call = client.raw.call(methods.lease.revoke, { ID: id }, context.callOptions);
-    const response = await naming("failed to revoke lease", call);
+    const response = await withContext("failed to revoke lease", call);
     await context.print({ kind: "lease-revoke", response, id });
   },
 };
@@ -89,7 +89,7 @@ const keepAlive: Command = {
 };
 
 /** Wraps a failure as `<what> (<cause>)`, the format etcdctl uses for lease grant and revoke. */
-async function naming<T>(what: string, call: Promise<T>): Promise<T> {
+async function withContext<T>(what: string, call: Promise<T>): Promise<T> {
   try {
     return await call;
   } catch (error) {

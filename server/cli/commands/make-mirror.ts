@@ -11,7 +11,7 @@ import { onStop } from "../client/until-signal.ts";
 import { Mirror } from "../mirror/mirror.ts";
 
 /** Interval for printing the number of mirrored keys, as in etcdctl. */
-const countEveryMs = 30_000;
+const countIntervalMs = 30_000;
 
 export const commands: readonly Command[] = [
   {
@@ -108,7 +108,7 @@ function reportProgress(context: CommandContext, { written, revision }: Mirror):
 
 async function printCounts(context: CommandContext, mirror: Mirror, done: AbortSignal): Promise<void> {
   for (;;) {
-    await sleep(countEveryMs, done);
+    await sleep(countIntervalMs, done);
     if (done.aborted) return;
     await context.out.write(`${mirror.written}\n`);
   }

@@ -165,7 +165,7 @@ const run: Command = {
     }
     await aborted(isOver);
     if (!over.signal.aborted && registration !== undefined) {
-      const signal = AbortSignal.any([over.signal, signals.hurry]);
+      const signal = AbortSignal.any([over.signal, signals.forceStop]);
       const result = await registration.drain({ drainDelay: drainMs, signal });
       if (!result.removed) context.warn(result.error.message);
     }

@@ -67,7 +67,7 @@ const passwd: Command = {
 async function newPassword(context: CommandContext, name: string): Promise<string> {
   if (!context.flags.boolean("interactive")) {
     const lines = new LineReader(context.io.input);
-    return (await lines.next()) ?? lines.brokenOff;
+    return (await lines.next()) ?? lines.unterminated;
   }
   const password = await promptPassword(`Password of ${name}:`, context.io);
   if (password === "") throw badArguments("empty password");

@@ -253,7 +253,7 @@ async function runInteractive(context: CommandContext, programs: RunningPrograms
   const lines = new LineReader(context.io.input);
   const running: Promise<never>[] = [];
   const watches = new Set<Watch<Uint8Array>>();
-  let progressAsked = 0;
+  let progressRequests = 0;
   for (;;) {
     const line = await Promise.race([lines.next(), ...running]);
     if (line === undefined) {
@@ -262,7 +262,7 @@ async function runInteractive(context: CommandContext, programs: RunningPrograms
     const [word, ...rest] = splitWords(line);
     if (word === undefined) continue;
     if (word === "progress") {
-      progressAsked += 1;
+      progressRequests += 1;
       const [first] = watches;
       first?.requestProgress();
       continue;
@@ -279,7 +279,7 @@ async function runInteractive(context: CommandContext, programs: RunningPrograms
       const isProgressWanted = (): boolean => {
         if (command.flags.boolean("progress-notify")) return true;
         const [first] = watches;
-        return first === watch && progressAsked > 0 && progressAsked-- > 0;
+        return first === watch && progressRequests > 0 && progressRequests-- > 0;
       };
       running.push(
         readEvents(context, watch, command, programs, isProgressWanted).then(() => {

@@ -22,7 +22,7 @@ export interface LoadOptions {
   readonly onProgress: (writes: number, elapsedMs: number) => void;
 }
 
-const pacedEveryMs = 5;
+const paceIntervalMs = 5;
 const uniqueBytes = 12;
 /** Long timeout, so that slow writes are measured instead of failing. */
 const writeTimeoutMs = 60_000;
@@ -68,7 +68,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
       if (isDue()) {
         begun += 1;
         await write();
-      } else await sleep(pacedEveryMs);
+      } else await sleep(paceIntervalMs);
     }
   };
   await Promise.all(Array.from({ length: callers }, call));

@@ -96,9 +96,9 @@ export class Mirror {
       this.#checkLease(leaseId);
       const target = this.#destinationKey(key);
       await passUntil(target);
-      const isThere = found !== undefined && Buffer.compare(found.key, target) === 0;
-      if (!isThere || Buffer.compare(found!.value, value) !== 0) await this.#writer.add([{ key: target, value }]);
-      if (isThere) found = await this.#nextPresent(present);
+      const exists = found !== undefined && Buffer.compare(found.key, target) === 0;
+      if (!exists || Buffer.compare(found!.value, value) !== 0) await this.#writer.add([{ key: target, value }]);
+      if (exists) found = await this.#nextPresent(present);
     }
     if (deletesOthers) await passUntil(undefined);
     await this.#writer.flush();

@@ -75,11 +75,11 @@ export class SignalWitness {
   #isGone = false;
 
   constructor() {
-    const onGone = (): void => {
+    const onExit = (): void => {
       this.#isGone = true;
       for (const respond of this.#queries.splice(0)) respond();
     };
-    detachFromEventLoop(this.#shell.on("error", onGone).on("close", onGone));
+    detachFromEventLoop(this.#shell.on("error", onExit).on("close", onExit));
     createInterface({ input: this.#shell.stdout }).on("line", (line) =>
       line === "" ? this.#queries.shift()?.() : this.#received.add(line),
     );

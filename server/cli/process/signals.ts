@@ -8,7 +8,7 @@ const others = ["SIGHUP", "SIGUSR1", "SIGUSR2"] as const;
 
 export class SignalForwarder implements Disposable {
   readonly #stopping = new AbortController();
-  readonly #hurrying = new AbortController();
+  readonly #forceStopController = new AbortController();
   readonly #undo: (() => void)[] = [];
   /** The last termination signal that has not been forwarded yet. */
   #held: NodeJS.Signals | undefined;
@@ -24,8 +24,8 @@ export class SignalForwarder implements Disposable {
   }
 
   /** Aborts on the second termination signal. */
-  get hurry(): AbortSignal {
-    return this.#hurrying.signal;
+  get forceStop(): AbortSignal {
+    return this.#forceStopController.signal;
   }
 
   /** Forwards the non-terminating signals to the program. */
@@ -51,7 +51,7 @@ export class SignalForwarder implements Disposable {
   #onEnding(name: NodeJS.Signals): void {
     this.#held = name;
     if (this.#program !== undefined) this.#program.forward(name);
-    else if (this.stop.aborted) this.#hurrying.abort();
+    else if (this.stop.aborted) this.#forceStopController.abort();
     else this.#stopping.abort();
   }
 }

@@ -49,7 +49,7 @@ const maxElectionTimeoutMs = 50_000;
 /** A larger entry would fit in neither a peer frame nor a snapshot chunk, and would block replication permanently. */
 const maxRequestBytesLimit = 32 * 1024 * 1024;
 const watchProgressMsDefault = 600_000;
-const watchProgressMsMin = 100;
+const minWatchProgressMs = 100;
 
 /**
  * Parses and validates all settings. It writes nothing.
@@ -120,9 +120,9 @@ function resolveMember(
   problems: Problem[],
   warnings: string[],
 ): MemberConfig {
-  const expect = (isGood: boolean, name: string, expected: string, example: string): void => {
+  const expect = (isValid: boolean, name: string, expected: string, example: string): void => {
     const found = `"${table.string(name)}"`;
-    if (!isGood)
+    if (!isValid)
       problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
   };
 
@@ -228,7 +228,7 @@ function resolveMember(
     ...(backup && { backup }),
     autoDefrag: table.boolean("auto-defrag"),
     autoDisarm: table.boolean("auto-disarm"),
-    watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(watchProgressMsMin, progressMs),
+    watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(minWatchProgressMs, progressMs),
     enablePprof: table.boolean("enable-pprof"),
     apiVersion: apiVersionOf(environment, problems),
   };

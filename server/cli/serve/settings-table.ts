@@ -119,8 +119,8 @@ function checkEffect({ flag, text, label }: Setting): Problem | string | undefin
   const target = flagsByName.get(nameOf(flag))!;
   const { effect } = target;
   if (effect.kind === "ignored") {
-    const meant = target.name === "config" ? "; to load a configuration file, use --config-file" : "";
-    return `${label} is obsolete and ignored${meant}`;
+    const hint = target.name === "config" ? "; to load a configuration file, use --config-file" : "";
+    return `${label} is obsolete and ignored${hint}`;
   }
   if (effect.kind !== "no-effect" && effect.kind !== "unsupported") return undefined;
   if (isDefault(target, text)) return undefined;
@@ -138,7 +138,7 @@ function checkGates(setting: Setting | undefined): (Problem | string)[] {
   if (setting === undefined) return [];
   const { label } = setting;
   return parseList(setting.text).flatMap((part): (Problem | string)[] => {
-    const [name = "", text = ""] = part.split("=").map((piece) => piece.trim());
+    const [name = "", text = ""] = part.split("=").map((entry) => entry.trim());
     const isAll = name === "AllAlpha" || name === "AllBeta";
     const gate = featureGates.find((candidate) => candidate.name === name);
     const value = parseBoolean(text);

@@ -21,8 +21,8 @@ export interface Sidecar {
   readonly flags: readonly string[];
 }
 
-const address = { expected: "host:port", isGood: (text: string) => text === "" || readHostPort(text) !== undefined };
-const domain = { expected: "a domain name", isGood: (text: string) => isDomainName(canonicalDomain(text)) };
+const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
+const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
 const checks = [
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
@@ -32,13 +32,13 @@ const checks = [
     name: "registry-consul-advertise-addr",
     example: "10.0.0.7",
     expected: "an IP address of this host",
-    isGood: (text: string) => text === "" || (isIP(text) !== 0 && !/^[0.:]+$/.test(text)),
+    isValid: (text: string) => text === "" || (isIP(text) !== 0 && !/^[0.:]+$/.test(text)),
   },
   {
     name: "registry-max-udp-payload-bytes",
     example: "8192",
     expected: "512 to 65507",
-    isGood: (text: string) => isUdpPayloadSize(Number(text)),
+    isValid: (text: string) => isUdpPayloadSize(Number(text)),
   },
 ] as const;
 const allowList = {
@@ -53,10 +53,10 @@ const allowList = {
  */
 export async function checkSidecars(table: SettingsTable): Promise<readonly Problem[]> {
   const isAllowListValid = await isAllowList(table.string(allowList.name));
-  const all = [...checks, { ...allowList, isGood: () => isAllowListValid }];
-  const invalid = all.flatMap(({ name, example, expected, isGood }) => {
+  const all = [...checks, { ...allowList, isValid: () => isAllowListValid }];
+  const invalid = all.flatMap(({ name, example, expected, isValid }) => {
     const setting = table.setting(name);
-    if (setting === undefined || isGood(setting.text)) return [];
+    if (setting === undefined || isValid(setting.text)) return [];
     return [{ label: setting.label, found: `"${setting.text}"`, expected, type: typedAs(setting.label, example) }];
   });
   const registers = table.boolean("registry-consul-register");

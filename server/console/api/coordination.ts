@@ -104,7 +104,7 @@ function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
 
 function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
   const { key, leaseId, token, since, host, processId, label, value, wants, remainingMs, ttlMs } = contender;
-  const sighting = view.observationOf(name, contender);
+  const observation = view.observationOf(name, contender);
   const nowMs = clock.nowMs();
   return {
     key,
@@ -115,9 +115,10 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
     ...(label === undefined ? {} : { label }),
     ...(value === undefined ? {} : { value }),
     ...(wants === undefined ? {} : { wants }),
-    ageMs: since === undefined ? nowMs - (sighting?.firstMs ?? nowMs) : Math.max(0, clock.wallMs() - since.getTime()),
+    ageMs:
+      since === undefined ? nowMs - (observation?.firstMs ?? nowMs) : Math.max(0, clock.wallMs() - since.getTime()),
     isAgeObserved: since === undefined,
-    ...(sighting?.heldSinceMs === undefined ? {} : { heldMs: nowMs - sighting.heldSinceMs }),
+    ...(observation?.heldSinceMs === undefined ? {} : { heldMs: nowMs - observation.heldSinceMs }),
     remainingMs,
     ttlMs,
   };
@@ -125,8 +126,8 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
 
 /** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
 async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>): Promise<void> {
-  const isStillHere = client.txn().if(compare(key).createRevision("==", BigInt(token)));
-  const { succeeded } = await (scope === "key" ? isStillHere.then(op.delete(key)) : isStillHere).commit();
+  const stillExists = client.txn().if(compare(key).createRevision("==", BigInt(token)));
+  const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit();
   if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
   if (scope === "lease") await client.lease.revoke(leaseId);
 }

@@ -6,8 +6,8 @@ import type { MemberReport } from "../../diagnostics/index.ts";
 import {
   type ClusterReport,
   type EndpointProbes,
+  evaluateChecks,
   type Finding,
-  judge,
   probeEndpoints,
   type ReportOptions,
   ratesBetween,
@@ -147,7 +147,7 @@ export class HealthMonitor {
     const hasNoLeader = report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
     this.#isRejected = responding.length === 0 && reachable.length > 0 && !hasNoLeader;
     const nowMs = this.#clock.nowMs();
-    const findings = judge({ report, ...probes });
+    const findings = evaluateChecks({ report, ...probes });
     this.#findings = withoutResolved(findings, record.reportBefore(nowMs), report);
     record.add(report, nowMs);
   }

@@ -22,12 +22,12 @@ const forms: readonly (readonly [KeyUse, string])[] = [
 
 export function useOf(key: string, leaseId: bigint, value: string): LeasedKey {
   const { use, name, owner } = guess(key, leaseId, value);
-  const isWhole = name.length <= maxLength && !name.includes("\ufffd");
+  const isExact = name.length <= maxLength && !name.includes("\ufffd");
   return {
     key: shown(key),
     use,
     name: shown(name),
-    exactName: isWhole ? name : undefined,
+    exactName: isExact ? name : undefined,
     owner: owner && shown(owner),
   };
 }

@@ -26,7 +26,7 @@ export interface SeenDeparture {
 }
 
 const maxDepartures = 50;
-const maxDeparturesInAll = 5_000;
+const maxTotalDepartures = 5_000;
 /** How long the result of `inspect` is cached and shared between requests. */
 const freshMs = 1_000;
 const requestTimeoutMs = 5_000;
@@ -44,7 +44,7 @@ export class ServiceView implements PooledView {
   readonly #changedAtMs = new Map<string, number>();
   /** Ordered by the time of each service's latest departure, oldest first. */
   readonly #departures = new Map<string, SeenDeparture[]>();
-  #departuresInAll = 0;
+  #totalDepartures = 0;
   readonly #inspections = new Map<
     string,
     { readonly atMs: number; readonly result: Promise<readonly InstanceInspection[]> }
@@ -117,8 +117,8 @@ export class ServiceView implements PooledView {
       this.#inspections.delete(name);
       // An instance that turns unhealthy or is drained has not left.
       const endpoints = this.catalog.instances(name);
-      const there = new Set(endpoints.map(({ key }) => key));
-      const gone = (this.#before.get(name) ?? []).filter(({ key }) => !there.has(key));
+      const presentKeys = new Set(endpoints.map(({ key }) => key));
+      const gone = (this.#before.get(name) ?? []).filter(({ key }) => !presentKeys.has(key));
       if (endpoints.length === 0) this.#before.delete(name);
       else this.#before.set(name, endpoints);
       this.#changedAtMs.delete(name);
@@ -136,18 +136,18 @@ export class ServiceView implements PooledView {
     this.#departures.delete(service);
     const entry = [departure, ...earlier].slice(0, maxDepartures);
     this.#departures.set(service, entry);
-    this.#departuresInAll += entry.length - earlier.length;
+    this.#totalDepartures += entry.length - earlier.length;
   }
 
   /** Evicts the oldest history, so that service churn does not grow memory without bound. */
   #evict(): void {
     for (const [service, departures] of this.#departures) {
-      if (this.#departuresInAll <= maxDeparturesInAll) break;
+      if (this.#totalDepartures <= maxTotalDepartures) break;
       this.#departures.delete(service);
-      this.#departuresInAll -= departures.length;
+      this.#totalDepartures -= departures.length;
     }
     for (const name of this.#changedAtMs.keys()) {
-      if (this.#changedAtMs.size <= this.#before.size + maxDeparturesInAll) break;
+      if (this.#changedAtMs.size <= this.#before.size + maxTotalDepartures) break;
       if (!this.#before.has(name)) this.#changedAtMs.delete(name);
     }
   }

@@ -6,8 +6,8 @@ import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** A member that lags by more entries may need a snapshot to catch up. */
 const maxLag = 5000;
-const changesMin = 4;
-const secondsPerChangeMin = 3600;
+const minChanges = 4;
+const minSecondsPerChange = 3600;
 
 const isLeaderlessOrUnknown = ({ endpoint, status, metrics }: MemberReport): boolean =>
   status === undefined ? endpoint === undefined || metrics?.isLeaderless !== false : status.leaderId === undefined;
@@ -24,7 +24,7 @@ export function checkLeader({ report }: CheckContext): readonly Finding[] {
   for (const member of responding) {
     const { leaderChanges: changes = 0, startedAtMs } = member.metrics ?? {};
     const upSeconds = startedAtMs === undefined ? 0 : (report.atMs - startedAtMs) / 1000;
-    if (changes < changesMin || upSeconds <= 0 || upSeconds / changes > secondsPerChangeMin) continue;
+    if (changes < minChanges || upSeconds <= 0 || upSeconds / changes > minSecondsPerChange) continue;
     findings.push(finding("warning", "leader.flapping", { member: nameOf(member), changes, upSeconds }));
   }
   const leader = members.find(({ id }) => id === leaderId);

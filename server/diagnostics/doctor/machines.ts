@@ -9,7 +9,7 @@ const maxClockOffMs = 500;
 /** Slower fsyncs delay every write, and several in a row can trigger a leader election. */
 const maxDiskSeconds = 0.05;
 /** With fewer samples, startup dominates the histogram. */
-const writesMin = 100;
+const minWrites = 100;
 const maxDescriptorsShare = 0.8;
 
 export function checkClocks({ report }: CheckContext): readonly Finding[] {
@@ -37,8 +37,8 @@ export function checkClocks({ report }: CheckContext): readonly Finding[] {
 export function checkDisks({ report }: CheckContext): readonly Finding[] {
   const disks = report.members.flatMap((member) => {
     const p99Seconds = member.metrics?.diskSync && quantile(member.metrics.diskSync, 0.99);
-    const isTelling = (member.metrics?.diskSync?.count ?? 0) >= writesMin;
-    return p99Seconds === undefined || !isTelling ? [] : [{ member: nameOf(member), p99Seconds }];
+    const hasEnoughSamples = (member.metrics?.diskSync?.count ?? 0) >= minWrites;
+    return p99Seconds === undefined || !hasEnoughSamples ? [] : [{ member: nameOf(member), p99Seconds }];
   });
   if (disks.length === 0) return [];
   const slow = disks.filter(({ p99Seconds }) => p99Seconds > maxDiskSeconds);
@@ -50,9 +50,9 @@ export function checkDisks({ report }: CheckContext): readonly Finding[] {
 
 export function checkDescriptors({ report }: CheckContext): readonly Finding[] {
   const listed = report.members.filter(({ metrics }) => metrics?.maxDescriptors !== undefined);
-  const few = listed.filter((member) => openShareOf(member) > maxDescriptorsShare);
-  if (few.length === 0) return listed.length === 0 ? [] : [finding("good", "descriptors.good", {})];
-  return few.map((member) => {
+  const nearLimit = listed.filter((member) => openShareOf(member) > maxDescriptorsShare);
+  if (nearLimit.length === 0) return listed.length === 0 ? [] : [finding("good", "descriptors.good", {})];
+  return nearLimit.map((member) => {
     const { descriptorsOpen: open = 0, maxDescriptors: most = 0 } = member.metrics ?? {};
     return finding("warning", "descriptors.few", { member: nameOf(member), open, most });
   });

@@ -92,8 +92,8 @@ export function checkSpace({ report }: CheckContext): readonly Finding[] {
   const { usedBytes, quotaBytes = 0, dbSizeInUseBytes } = fullest.status;
   const share = shareOf(fullest);
   if (alarmed.length === 0 && share <= warningShare) {
-    const isGood = quotaBytes > 0 && fullDisks.length === 0;
-    const good = isGood ? [finding("good", "space.good", { percent: Math.ceil(share * 100) })] : [];
+    const isHealthy = quotaBytes > 0 && fullDisks.length === 0;
+    const good = isHealthy ? [finding("good", "space.good", { percent: Math.ceil(share * 100) })] : [];
     return [...members.flatMap(checkFragmentation), ...good];
   }
   const level = alarmed.length > 0 || share > problemShare ? "problem" : "warning";
@@ -151,8 +151,8 @@ export function checkBackups({ report }: CheckContext): readonly Finding[] {
   if (failing !== undefined) return [finding("problem", "backup.failing", { member: nameOf(failing.member) }, advice)];
   if (ageSeconds > 2 * intervalSeconds)
     return [finding("problem", "backup.stale", { ageSeconds, intervalSeconds }, advice)];
-  const lacking = report.members.filter(({ metrics }) => metrics !== undefined && metrics.backups === undefined);
-  if (lacking.length > 0)
-    return lacking.map((member) => finding("warning", "backup.partial", { member: nameOf(member) }));
+  const withoutBackups = report.members.filter(({ metrics }) => metrics !== undefined && metrics.backups === undefined);
+  if (withoutBackups.length > 0)
+    return withoutBackups.map((member) => finding("warning", "backup.partial", { member: nameOf(member) }));
   return [finding("good", "backup.good", { intervalSeconds })];
 }

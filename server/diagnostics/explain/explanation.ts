@@ -59,7 +59,7 @@ export interface ExplainContext {
 export const maxListed = 5;
 
 /** Formats a holder as `billing-1 (pid 4711, nightly)`, or by its lease ID if it has no holder record. */
-export function whoIs(info: HolderInfo | undefined, leaseId: bigint): string {
+export function describeHolder(info: HolderInfo | undefined, leaseId: bigint): string {
   if (info === undefined) return `lease ${formatLeaseId(leaseId)}`;
   const label = info.label === undefined ? "" : `, ${info.label}`;
   return `${info.host} (pid ${info.pid}${label})`;
@@ -75,7 +75,7 @@ interface Standing {
 export const participantOf = (role: Participant["role"], { key, leaseId, token, info }: Standing): Participant => ({
   role,
   key,
-  who: whoIs(info, leaseId),
+  who: describeHolder(info, leaseId),
   ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.since }),
   token: Number(token),
   leaseId: formatLeaseId(leaseId),
@@ -123,9 +123,9 @@ export async function readPast({ client, signal }: ExplainContext, prefix: strin
  */
 export const outlivedBy = (
   { token, untilRevision = 0 }: Participant,
-  everybody: readonly Participant[],
+  participants: readonly Participant[],
 ): readonly Participant[] =>
-  everybody.filter(
+  participants.filter(
     (other) => other.token < token && (other.untilRevision === undefined || other.untilRevision > untilRevision),
   );
 

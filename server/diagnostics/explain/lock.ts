@@ -57,15 +57,15 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
     ];
   });
   const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
-  const everybody = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
-  if (everybody.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
+  const participants = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
+  if (participants.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
   const holders = await Promise.all(
     queue.holders.map((holder, index) => {
       const participant = participantOf("present", holder);
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
-  const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, everybody)));
+  const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, participants)));
   // A truncated listing does not prove that the lock is free.
   const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
   const findings = [

@@ -41,7 +41,11 @@ function guess(info: KeyWithLease): Guess {
   return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
 }
 
-async function know(client: Client, { name, kind, info }: Guess, signal: AbortSignal | undefined): Promise<Known> {
+async function resolveKind(
+  client: Client,
+  { name, kind, info }: Guess,
+  signal: AbortSignal | undefined,
+): Promise<Known> {
   if (kind !== "unknown") return { kind, name };
   const value = (await client.kv.get(info.keyBytes, { codec: bytes, signal }))?.value ?? new Uint8Array(0);
   if (isContender(name, info)) {
@@ -55,7 +59,7 @@ async function know(client: Client, { name, kind, info }: Guess, signal: AbortSi
 
 /** Returns the kind and name of the object that a key belongs to. */
 export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal | undefined): Promise<Known> =>
-  know(client, guess(info), signal);
+  resolveKind(client, guess(info), signal);
 
 /** Maximum number of keys scanned in each range when searching for similar names. */
 const maxKeys = 2000;
@@ -64,7 +68,7 @@ const maxNear = 3;
 /** Suggests similar names: the same name with another kind, a misspelling, or a parent or child path. */
 export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
   const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
-  for (const range of placesNear(name)) {
+  for (const range of rangesNear(name)) {
     for (const info of await readKeys(client, range, signal)) {
       const candidate = guess(info);
       const distance = distanceOf(candidate.name, name);
@@ -76,7 +80,7 @@ export async function findNear({ client, name, signal }: ExplainContext, kind: K
   const nearest = [...found.values()].sort((a, b) => a.distance - b.distance).slice(0, 2 * maxNear);
   const known = new Map<string, Known>();
   for (const candidate of nearest) {
-    const one = await know(client, candidate.guess, signal);
+    const one = await resolveKind(client, candidate.guess, signal);
     if (one.kind !== kind || one.name !== name) known.set(`${one.kind} ${one.name}`, one);
   }
   if (known.size === 0) return [finding("note", "near.nothing", {}, 'quorate get "" --prefix --keys-only --limit=20')];
@@ -87,9 +91,9 @@ export const near = ({ kind, name }: Known): Finding =>
   finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellQuotePositional(name)}`);
 
 /** Returns the ranges to search, from the narrowest prefix to the whole keyspace. */
-function placesNear(name: string): readonly KeyRange[] {
-  const folders = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
-  return [{ prefix: name }, { prefix: `__${name}` }, ...folders.map((prefix) => ({ prefix })), { all: true }];
+function rangesNear(name: string): readonly KeyRange[] {
+  const prefixes = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
+  return [{ prefix: name }, { prefix: `__${name}` }, ...prefixes.map((prefix) => ({ prefix })), { all: true }];
 }
 
 async function readKeys(

@@ -36,15 +36,15 @@ export async function explainService(context: ExplainContext): Promise<Explanati
       untilRevision: Number(revision),
     };
     const values = { address, revision: Number(revision) };
-    const isOrderly = instance?.state === "leaving";
-    const story = isOrderly ? finding("note", "service.left", values) : finding("warning", "service.lost", values);
-    return [{ participant, story }];
+    const isGraceful = instance?.state === "leaving";
+    const history = isGraceful ? finding("note", "service.left", values) : finding("warning", "service.lost", values);
+    return [{ participant, history }];
   });
   if (instances.length === 0 && gone.length === 0) return undefined;
   // Omit instances that have registered again.
-  const stories = gone
+  const histories = gone
     .filter(({ participant }) => !instances.some(({ address }) => address === participant.who))
-    .map(({ story }) => story);
+    .map(({ history }) => history);
   const count = instances.length - maxListedInstances;
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
@@ -55,7 +55,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
     ...(count > 0
       ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
       : []),
-    ...(stories.length === 0 ? remarks : stories.slice(0, maxListed)),
+    ...(histories.length === 0 ? remarks : histories.slice(0, maxListed)),
   ];
   const parties = [...instances.map(toParticipant), ...gone.map(({ participant }) => participant)];
   return { kind: "service", name, isThere: true, findings, parties };

@@ -17,7 +17,7 @@ export interface DnsServerOptions {
 }
 
 const receiveBufferBytes = 4 * 1024 * 1024;
-const connectionsMax = 1_000;
+const maxConnections = 1_000;
 const maxIdleMs = 10_000;
 const bindAttempts = 10;
 
@@ -134,7 +134,7 @@ function bindUdp(host: string, port: number): Promise<UdpSocket> {
 
 function bindTcp(host: string, port: number): Promise<Server> {
   const tcp = createServer();
-  tcp.maxConnections = connectionsMax;
+  tcp.maxConnections = maxConnections;
   return new Promise((resolve, reject) => {
     tcp.once("error", reject);
     tcp.listen(port, host, () => {

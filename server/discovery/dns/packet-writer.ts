@@ -52,7 +52,7 @@ function bodyOf({ type, ttlSeconds, data }: DnsRecord): Buffer {
 
 const bodies = new WeakMap<DnsRecord, Buffer>();
 
-function keptBodyOf(record: DnsRecord): Buffer {
+function cachedBodyOf(record: DnsRecord): Buffer {
   let body = bodies.get(record);
   if (body === undefined) {
     body = bodyOf(record);
@@ -63,7 +63,7 @@ function keptBodyOf(record: DnsRecord): Buffer {
 
 /** Returns the encoded size of the records, excluding their owner names. */
 export const bytesOf = (records: readonly DnsRecord[]): number =>
-  records.reduce((sum, record) => sum + keptBodyOf(record).length, 0);
+  records.reduce((sum, record) => sum + cachedBodyOf(record).length, 0);
 
 export const isTruncated = (packet: Buffer): boolean => (packet.readUInt16BE(2) & flag.truncated) !== 0;
 
@@ -79,15 +79,15 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   const records = query.isVersionKnown ? parts.records : [];
   const targets: { readonly at: number; readonly addresses: readonly string[]; readonly ttlSeconds: number }[] = [];
   let answers = 0;
-  const chained = { count: 0, isCut: false };
+  const chained = { count: 0, isTruncated: false };
   for (; answers < records.length; answers++) {
     const record = records[(first + answers) % records.length]!;
     const at = writer.position;
-    if (!writer.add(headerBytes, keptBodyOf(record))) break;
+    if (!writer.add(headerBytes, cachedBodyOf(record))) break;
     const { type, addresses, ttlSeconds, targetRecords = [] } = record;
     for (const target of targetRecords) {
-      if (writer.add(at + 2 + fixedBytes, keptBodyOf(target))) chained.count += 1;
-      else chained.isCut = true;
+      if (writer.add(at + 2 + fixedBytes, cachedBodyOf(target))) chained.count += 1;
+      else chained.isTruncated = true;
     }
     if (addresses === undefined) continue;
     targets.push({ at: at + 2 + fixedBytes + (bytesBeforeName[type] ?? 0), addresses, ttlSeconds });
@@ -95,7 +95,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   let authorities = 0;
   if (parts.authority !== undefined && records.length === 0) {
     const { labels, soa } = parts.authority;
-    authorities = writer.add(suffixAt(bytes, questionEnd, labels.length), keptBodyOf(soa)) ? 1 : 0;
+    authorities = writer.add(suffixAt(bytes, questionEnd, labels.length), cachedBodyOf(soa)) ? 1 : 0;
   }
   // Additional records are optional, so omitting them does not set the TC flag.
   let additionals = 0;
@@ -113,13 +113,13 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
     writer.addExtensions(code >> 4, query.maxUdpPayloadBytes);
     additionals += 1;
   }
-  const asked = bytes.readUInt16BE(2);
+  const requestFlags = bytes.readUInt16BE(2);
   writer.setHeader(
     flag.response |
       // Echo the opcode and the RD flag.
-      (asked & (0x7800 | flag.wanted)) |
+      (requestFlags & (0x7800 | flag.wanted)) |
       (parts.isAuthoritative ? flag.authoritative : 0) |
-      (answers < records.length || chained.isCut ? flag.truncated : 0) |
+      (answers < records.length || chained.isTruncated ? flag.truncated : 0) |
       (parts.isRecursive ? flag.available : 0) |
       (code & 0x0f),
     [questionEnd > headerBytes ? 1 : 0, answers + chained.count, authorities, additionals],

@@ -34,8 +34,8 @@ export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: num
   const counts = [4, 6, 8, 10].map((at) => bytes.readUInt16BE(at));
   const questionEnd = endOfQuestion(bytes);
   // Validate the record counts first, because the library allocates according to them.
-  const isSane = counts[0] === 1 && counts[1] === 0 && counts[2] === 0 && counts[3]! <= maxAdditionals;
-  if (!isSane || questionEnd === undefined) return { kind: "malformed", query: plain };
+  const isWellFormed = counts[0] === 1 && counts[1] === 0 && counts[2] === 0 && counts[3]! <= maxAdditionals;
+  if (!isWellFormed || questionEnd === undefined) return { kind: "malformed", query: plain };
   try {
     const { questions, additionals = [] } = decode(bytes);
     const { name, type, class: kind } = questions![0]!;

@@ -26,9 +26,9 @@ const defaultMaxUdpPayloadBytes = 1_232;
  * Size limit of the cache. Many resolvers randomize each query, so most entries are never reused, and one TCP response
  * can have 64 kB.
  */
-const maxKeptBytes = 64 * 1024 * 1024;
+const maxCacheBytes = 64 * 1024 * 1024;
 /** Estimated overhead of a cache entry, excluding its key and packets. */
-const keptBytesEach = 1_024;
+const cacheEntryOverheadBytes = 1_024;
 /** Estimated overhead of a record or packet object. */
 const objectBytes = 256;
 /**
@@ -43,7 +43,7 @@ const maxAliasLookups = 64;
 const maxResolvedTargets = 16;
 
 /** What aliases lead to. */
-interface Followed {
+interface ResolvedAliases {
   /** Address records from this server's zones. */
   readonly records: readonly DnsRecord[];
   /** Names outside those zones. */
@@ -52,7 +52,7 @@ interface Followed {
   readonly hasFailed: boolean;
 }
 
-interface Kept {
+interface CachedResponse {
   readonly version: number;
   /** The entry is valid while this returns `version`. */
   readonly currentVersion: () => number;
@@ -69,8 +69,8 @@ interface Kept {
 
 export class Responder {
   readonly #options: ResponderOptions;
-  readonly #kept = new Map<string, Kept>();
-  #keptBytes = 0;
+  readonly #cache = new Map<string, CachedResponse>();
+  #cacheBytes = 0;
   #spread = 0;
   #hasWarnedOfTruncation = false;
 
@@ -82,22 +82,22 @@ export class Responder {
   respond(packet: Buffer, isTcp: boolean): Buffer | Promise<Buffer | undefined> | undefined {
     // The key omits the query ID and includes the transport, because TCP responses can be longer.
     const key = `${isTcp ? "t" : "u"}${packet.toString("latin1", 2)}`;
-    const known = this.#kept.get(key);
-    const kept = known?.currentVersion() === known?.version ? known : undefined;
-    const ready = kept?.turns[kept.next];
-    if (kept !== undefined && ready !== undefined) {
-      kept.next = (kept.next + 1) % kept.turnCount;
+    const known = this.#cache.get(key);
+    const cache = known?.currentVersion() === known?.version ? known : undefined;
+    const ready = cache?.turns[cache.next];
+    if (cache !== undefined && ready !== undefined) {
+      cache.next = (cache.next + 1) % cache.turnCount;
       return numbered(ready, packet);
     }
     const read = readQuery(packet, isTcp, this.#options.maxUdpPayloadBytes ?? defaultMaxUdpPayloadBytes);
     if (read.kind === "ignored") return undefined;
     const { query } = read;
-    if (read.kind !== "question") return this.#refuse(query, read.kind);
-    if (kept?.parts !== undefined) return this.#writeTurn(kept, query, kept.parts);
+    if (read.kind !== "question") return this.#reject(query, read.kind);
+    if (cache?.parts !== undefined) return this.#writeTurn(cache, query, cache.parts);
     const answer = this.#find(read.question);
     if (answer === undefined) {
       const { upstream } = this.#options;
-      return upstream === undefined ? this.#refuse(query, "refused") : forward(query, isTcp, upstream);
+      return upstream === undefined ? this.#reject(query, "refused") : forward(query, isTcp, upstream);
     }
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
@@ -109,21 +109,21 @@ export class Responder {
       return this.#writeOnce(query, answer, targeted);
     const parts = this.#partsOf(answer, answer.records);
     if (answer.kind === "failed") return writePacket(query, parts);
-    if (kept === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
-    kept.parts = parts;
+    if (cache === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
+    cache.parts = parts;
     // Each record is held twice: as an object and in encoded form.
     this.#countBytes(2 * (bytesOf(parts.records) + parts.records.length * objectBytes));
-    return this.#writeTurn(kept, query, parts);
+    return this.#writeTurn(cache, query, parts);
   }
 
   /** Encodes and caches the next rotation. */
-  #writeTurn(kept: Kept, query: Query, parts: PacketParts): Buffer {
-    const written = writePacket(query, parts, kept.first + kept.next);
+  #writeTurn(cache: CachedResponse, query: Query, parts: PacketParts): Buffer {
+    const written = writePacket(query, parts, cache.first + cache.next);
     if (query.isLimitedByServer && isTruncated(written)) this.#warnOfTruncation(query, parts);
     // Copy, so that the cache does not retain the writer's spare capacity.
-    kept.turns.push(Buffer.from(written));
-    kept.next = (kept.next + 1) % kept.turnCount;
-    if (kept.next === 0) kept.parts = undefined;
+    cache.turns.push(Buffer.from(written));
+    cache.next = (cache.next + 1) % cache.turnCount;
+    if (cache.next === 0) cache.parts = undefined;
     this.#countBytes(written.length + objectBytes);
     return written;
   }
@@ -136,13 +136,13 @@ export class Responder {
     this.#options.logger?.log("warn", message, { records: records.length, limit: maxUdpPayloadBytes });
   }
 
-  #keep(key: string, { version }: ZoneResult, { records }: PacketParts): Kept {
+  #keep(key: string, { version }: ZoneResult, { records }: PacketParts): CachedResponse {
     const turnCount = Math.max(1, records.length);
     const first = this.#pick(turnCount);
-    const kept: Kept = { version: version(), currentVersion: version, turnCount, first, turns: [], next: 0 };
-    this.#kept.set(key, kept);
-    this.#countBytes(key.length + keptBytesEach);
-    return kept;
+    const cache: CachedResponse = { version: version(), currentVersion: version, turnCount, first, turns: [], next: 0 };
+    this.#cache.set(key, cache);
+    this.#countBytes(key.length + cacheEntryOverheadBytes);
+    return cache;
   }
 
   /** Picks a starting rotation for a query that has no cache entry. */
@@ -153,10 +153,10 @@ export class Responder {
 
   /** Clears the cache when it exceeds its limit. Frequent queries refill it quickly. */
   #countBytes(bytes: number): void {
-    this.#keptBytes += bytes;
-    if (this.#keptBytes <= maxKeptBytes) return;
-    this.#kept.clear();
-    this.#keptBytes = 0;
+    this.#cacheBytes += bytes;
+    if (this.#cacheBytes <= maxCacheBytes) return;
+    this.#cache.clear();
+    this.#cacheBytes = 0;
   }
 
   #find(question: Question): ZoneResult | undefined {
@@ -178,13 +178,13 @@ export class Responder {
     };
   }
 
-  #refuse(query: Query, why: "malformed" | "unsupported" | "refused"): Buffer {
+  #reject(query: Query, why: "malformed" | "unsupported" | "refused"): Buffer {
     const isRecursive = this.#options.upstream !== undefined;
     return writePacket(query, { code: responseCodes[why], records: [], isAuthoritative: false, isRecursive });
   }
 
   /** Resolves names in this server's own zones, which an upstream resolver does not know, through further aliases. */
-  #follow(aliases: readonly string[], type: string): Followed {
+  #resolveAliases(aliases: readonly string[], type: string): ResolvedAliases {
     const followed = { records: [] as DnsRecord[], external: [] as string[], hasFailed: false };
     const names = new Set(aliases);
     for (const name of names) {
@@ -201,7 +201,7 @@ export class Responder {
   #withTargetAddresses(record: DnsRecord): DnsRecord {
     if (record.type !== "SRV" || record.addresses !== undefined) return record;
     const { target } = record.data as { readonly target: string };
-    const { records, external } = this.#follow([target], "ANY");
+    const { records, external } = this.#resolveAliases([target], "ANY");
     return external[0] === target ? record : { ...record, addresses: unique(records).map(({ data }) => String(data)) };
   }
 
@@ -216,7 +216,7 @@ export class Responder {
     aliases: readonly string[],
   ): Promise<Buffer | undefined> {
     const { upstream, ttlSeconds } = this.#options;
-    const own = this.#follow(aliases, type);
+    const own = this.#resolveAliases(aliases, type);
     const needsAlias = aliases.length === 1 || (own.records.length === 0 && own.external.length > 0);
     if (upstream === undefined && !answer.hasAddresses && !own.hasFailed && needsAlias) {
       // A CNAME cannot coexist with other records (RFC 1034). The client has to resolve an external name itself.
@@ -254,7 +254,7 @@ const unique = (records: readonly DnsRecord[]): readonly DnsRecord[] => [
 
 async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promise<Buffer> {
   const failure: PacketParts = { code: responseCodes.failed, records: [], isAuthoritative: false, isRecursive: true };
-  return (await upstream.ask(query.bytes, isTcp)) ?? writePacket(query, failure);
+  return (await upstream.forward(query.bytes, isTcp)) ?? writePacket(query, failure);
 }
 
 /** Copies a cached response and sets the query's ID. The previous send may still be using its buffer. */

@@ -88,10 +88,10 @@ export class ServiceZone implements Zone {
     if (inner.at(-1) !== "service") return this.#answer(undefined);
     if (!this.#view.isReady) return { kind: "failed", records: [], zone: undefined, version: () => 0 };
     const name = inner.slice(0, -1);
-    if (name.length === 0) return this.#whole(question.type === "PTR" ? this.#nameRecords() : []);
+    if (name.length === 0) return this.#registryWideResult(question.type === "PTR" ? this.#nameRecords() : []);
     const selection = this.#select(name);
     if (selection === undefined || selection.instances.length === 0) {
-      return this.#whole(this.#hasNamesBelow(name) ? [] : undefined);
+      return this.#registryWideResult(this.#hasNamesBelow(name) ? [] : undefined);
     }
     const { services, instances } = selection;
     const records = this.#recordsOf(instances, question.type);
@@ -115,7 +115,7 @@ export class ServiceZone implements Zone {
   }
 
   /** Creates a result that any registry change invalidates. */
-  #whole(records: readonly DnsRecord[] | undefined): ZoneResult {
+  #registryWideResult(records: readonly DnsRecord[] | undefined): ZoneResult {
     return { ...this.#answer(records), version: () => this.#view.index };
   }
 
@@ -258,8 +258,8 @@ const isAddressType = (type: string): boolean => type === "A" || type === "AAAA"
 
 /** Excludes instances with weight 0, unless all have weight 0. */
 function hostsOf(instances: readonly Selected[]): readonly string[] {
-  const willing = instances.filter(({ instance }) => instance.weight > 0);
-  return [...new Set((willing.length > 0 ? willing : instances).flatMap(({ instance }) => addressesOf(instance)))];
+  const weighted = instances.filter(({ instance }) => instance.weight > 0);
+  return [...new Set((weighted.length > 0 ? weighted : instances).flatMap(({ instance }) => addressesOf(instance)))];
 }
 
 /** As in Consul, the tagged addresses `lan_ipv4` and `lan_ipv6` take precedence, so an instance can have both families. */
@@ -290,10 +290,10 @@ function portOf(instance: Instance, name: string): number | undefined | null {
 
 /** Returns an instance's attributes as `name=value` TXT strings, omitting those that exceed the size limits. */
 function textOf({ id, zone, metadata }: Instance): string[] {
-  const told = Object.entries(fieldsOf(metadata)).filter(([, value]) =>
+  const published = Object.entries(fieldsOf(metadata)).filter(([, value]) =>
     ["string", "number", "boolean"].includes(typeof value),
   );
-  const texts = [`id=${id}`, ...told.map(([name, value]) => `${name}=${value}`)];
+  const texts = [`id=${id}`, ...published.map(([name, value]) => `${name}=${value}`)];
   if (zone !== undefined && !("zone" in fieldsOf(metadata))) texts.push(`zone=${zone}`);
   let capacity = maxTextsBytes;
   return texts.filter((text) => {

@@ -43,7 +43,7 @@ interface Entry {
 }
 
 /** Default TTL of records without a lease. */
-const lastingTtlSeconds = 300;
+const defaultTtlSeconds = 300;
 const priorityDefault = 10;
 const weightDefault = 100;
 const maxNumber = 65_535;
@@ -67,7 +67,7 @@ export class SkyDnsZone implements Zone {
     this.#client = client;
     this.#options = { ...options, logger: options.logger.child("discovery/skydns-zone") };
     this.#authorities = options.domains.map((domain) => authorityOf(labelsOf(domain), options.ttlSeconds));
-    this.#follow();
+    this.#watch();
   }
 
   find({ labels, type }: Question): ZoneResult | undefined {
@@ -95,7 +95,7 @@ export class SkyDnsZone implements Zone {
     await this.#collection?.close();
   }
 
-  #follow(): void {
+  #watch(): void {
     const { prefix, clock, logger } = this.#options;
     const collection = this.#client.collection({ prefix: `${prefix}/` }, { codec: bytes });
     this.#collection = collection;
@@ -115,7 +115,7 @@ export class SkyDnsZone implements Zone {
           prefix,
         });
       } else logger.log("warn", "failed to watch the DNS records; serving the cached records", { error, prefix });
-      this.#timer = clock.setTimer(retryMs, () => this.#follow());
+      this.#timer = clock.setTimer(retryMs, () => this.#watch());
     });
   }
 
@@ -129,7 +129,7 @@ export class SkyDnsZone implements Zone {
     const entry =
       kv === undefined
         ? undefined
-        : readEntry(name, kv.value, kv.leaseId === 0n ? lastingTtlSeconds : this.#options.ttlSeconds);
+        : readEntry(name, kv.value, kv.leaseId === 0n ? defaultTtlSeconds : this.#options.ttlSeconds);
     if (entry === undefined && kv !== undefined) {
       this.#options.logger.log("warn", "ignoring invalid DNS record: expected JSON with a host or text field", { key });
     }

@@ -14,7 +14,7 @@ export interface UpstreamServer {
 }
 
 /** Timeout for one server, after which the next is tried. */
-const maxAnswerMs = 2_000;
+const responseTimeoutMs = 2_000;
 const maxQuestions = 1_000;
 
 export class Upstream {
@@ -34,7 +34,7 @@ export class Upstream {
    * Forwards a query and returns the response with the original ID, or `undefined` if no server responds. Tries the
    * next server after a timeout or a server error.
    */
-  async ask(query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
+  async forward(query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
     if (this.#inFlight >= maxQuestions) return undefined;
     this.#inFlight += 1;
     try {
@@ -43,7 +43,7 @@ export class Upstream {
       let answer: Buffer | undefined;
       for (const server of this.#servers) {
         if (this.#ending.signal.aborted) return undefined;
-        answer = (await this.#askOne(server, sent, isTcp)) ?? answer;
+        answer = (await this.#queryServer(server, sent, isTcp)) ?? answer;
         if (answer !== undefined && !isServerError(answer)) break;
       }
       if (answer === undefined) return undefined;
@@ -58,8 +58,8 @@ export class Upstream {
   /** Resolves a hostname. Returns an empty array if it has no addresses, and `undefined` if the lookup fails. */
   async resolve(name: string, type: "A" | "AAAA"): Promise<readonly string[] | undefined> {
     const query = encode({ type: "query", flags: RECURSION_DESIRED, questions: [{ name, type }] });
-    const short = await this.ask(query, false);
-    const answer = short !== undefined && isTruncated(short) ? ((await this.ask(query, true)) ?? short) : short;
+    const short = await this.forward(query, false);
+    const answer = short !== undefined && isTruncated(short) ? ((await this.forward(query, true)) ?? short) : short;
     if (answer === undefined || isServerError(answer)) return undefined;
     try {
       const { answers = [] } = decode(answer);
@@ -73,22 +73,22 @@ export class Upstream {
     this.#ending.abort();
   }
 
-  #askOne(server: UpstreamServer, query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
+  #queryServer(server: UpstreamServer, query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
     return new Promise((resolve) => {
       const { signal } = this.#ending;
       const end = (answer: Buffer | undefined): void => {
         timer.cancel();
-        signal.removeEventListener("abort", giveUp);
+        signal.removeEventListener("abort", onFailed);
         stop();
         resolve(answer);
       };
-      const giveUp = (): void => end(undefined);
+      const onFailed = (): void => end(undefined);
       const take = (answer: Buffer): void => {
         if (isAnswerTo(answer, query)) end(answer);
       };
-      const timer = this.#clock.setTimer(maxAnswerMs, giveUp);
-      const stop = isTcp ? askByTcp(server, query, take, giveUp) : askByUdp(server, query, take, giveUp);
-      signal.addEventListener("abort", giveUp, { once: true });
+      const timer = this.#clock.setTimer(responseTimeoutMs, onFailed);
+      const stop = isTcp ? queryOverTcp(server, query, take, onFailed) : queryOverUdp(server, query, take, onFailed);
+      signal.addEventListener("abort", onFailed, { once: true });
     });
   }
 }
@@ -107,12 +107,17 @@ function isAnswerTo(answer: Buffer, query: Buffer): boolean {
   return question(answer) === question(query);
 }
 
-type Ask = (server: UpstreamServer, query: Buffer, take: (answer: Buffer) => void, giveUp: () => void) => () => void;
+type Exchange = (
+  server: UpstreamServer,
+  query: Buffer,
+  take: (answer: Buffer) => void,
+  onFailed: () => void,
+) => () => void;
 
-const askByUdp: Ask = ({ host, port }, query, take, giveUp) => {
+const queryOverUdp: Exchange = ({ host, port }, query, take, onFailed) => {
   const socket = createSocket(isIPv6(host) ? "udp6" : "udp4");
   let isOpen = true;
-  socket.on("error", giveUp);
+  socket.on("error", onFailed);
   socket.once("connect", () => {
     if (isOpen) socket.send(query);
   });
@@ -126,12 +131,12 @@ const askByUdp: Ask = ({ host, port }, query, take, giveUp) => {
   };
 };
 
-const askByTcp: Ask = ({ host, port }, query, take, giveUp) => {
+const queryOverTcp: Exchange = ({ host, port }, query, take, onFailed) => {
   const socket = connect(port, host, () => socket.write(prefixed(query)));
   const reader = new MessageReader(take);
   socket
     .on("data", (bytes) => reader.read(bytes))
-    .on("error", giveUp)
-    .on("end", giveUp);
+    .on("error", onFailed)
+    .on("end", onFailed);
   return () => socket.destroy();
 };

@@ -148,7 +148,7 @@ export class DiscoveryHttp {
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const signal = this.#untilGone(request.socket);
+    const signal = this.#disconnectSignal(request.socket);
     let endpoint = "unknown";
     let result: HttpResponse | undefined;
     try {
@@ -187,7 +187,7 @@ export class DiscoveryHttp {
     return text("internal server error; see the server log\n", 500);
   }
 
-  #untilGone(socket: Socket): AbortSignal {
+  #disconnectSignal(socket: Socket): AbortSignal {
     const known = this.#connections.get(socket);
     if (known !== undefined) return known;
     const gone = new AbortController();

@@ -46,10 +46,10 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
  */
 function toGroup(instance: Instance): TargetGroup | undefined {
   const { service, id, host, port, ports, tags, zone, metadata } = instance;
-  const wish = fieldsOf(metadata)["prometheus"];
-  const { port: own, path, scheme } = fieldsOf(wish);
+  const settings = fieldsOf(metadata)["prometheus"];
+  const { port: own, path, scheme } = fieldsOf(settings);
   const scraped = isPort(own) ? own : (ports.get("metrics") ?? port);
-  if (wish === false || scraped === undefined) return undefined;
+  if (settings === false || scraped === undefined) return undefined;
   const labels = new Map([
     ["service", service],
     ["id", id],

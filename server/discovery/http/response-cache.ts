@@ -38,11 +38,11 @@ export class ResponseCache {
   /** @throws {HttpError} 503 until the registry is loaded. */
   assertReady(): void {
     if (this.#view.isReady) return;
-    const { refusal } = this.#view;
+    const { rejection } = this.#view;
     throw unavailable(
-      refusal === undefined
+      rejection === undefined
         ? "the registry has not been loaded yet"
-        : `failed to read the registry: ${refusal.message}`,
+        : `failed to read the registry: ${rejection.message}`,
     );
   }
 

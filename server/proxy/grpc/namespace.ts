@@ -57,80 +57,85 @@ const rewriting =
 
 export function createNamespace(prefix: Uint8Array): Namespace {
   const end = prefixEnd(prefix);
-  const keyThere = (key: Uint8Array): Uint8Array => Buffer.concat([prefix, key]);
-  const keyHere = (key: Uint8Array): Uint8Array => key.subarray(prefix.length);
+  const prefixKey = (key: Uint8Array): Uint8Array => Buffer.concat([prefix, key]);
+  const stripKey = (key: Uint8Array): Uint8Array => key.subarray(prefix.length);
   const isOpen = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;
-  const endThere = (rangeEnd: Uint8Array): Uint8Array => {
+  const prefixRangeEnd = (rangeEnd: Uint8Array): Uint8Array => {
     if (rangeEnd.length === 0) return rangeEnd;
-    return isOpen(rangeEnd) ? end : keyThere(rangeEnd);
+    return isOpen(rangeEnd) ? end : prefixKey(rangeEnd);
   };
   // Leave an empty key empty, so that the member rejects the request.
-  const there = <Range extends { readonly key: Uint8Array }>(range: Range): Range =>
-    range.key.length === 0 ? range : { ...range, key: keyThere(range.key) };
-  const rangeThere = <Range extends KeyRange>(range: Range): Range =>
-    range.key.length === 0 ? range : { ...there(range), rangeEnd: endThere(range.rangeEnd) };
-  const here = <Found extends KeyValue | undefined>(kv: Found): Found =>
-    kv === undefined ? kv : { ...kv, key: keyHere(kv.key) };
+  const withPrefixedKey = <Range extends { readonly key: Uint8Array }>(range: Range): Range =>
+    range.key.length === 0 ? range : { ...range, key: prefixKey(range.key) };
+  const prefixRange = <Range extends KeyRange>(range: Range): Range =>
+    range.key.length === 0 ? range : { ...withPrefixedKey(range), rangeEnd: prefixRangeEnd(range.rangeEnd) };
+  const stripKeyValue = <Found extends KeyValue | undefined>(kv: Found): Found =>
+    kv === undefined ? kv : { ...kv, key: stripKey(kv.key) };
 
-  const txnThere = (request: TxnRequest): TxnRequest => ({
-    compare: request.compare.map(rangeThere),
-    success: request.success.map(operationThere),
-    failure: request.failure.map(operationThere),
+  const prefixTxn = (request: TxnRequest): TxnRequest => ({
+    compare: request.compare.map(prefixRange),
+    success: request.success.map(prefixOperation),
+    failure: request.failure.map(prefixOperation),
   });
-  const operationThere = ({ request }: TxnRequest["success"][number]): TxnRequest["success"][number] => {
+  const prefixOperation = ({ request }: TxnRequest["success"][number]): TxnRequest["success"][number] => {
     switch (request?.$case) {
       case "requestRange":
-        return { request: { ...request, value: rangeThere(request.value) } };
+        return { request: { ...request, value: prefixRange(request.value) } };
       case "requestPut":
-        return { request: { ...request, value: there(request.value) } };
+        return { request: { ...request, value: withPrefixedKey(request.value) } };
       case "requestDeleteRange":
-        return { request: { ...request, value: rangeThere(request.value) } };
+        return { request: { ...request, value: prefixRange(request.value) } };
       case "requestTxn":
-        return { request: { ...request, value: txnThere(request.value) } };
+        return { request: { ...request, value: prefixTxn(request.value) } };
       case undefined:
         return { request };
     }
   };
-  const rangeHere = (response: RangeResponse): RangeResponse => ({ ...response, kvs: response.kvs.map(here) });
-  const putHere = (response: PutResponse): PutResponse => ({ ...response, prevKv: here(response.prevKv) });
-  const deleteHere = (response: DeleteRangeResponse): DeleteRangeResponse => ({
+  const stripRange = (response: RangeResponse): RangeResponse => ({
     ...response,
-    prevKvs: response.prevKvs.map(here),
+    kvs: response.kvs.map(stripKeyValue),
   });
-  const txnHere = (response: TxnResponse): TxnResponse => ({
+  const stripPut = (response: PutResponse): PutResponse => ({ ...response, prevKv: stripKeyValue(response.prevKv) });
+  const stripDelete = (response: DeleteRangeResponse): DeleteRangeResponse => ({
     ...response,
-    responses: response.responses.map(resultHere),
+    prevKvs: response.prevKvs.map(stripKeyValue),
   });
-  const resultHere = ({ response }: TxnResponse["responses"][number]): TxnResponse["responses"][number] => {
+  const stripTxn = (response: TxnResponse): TxnResponse => ({
+    ...response,
+    responses: response.responses.map(stripResult),
+  });
+  const stripResult = ({ response }: TxnResponse["responses"][number]): TxnResponse["responses"][number] => {
     switch (response?.$case) {
       case "responseRange":
-        return { response: { ...response, value: rangeHere(response.value) } };
+        return { response: { ...response, value: stripRange(response.value) } };
       case "responsePut":
-        return { response: { ...response, value: putHere(response.value) } };
+        return { response: { ...response, value: stripPut(response.value) } };
       case "responseDeleteRange":
-        return { response: { ...response, value: deleteHere(response.value) } };
+        return { response: { ...response, value: stripDelete(response.value) } };
       case "responseTxn":
-        return { response: { ...response, value: txnHere(response.value) } };
+        return { response: { ...response, value: stripTxn(response.value) } };
       case undefined:
         return { response };
     }
   };
-  const isHere = (key: Uint8Array): boolean => Buffer.compare(key.subarray(0, prefix.length), prefix) === 0;
-  const nameThere = <Named extends { readonly name: Uint8Array }>(named: Named): Named => ({
+  const hasPrefix = (key: Uint8Array): boolean => Buffer.compare(key.subarray(0, prefix.length), prefix) === 0;
+  const prefixName = <Named extends { readonly name: Uint8Array }>(named: Named): Named => ({
     ...named,
-    name: keyThere(named.name),
+    name: prefixKey(named.name),
   });
-  const leaderThere = <Message extends { readonly leader: LeaderKey | undefined }>(message: Message): Message => {
+  const prefixLeader = <Message extends { readonly leader: LeaderKey | undefined }>(message: Message): Message => {
     const { leader } = message;
-    return leader === undefined ? message : { ...message, leader: { ...nameThere(leader), key: keyThere(leader.key) } };
+    return leader === undefined
+      ? message
+      : { ...message, leader: { ...prefixName(leader), key: prefixKey(leader.key) } };
   };
-  const leaderHere = (response: CampaignResponse): CampaignResponse => {
+  const stripLeader = (response: CampaignResponse): CampaignResponse => {
     const { leader } = response;
     if (leader === undefined) return response;
-    return { ...response, leader: { ...leader, name: keyHere(leader.name), key: keyHere(leader.key) } };
+    return { ...response, leader: { ...leader, name: stripKey(leader.name), key: stripKey(leader.key) } };
   };
-  const observed = rewriting(LeaderResponse, (response) => ({ ...response, kv: here(response.kv) }));
-  const range = { request: rewriting(RangeRequest, rangeThere), response: rewriting(RangeResponse, rangeHere) };
+  const observed = rewriting(LeaderResponse, (response) => ({ ...response, kv: stripKeyValue(response.kv) }));
+  const range = { request: rewriting(RangeRequest, prefixRange), response: rewriting(RangeResponse, stripRange) };
 
   return {
     rewrites: new Map<string, Rewrites>([
@@ -140,47 +145,57 @@ export function createNamespace(prefix: Uint8Array): Namespace {
         {
           request: range.request,
           response: rewriting(RangeStreamResponse, ({ rangeResponse }) => ({
-            rangeResponse: rangeResponse === undefined ? undefined : rangeHere(rangeResponse),
+            rangeResponse: rangeResponse === undefined ? undefined : stripRange(rangeResponse),
           })),
         },
       ],
-      ["/etcdserverpb.KV/Put", { request: rewriting(PutRequest, there), response: rewriting(PutResponse, putHere) }],
+      [
+        "/etcdserverpb.KV/Put",
+        { request: rewriting(PutRequest, withPrefixedKey), response: rewriting(PutResponse, stripPut) },
+      ],
       [
         "/etcdserverpb.KV/DeleteRange",
-        { request: rewriting(DeleteRangeRequest, rangeThere), response: rewriting(DeleteRangeResponse, deleteHere) },
+        { request: rewriting(DeleteRangeRequest, prefixRange), response: rewriting(DeleteRangeResponse, stripDelete) },
       ],
-      ["/etcdserverpb.KV/Txn", { request: rewriting(TxnRequest, txnThere), response: rewriting(TxnResponse, txnHere) }],
+      [
+        "/etcdserverpb.KV/Txn",
+        { request: rewriting(TxnRequest, prefixTxn), response: rewriting(TxnResponse, stripTxn) },
+      ],
       [
         "/etcdserverpb.Lease/LeaseTimeToLive",
         {
           response: rewriting(LeaseTimeToLiveResponse, (response) => ({
             ...response,
-            keys: response.keys.filter(isHere).map(keyHere),
+            keys: response.keys.filter(hasPrefix).map(stripKey),
           })),
         },
       ],
       [
         "/v3lockpb.Lock/Lock",
         {
-          request: rewriting(LockRequest, nameThere),
-          response: rewriting(LockResponse, (response) => ({ ...response, key: keyHere(response.key) })),
+          request: rewriting(LockRequest, prefixName),
+          response: rewriting(LockResponse, (response) => ({ ...response, key: stripKey(response.key) })),
         },
       ],
-      ["/v3lockpb.Lock/Unlock", { request: rewriting(UnlockRequest, there) }],
+      ["/v3lockpb.Lock/Unlock", { request: rewriting(UnlockRequest, withPrefixedKey) }],
       [
         "/v3electionpb.Election/Campaign",
-        { request: rewriting(CampaignRequest, nameThere), response: rewriting(CampaignResponse, leaderHere) },
+        { request: rewriting(CampaignRequest, prefixName), response: rewriting(CampaignResponse, stripLeader) },
       ],
-      ["/v3electionpb.Election/Proclaim", { request: rewriting(ProclaimRequest, leaderThere) }],
-      ["/v3electionpb.Election/Resign", { request: rewriting(ResignRequest, leaderThere) }],
-      ["/v3electionpb.Election/Leader", { request: rewriting(LeaderRequest, nameThere), response: observed }],
-      ["/v3electionpb.Election/Observe", { request: rewriting(LeaderRequest, nameThere), response: observed }],
+      ["/v3electionpb.Election/Proclaim", { request: rewriting(ProclaimRequest, prefixLeader) }],
+      ["/v3electionpb.Election/Resign", { request: rewriting(ResignRequest, prefixLeader) }],
+      ["/v3electionpb.Election/Leader", { request: rewriting(LeaderRequest, prefixName), response: observed }],
+      ["/v3electionpb.Election/Observe", { request: rewriting(LeaderRequest, prefixName), response: observed }],
     ]),
     // An empty watch key means the lowest key.
     toMemberWatch: ({ key, rangeEnd }) => ({
-      key: keyThere(key.length === 0 ? new Uint8Array(1) : key),
-      rangeEnd: endThere(rangeEnd),
+      key: prefixKey(key.length === 0 ? new Uint8Array(1) : key),
+      rangeEnd: prefixRangeEnd(rangeEnd),
     }),
-    toClientEvent: rewriting(Event, (event) => ({ ...event, kv: here(event.kv), prevKv: here(event.prevKv) })),
+    toClientEvent: rewriting(Event, (event) => ({
+      ...event,
+      kv: stripKeyValue(event.kv),
+      prevKv: stripKeyValue(event.prevKv),
+    })),
   };
 }

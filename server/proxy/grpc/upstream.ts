@@ -42,7 +42,7 @@ export class Upstream {
     return this.#header;
   }
 
-  see(revision: number, header?: ResponseHeader): void {
+  recordRevision(revision: number, header?: ResponseHeader): void {
     if (revision > this.#revision) this.#revision = revision;
     if (header !== undefined) this.#header = header;
   }
@@ -59,7 +59,7 @@ export class Upstream {
         timeoutMs: Math.max(1, leftMs),
         signal: context.signal,
       });
-      this.see(revisionOf(answer));
+      this.recordRevision(revisionOf(answer));
       return answer;
     } catch (error) {
       throw toServerError(error);

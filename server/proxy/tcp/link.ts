@@ -10,7 +10,7 @@ export interface Link {
   /** Closes both sockets immediately. */
   destroy(): void;
   /** Resets both connections (RST). */
-  breakOff(): void;
+  resetConnection(): void;
   /** Stops forwarding until {@link Link.release}. Data accumulates in the socket buffers. */
   hold(): void;
   release(): void;
@@ -49,7 +49,7 @@ export function linkSockets(
     from.on("error", () => undefined);
     from.on("close", () => {
       // Propagate an abort as RST. A FIN would make a partial response look complete.
-      if (!from.readableEnded) breakOff(to);
+      if (!from.readableEnded) resetConnection(to);
       if (!client.destroyed || !server.destroyed || isClosed) return;
       isClosed = true;
       onClosed();
@@ -69,9 +69,9 @@ export function linkSockets(
       client.destroy();
       server.destroy();
     },
-    breakOff() {
-      breakOff(client);
-      breakOff(server);
+    resetConnection() {
+      resetConnection(client);
+      resetConnection(server);
     },
     hold() {
       isHeld = true;
@@ -87,7 +87,7 @@ export function linkSockets(
 }
 
 /** Resets a connection, so that the peer sees an abnormal close. */
-export function breakOff(socket: Socket): void {
+export function resetConnection(socket: Socket): void {
   // Node.js leaks the handle of a socket that is reset during its shutdown, which prevents the process from exiting.
   if (socket.connecting || socket.writableEnded) socket.destroy();
   else if (!socket.destroyed) socket.resetAndDestroy();

@@ -22,7 +22,7 @@ export interface RemoteListOptions {
   /** Interval between probes of an unreachable member. */
   readonly retryDelayMs: number;
   /** Probes whether the member accepts connections. */
-  readonly isAnswered: (remote: Remote) => Promise<boolean>;
+  readonly probe: (remote: Remote) => Promise<boolean>;
   readonly onChange: (remote: Remote) => void;
 }
 
@@ -85,11 +85,11 @@ export class RemoteList {
   }
 
   /** Records the result of a connection attempt. */
-  report(remote: Remote, isAnswering: boolean): void {
-    if (remote.isLost === !isAnswering) return;
-    remote.isLost = !isAnswering;
+  report(remote: Remote, isReachable: boolean): void {
+    if (remote.isLost === !isReachable) return;
+    remote.isLost = !isReachable;
     this.#options.onChange(remote);
-    if (remote.isLost) this.#lookLater();
+    if (remote.isLost) this.#scheduleProbe();
   }
 
   close(): void {
@@ -97,20 +97,20 @@ export class RemoteList {
     this.#timer?.cancel();
   }
 
-  #lookLater(): void {
+  #scheduleProbe(): void {
     if (this.#isClosed) return;
     this.#timer ??= this.#options.clock.setTimer(this.#options.retryDelayMs, () => {
       this.#timer = undefined;
-      void this.#look();
+      void this.#probeLost();
     });
   }
 
-  async #look(): Promise<void> {
+  async #probeLost(): Promise<void> {
     const lost = this.#remotes.filter(({ isLost }) => isLost);
-    const answers = await Promise.all(lost.map((remote) => this.#options.isAnswered(remote)));
+    const answers = await Promise.all(lost.map((remote) => this.#options.probe(remote)));
     lost.forEach((remote, index) => {
       if (answers[index]) this.report(remote, true);
     });
-    if (this.#remotes.some(({ isLost }) => isLost)) this.#lookLater();
+    if (this.#remotes.some(({ isLost }) => isLost)) this.#scheduleProbe();
   }
 }

@@ -6,7 +6,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { portOf } from "../../transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
-import { breakOff, type Link, linkSockets } from "./link.ts";
+import { type Link, linkSockets, resetConnection } from "./link.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 
 export interface TcpGatewayOptions {
@@ -18,7 +18,7 @@ export interface TcpGatewayOptions {
   readonly retryDelayMs: number;
   /** Connect timeout for one member, after which the next is tried. */
   readonly connectTimeoutMs: number;
-  readonly connectionsMax: number;
+  readonly maxConnections: number;
   readonly logger: Logger;
   readonly clock: Clock;
 }
@@ -26,7 +26,7 @@ export interface TcpGatewayOptions {
 /** Idle time before TCP keepalive probes start, on both sockets. */
 const keepaliveMs = 30_000;
 /** During shutdown, a connection idle for this long is assumed to have no response in progress. */
-const quietMs = 200;
+const drainIdleMs = 200;
 
 export class TcpGateway implements AsyncDisposable {
   readonly #options: TcpGatewayOptions;
@@ -45,7 +45,7 @@ export class TcpGateway implements AsyncDisposable {
     this.#remotes = new RemoteList(options.endpoints, {
       clock,
       retryDelayMs,
-      isAnswered: async (remote) => {
+      probe: async (remote) => {
         const socket = await this.#connect(remote);
         socket?.destroy();
         return socket !== undefined;
@@ -59,10 +59,10 @@ export class TcpGateway implements AsyncDisposable {
     this.#server = createServer({ allowHalfOpen: true, pauseOnConnect: true, noDelay: true }, (client) => {
       void this.#serve(client);
     });
-    this.#server.maxConnections = options.connectionsMax;
+    this.#server.maxConnections = options.maxConnections;
     this.#server.on("drop", () =>
       this.#logger.log("warn", "rejected connection: connection limit reached", {
-        "connections-max": options.connectionsMax,
+        "connections-max": options.maxConnections,
       }),
     );
   }
@@ -97,8 +97,8 @@ export class TcpGateway implements AsyncDisposable {
     for (const socket of this.#waiting) socket.destroy();
     const endMs = clock.nowMs() + timeoutMs;
     while (this.#links.size > 0 && clock.nowMs() < endMs) {
-      for (const link of this.#links) if (clock.nowMs() - link.passedMs >= quietMs) link.end();
-      await this.#untilEmpty(quietMs / 4);
+      for (const link of this.#links) if (clock.nowMs() - link.passedMs >= drainIdleMs) link.end();
+      await this.#untilEmpty(drainIdleMs / 4);
     }
     for (const link of this.#links) link.destroy();
   }
@@ -125,7 +125,7 @@ export class TcpGateway implements AsyncDisposable {
     this.#waiting.delete(client);
     if (found === undefined || client.destroyed || this.#isClosing) {
       found?.socket.destroy();
-      breakOff(client);
+      resetConnection(client);
       return;
     }
     const { remote, socket } = found;

@@ -58,8 +58,8 @@ export class ClientWatches {
   readonly responseStream: ResponseStream<EncodedMessage>;
   #nextId = 0n;
   /** Sequence numbers of progress requests. A response also satisfies all earlier requests. */
-  #progressAsked = 0;
-  #progressAnswered = 0;
+  #progressRequests = 0;
+  #progressResponses = 0;
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
@@ -181,7 +181,7 @@ export class ClientWatches {
       this.#steps.shift();
       if (step.kind === "create") this.#sendCreated(step.watch);
       else if (step.kind === "cancel") this.#cancel(step.id);
-      else this.#askProgress();
+      else this.#requestProgress();
     }
   }
 
@@ -241,8 +241,8 @@ export class ClientWatches {
    * Responds to a progress request once every broadcast has reported progress. Sends nothing while a watch is behind or
    * starts at a future revision.
    */
-  #askProgress(): void {
-    const asked = ++this.#progressAsked;
+  #requestProgress(): void {
+    const asked = ++this.#progressRequests;
     const broadcasts = new Set<WatchBroadcast | undefined>(
       [...this.#watches.values()].map(({ broadcast }) => broadcast),
     );
@@ -254,12 +254,12 @@ export class ClientWatches {
       stream.requestProgress((revision) => {
         revisions.set(stream, revision);
         const reached = [...revisions.values()];
-        if (asked <= this.#progressAnswered || reached.includes(undefined)) return;
+        if (asked <= this.#progressResponses || reached.includes(undefined)) return;
         const least = Math.min(...(reached as number[]));
         // The upstream responses do not cover watches that were created or moved since the request.
         const isThere = ({ next, broadcast }: ClientWatch): boolean => broadcasts.has(broadcast) && next <= least + 1;
         if (![...this.#watches.values()].every(isThere)) return;
-        this.#progressAnswered = asked;
+        this.#progressResponses = asked;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));
       });
     }

@@ -146,7 +146,7 @@ export class UpstreamStream {
     const response = readResponse(message, this.#options.rewrite);
     const { about } = response;
     const revision = Number(about.header?.revision ?? 0n);
-    this.#options.upstream.see(revision, about.header);
+    this.#options.upstream.recordRevision(revision, about.header);
     this.#failures = 0;
     this.#brokenMs = undefined;
     if (about.watchId === everyWatch && !about.created && !about.canceled) {

@@ -21,18 +21,18 @@ interface RangeBroadcasts {
   /** When a member last authorized a watch of the range. */
   allowedMs: number;
   /** Watches that are waiting for the access check in progress. */
-  asking: Receiver[] | undefined;
+  awaitingAccess: Receiver[] | undefined;
 }
 
 /** How long a successful access check is cached. */
 const allowedForMs = 1_000;
 /** Interval of progress requests for broadcasts that are catching up. */
-const askMs = 250;
+const progressIntervalMs = 250;
 /**
  * Interval of progress requests on the shared stream. Without them, a compaction could pass the position of an idle
  * watch, which would then fail to resume after a reconnect.
  */
-const askMainMs = 30_000;
+const mainProgressIntervalMs = 30_000;
 
 export interface WatchCoalescerOptions extends UpstreamStreamOptions {
   readonly onShared: (events: number) => void;
@@ -52,7 +52,7 @@ export class WatchCoalescer {
     this.#options = options;
     this.#clock = options.clock;
     this.#stream = new UpstreamStream(options);
-    this.#askMainLater();
+    this.#scheduleMainProgress();
   }
 
   /** Number of client watches that share another client's upstream watch. */
@@ -75,25 +75,26 @@ export class WatchCoalescer {
     // A negative start revision gets its own broadcast, so that its error affects no other client.
     const broadcast = known.find((candidate) => next >= 0 && candidate.canServe(next));
     if (broadcast === undefined) this.#start(name, line, receiver).join(receiver);
-    else if (broadcast.isCreated && this.#clock.nowMs() - line.allowedMs > allowedForMs) this.#askFor(line, receiver);
+    else if (broadcast.isCreated && this.#clock.nowMs() - line.allowedMs > allowedForMs)
+      this.#attachAfterAccessCheck(line, receiver);
     else broadcast.join(receiver);
   }
 
   /** Attaches the watch after an access check succeeds. */
-  #askFor(line: RangeBroadcasts, receiver: Receiver): void {
-    if (line.asking !== undefined) {
-      line.asking.push(receiver);
+  #attachAfterAccessCheck(line: RangeBroadcasts, receiver: Receiver): void {
+    if (line.awaitingAccess !== undefined) {
+      line.awaitingAccess.push(receiver);
       return;
     }
-    line.asking = [receiver];
-    new AccessCheck(receiver.spec, this.#stream, (refusal) => {
-      const asking = line.asking ?? [];
-      line.asking = undefined;
-      if (refusal === undefined) line.allowedMs = this.#clock.nowMs();
-      for (const waiting of asking) {
+    line.awaitingAccess = [receiver];
+    new AccessCheck(receiver.spec, this.#stream, (rejection) => {
+      const awaitingAccess = line.awaitingAccess ?? [];
+      line.awaitingAccess = undefined;
+      if (rejection === undefined) line.allowedMs = this.#clock.nowMs();
+      for (const waiting of awaitingAccess) {
         if (waiting.isOver) continue;
-        if (refusal === undefined) this.attach(waiting);
-        else waiting.onCanceled(refusal);
+        if (rejection === undefined) this.attach(waiting);
+        else waiting.onCanceled(rejection);
       }
     });
   }
@@ -122,7 +123,7 @@ export class WatchCoalescer {
     else {
       line.behind.add(broadcast);
       this.#behind.add(broadcast);
-      this.#askLater();
+      this.#scheduleProgress();
     }
     return broadcast;
   }
@@ -143,21 +144,21 @@ export class WatchCoalescer {
     if (broadcast.level! >= main.level!) broadcast.mergeInto(main);
   }
 
-  #askLater(): void {
-    this.#timer ??= this.#clock.setTimer(askMs, () => {
+  #scheduleProgress(): void {
+    this.#timer ??= this.#clock.setTimer(progressIntervalMs, () => {
       this.#timer = undefined;
       for (const broadcast of this.#behind) broadcast.stream.requestProgress((revision) => broadcast.reach(revision));
-      if (this.#behind.size > 0) this.#askLater();
+      if (this.#behind.size > 0) this.#scheduleProgress();
     });
   }
 
-  #askMainLater(): void {
-    this.#mainTimer = this.#clock.setTimer(askMainMs, () => {
+  #scheduleMainProgress(): void {
+    this.#mainTimer = this.#clock.setTimer(mainProgressIntervalMs, () => {
       const broadcasts = [...this.#lines.values()].flatMap(({ main }) => main ?? []);
       this.#stream.requestProgress((revision) => {
         for (const broadcast of broadcasts) broadcast.reach(revision);
       });
-      this.#askMainLater();
+      this.#scheduleMainProgress();
     });
   }
 }
@@ -166,7 +167,7 @@ const newLine = (): RangeBroadcasts => ({
   main: undefined,
   behind: new Set(),
   allowedMs: Number.NEGATIVE_INFINITY,
-  asking: undefined,
+  awaitingAccess: undefined,
 });
 
 const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
@@ -178,13 +179,13 @@ const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
 class AccessCheck implements UpstreamWatcher {
   readonly #spec: WatchSpec;
   readonly #stream: UpstreamStream;
-  readonly #onVerdict: (refusal: UpstreamResponse | undefined) => void;
+  readonly #onChecked: (rejection: UpstreamResponse | undefined) => void;
 
-  /** Starts the check. `onVerdict` is called once, with the member's rejection or `undefined`. */
-  constructor(spec: WatchSpec, stream: UpstreamStream, onVerdict: (refusal: UpstreamResponse | undefined) => void) {
+  /** Starts the check. `onChecked` is called once, with the member's rejection or `undefined`. */
+  constructor(spec: WatchSpec, stream: UpstreamStream, onChecked: (rejection: UpstreamResponse | undefined) => void) {
     this.#spec = spec;
     this.#stream = stream;
-    this.#onVerdict = onVerdict;
+    this.#onChecked = onChecked;
     stream.add(this);
   }
 
@@ -196,6 +197,6 @@ class AccessCheck implements UpstreamWatcher {
     const { created, canceled } = response.about;
     if (!created && !canceled) return;
     this.#stream.remove(this);
-    this.#onVerdict(canceled ? response : undefined);
+    this.#onChecked(canceled ? response : undefined);
   }
 }

@@ -67,7 +67,7 @@ export class WatchService {
 
   #createGroup(metadata: { readonly [name: string]: string }): Group {
     const { upstream, namespace, clock, logger, metrics } = this.#options;
-    const spared = metrics.counter("etcd_grpc_proxy_events_coalescing_total");
+    const coalesced = metrics.counter("etcd_grpc_proxy_events_coalescing_total");
     const clients = new Set<ClientWatches>();
     const coalescer = new WatchCoalescer({
       upstream,
@@ -78,7 +78,7 @@ export class WatchService {
       onDown: () => {
         for (const client of [...clients]) client.failIfLeaderRequired();
       },
-      onShared: (events) => spared.add(events),
+      onShared: (events) => coalesced.add(events),
     });
     return { coalescer, clients };
   }

@@ -47,7 +47,7 @@ export class AutoDefragmenter {
   readonly #options: AutoDefragmenterOptions;
   readonly #closed = new AbortController();
   #unusedSinceMs: number | undefined;
-  #lastObstacle = "";
+  #lastError = "";
 
   /** Starts the timer. */
   constructor(options: AutoDefragmenterOptions) {
@@ -70,8 +70,8 @@ export class AutoDefragmenter {
   #isDue(): boolean {
     const { backend, clock, hasFollowers, freeBytes } = this.#options;
     const { total, inUse } = backend.sizeBytes();
-    const pays = total - inUse >= Math.max(minUnusedBytes, total / 2);
-    this.#unusedSinceMs = pays ? (this.#unusedSinceMs ?? clock.nowMs()) : undefined;
+    const isWorthwhile = total - inUse >= Math.max(minUnusedBytes, total / 2);
+    this.#unusedSinceMs = isWorthwhile ? (this.#unusedSinceMs ?? clock.nowMs()) : undefined;
     if (this.#unusedSinceMs === undefined) return false;
     if (clock.nowMs() < this.#unusedSinceMs + unusedForMs + (hasFollowers() ? leaderDelayMs : 0)) return false;
     if (freeBytes() >= inUse + spareBytes) return true;
@@ -80,9 +80,9 @@ export class AutoDefragmenter {
   }
 
   #postpone(reason: string): void {
-    if (reason !== this.#lastObstacle && !this.#closed.signal.aborted)
+    if (reason !== this.#lastError && !this.#closed.signal.aborted)
       this.#options.logger.log("info", "postponed automatic defragmentation", { reason });
-    this.#lastObstacle = reason;
+    this.#lastError = reason;
   }
 
   async #attempt(): Promise<void> {
@@ -90,7 +90,7 @@ export class AutoDefragmenter {
     if (!(await areOthersHealthy())) return this.#postpone("another member is unreachable, unhealthy or defragmenting");
     if (this.#closed.signal.aborted) return;
     this.#unusedSinceMs = undefined;
-    this.#lastObstacle = "";
+    this.#lastError = "";
     if (hasFollowers()) await transferLeadership();
     if (hasFollowers()) return this.#postpone("failed to transfer leadership");
     if (this.#closed.signal.aborted) return;

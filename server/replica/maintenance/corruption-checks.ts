@@ -78,9 +78,9 @@ export class CorruptionChecks {
     });
   }
 
-  #repeat(firstMs: number, everyMs: number, check: () => Promise<void>): void {
+  #repeat(firstMs: number, intervalMs: number, check: () => Promise<void>): void {
     this.#after(firstMs, () => {
-      const resume = (): void => this.#repeat(everyMs, everyMs, check);
+      const resume = (): void => this.#repeat(intervalMs, intervalMs, check);
       check().then(resume, (error: unknown) => {
         if (this.#isClosed) return;
         this.#options.logger.log("warn", "failed to run the corruption check", { error: String(error) });
@@ -141,12 +141,12 @@ export class CorruptionChecks {
 
   /** Compares the hashes of the compactions since the last check, newest first, until one check is conclusive. */
   async checkCompactions(): Promise<void> {
-    const sums = this.#options.keyHashes.ofCompactions.filter(({ revision }) => revision > this.#checkedCompaction);
-    for (const sum of sums.toReversed()) {
+    const hashes = this.#options.keyHashes.ofCompactions.filter(({ revision }) => revision > this.#checkedCompaction);
+    for (const hash of hashes.toReversed()) {
       // Members that have not reached this compaction yet are checked next time.
-      const { differing, unchecked } = await this.#compareAndReport(sum, "compaction-hash", 0);
+      const { differing, unchecked } = await this.#compareAndReport(hash, "compaction-hash", 0);
       if (unchecked.length > 0 && differing.length === 0) continue;
-      this.#checkedCompaction = sum.revision;
+      this.#checkedCompaction = hash.revision;
       return;
     }
   }

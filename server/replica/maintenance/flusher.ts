@@ -56,7 +56,7 @@ export class Flusher {
   }
 
   /** Call after writing rows. Starts or schedules a flush. */
-  noteWrites(): void {
+  onWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
     // A flush holds its rows until it ends, and the store's thread holds as much in dirty pages.
     if (this.#options.backend.bufferedBytes >= Math.min(flushBytes, this.#maxMemoryBytes / 4)) this.#start();
@@ -75,7 +75,7 @@ export class Flusher {
     this.#running = this.flush().then(
       () => {
         this.#running = undefined;
-        if (this.#options.backend.bufferedBytes > 0) this.noteWrites();
+        if (this.#options.backend.bufferedBytes > 0) this.onWrites();
       },
       () => {
         // `flush` has already handled the error.

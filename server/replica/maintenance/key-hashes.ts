@@ -27,7 +27,7 @@ export interface KeyHashesOptions {
   /** Resolves when no incremental delete is running. */
   readonly waitForCommandBoundary: () => Promise<void> | undefined;
   /** Called when a corrupt row is found. */
-  readonly onDamaged: (error: CorruptRecordError) => void;
+  readonly onCorruption: (error: CorruptRecordError) => void;
 }
 
 /** Number of compaction hashes that are kept, and that may be pending. */
@@ -51,7 +51,7 @@ const pauseMs = 10;
 interface Job {
   readonly point: HashPoint;
   readonly generation: number;
-  readonly pace: WorkBudget;
+  readonly budget: WorkBudget;
   readonly steps: Steps<number>;
   readonly release: () => void;
   readonly result: Deferred<KeyHash>;
@@ -75,7 +75,7 @@ export class KeyHashes {
   /** Compaction hashes are suspended until this time. */
   #suspendedUntilMs = 0;
   /** The corruption that made a hash fail. */
-  #damage: CorruptRecordError | undefined;
+  #corruption: CorruptRecordError | undefined;
   #timer: Timer | undefined;
   #isTurnDue = false;
   #isClosed = false;
@@ -118,7 +118,7 @@ export class KeyHashes {
    * @throws StateError `compacted`, `future-revision`; ReplicaError `too-many-requests`, `stopped`; CorruptRecordError
    */
   prepare(revision: number): KeyHash | undefined {
-    if (this.#damage !== undefined) throw this.#damage;
+    if (this.#corruption !== undefined) throw this.#corruption;
     const known = this.#prepared.find((hash) => hash.revision === revision);
     if (known !== undefined) return known;
     const preparing = this.#jobs.filter((job) => job.isPrepared);
@@ -167,12 +167,12 @@ export class KeyHashes {
 
   #begin(point: HashPoint): Job {
     const { mvcc, clock } = this.#options;
-    const pace = new WorkBudget();
+    const budget = new WorkBudget();
     const job: Job = {
       point,
       generation: mvcc.generation,
-      pace,
-      steps: hashKeys(mvcc, point, pace),
+      budget,
+      steps: hashKeys(mvcc, point, budget),
       // A hash does not depend on a client's pace, so it keeps its pin as long as it may.
       release: mvcc.pin(point.compactRevision, (isForced) => {
         if (isForced) this.#fail(job, new StateReplacedError());
@@ -237,7 +237,7 @@ export class KeyHashes {
   onStateReplaced(): void {
     this.#compactRevision = this.#options.mvcc.compactRevision;
     this.#prepared = [];
-    this.#damage = undefined;
+    this.#corruption = undefined;
     for (const job of this.#jobs) this.#fail(job, new StateReplacedError());
   }
 
@@ -281,13 +281,13 @@ export class KeyHashes {
 
   #stepJob(job: Job): void {
     const { clock, mvcc } = this.#options;
-    const { point, pace, steps } = job;
+    const { point, budget, steps } = job;
     if (job.generation !== mvcc.generation) {
       this.#fail(job, new StateReplacedError());
       return;
     }
     const fromMs = clock.nowMs();
-    pace.begin(this.#stepSize.rows);
+    budget.begin(this.#stepSize.rows);
     try {
       const { done, value } = steps.next();
       const nowMs = clock.nowMs();
@@ -307,8 +307,8 @@ export class KeyHashes {
     } catch (error) {
       this.#fail(job, error);
       if (!(error instanceof CorruptRecordError)) return;
-      this.#damage = error;
-      this.#options.onDamaged(error);
+      this.#corruption = error;
+      this.#options.onCorruption(error);
     }
   }
 

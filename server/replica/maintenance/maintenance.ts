@@ -11,7 +11,7 @@ import { encodeCompaction } from "../../state/request-codec.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { type Backend, StorageError } from "../../storage/backend.ts";
 import type { DiskSpace } from "../disk-space.ts";
-import { fromLateFlush, ReplicaError } from "../errors.ts";
+import { ReplicaError, toFlushTimeout } from "../errors.ts";
 import type { Transport } from "../transport.ts";
 import type { AutoCompaction } from "./auto-compactor.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
@@ -56,7 +56,7 @@ export interface MaintenanceOptions {
   /** Called when defragmentation has changed the store's size. */
   readonly onDefragmented: () => void;
   /** Transfers leadership away if this member is the leader. */
-  readonly handOver: () => Promise<void>;
+  readonly transferLeadership: () => Promise<void>;
   /** Called on corruption or a storage failure. The process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
@@ -88,8 +88,8 @@ export class Maintenance {
     const { memberId, machine, logger, times, roleState } = options;
     const { mvcc, alarms } = machine;
     this.#options = options;
-    const onDamaged = (error: CorruptRecordError): void => this.reportDamage(error);
-    this.keyHashes = new KeyHashes({ ...options, mvcc, onDamaged });
+    const onCorruption = (error: CorruptRecordError): void => this.reportCorruption(error);
+    this.keyHashes = new KeyHashes({ ...options, mvcc, onCorruption });
     // On a small volume, the WAL and the copy that defragmentation writes need the other half.
     const capacityBytes = (): number => Math.min(this.#quotaBytes, options.diskSpace.totalBytes / 2);
     this.#physicalCompactor = new PhysicalCompactor({
@@ -114,7 +114,7 @@ export class Maintenance {
       ...options,
       mvcc,
       periodMs: times.scrubPeriodMs,
-      onDamaged,
+      onCorruption,
       onDone: () => logger.log("debug", "finished scrubbing the store", { "local-member-id": hex(memberId) }),
     });
     this.#quotaBytes = options.quotaBytes > 0 ? options.quotaBytes : Number.POSITIVE_INFINITY;
@@ -197,7 +197,7 @@ export class Maintenance {
    * followers in a snapshot. Otherwise it keeps serving and raises the CORRUPT alarm, which blocks writes until an
    * operator has intervened.
    */
-  reportDamage(error: CorruptRecordError): void {
+  reportCorruption(error: CorruptRecordError): void {
     const { machine, memberId, onFailed } = this.#options;
     if (this.#isReporting || machine.alarms.has({ memberId, type: "corrupt" })) return;
     this.#isReporting = true;
@@ -209,7 +209,7 @@ export class Maintenance {
   }
 
   async #handleCorruption(error: CorruptRecordError): Promise<void> {
-    const { logger, memberId, raiseAlarm, handOver, onFailed } = this.#options;
+    const { logger, memberId, raiseAlarm, transferLeadership, onFailed } = this.#options;
     const othersHaveQuorum = this.#othersHaveQuorum();
     logger.log("error", "found a corrupt record in the store", {
       "local-member-id": hex(memberId),
@@ -223,7 +223,7 @@ export class Maintenance {
       });
       return;
     }
-    await handOver();
+    await transferLeadership();
     onFailed(
       new CorruptStoreError(
         `${error.message}: this member's store is corrupt; the other members continue without it. To replace it, ` +
@@ -343,7 +343,7 @@ export class Maintenance {
 
   async #flush(): Promise<void> {
     await this.#options.flush().catch((error: unknown) => {
-      throw fromLateFlush(error);
+      throw toFlushTimeout(error);
     });
   }
 

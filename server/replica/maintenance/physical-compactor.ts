@@ -12,9 +12,9 @@ const stepRows = 250;
 const workMs = 3;
 const maxSteps = 8;
 const pauseMs = 10;
-const waitedPauseMs = 1;
+const awaitedDelayMs = 1;
 /** Delay while all remaining rows are pinned by reads. */
-const heldPauseMs = 100;
+const pinnedDelayMs = 100;
 /** How long a pin whose holder makes progress may block a compaction that is urgent. */
 const maxPinnedMs = 3000;
 const maxStuckMs = 3000;
@@ -52,7 +52,7 @@ export class PhysicalCompactor {
 
   /** Schedules a batch, unless one is already scheduled. */
   start(): void {
-    this.#startIn(this.#waiting.length > 0 ? waitedPauseMs : pauseMs);
+    this.#startIn(this.#waiting.length > 0 ? awaitedDelayMs : pauseMs);
   }
 
   #startIn(delayMs: number): void {
@@ -100,7 +100,7 @@ export class PhysicalCompactor {
     else if (this.#blocked?.revision !== revision) this.#blocked = { revision, sinceMs: clock.nowMs() };
     const isForced = this.#blocked !== undefined && clock.nowMs() - this.#blocked.sinceMs >= maxPinnedMs;
     if (isUrgent || fillRatio() >= minUnpinRatio) mvcc.requestUnpin(isForced);
-    this.#startIn(heldPauseMs);
+    this.#startIn(pinnedDelayMs);
   }
 
   /** Resolves once all rows compacted up to `revision` have been removed. */

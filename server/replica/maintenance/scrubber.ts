@@ -15,24 +15,24 @@ export interface ScrubberOptions {
   readonly storeBytes: () => number;
   /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
-  readonly onDamaged: (error: CorruptRecordError) => void;
+  readonly onCorruption: (error: CorruptRecordError) => void;
   /** Called after a pass that found no corruption. */
   readonly onDone: () => void;
 }
 
 const tickMs = 250;
 /** Delay of the first pass, so that it does not compete with startup. */
-const startPauseMs = 60_000;
+const startDelayMs = 60_000;
 /** Minimum size of a row, used to estimate an upper bound for the row count. */
-const rowBytesMin = 40;
-const tickRowsMin = 32;
+const minRowBytes = 40;
+const minTickRows = 32;
 const stepRows = { min: 4, max: 256 } as const;
 const stepMs = 1;
 
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stepSize = new StepSize(stepRows.min, stepRows.max, stepMs);
-  readonly #pace = new WorkBudget();
+  readonly #budget = new WorkBudget();
   #steps: Steps<void> | undefined;
   #generation = 0;
   #startedMs = 0;
@@ -47,20 +47,20 @@ export class Scrubber {
 
   start(): void {
     const { periodMs } = this.#options;
-    if (periodMs > 0) this.#wait(Math.min(startPauseMs, periodMs));
+    if (periodMs > 0) this.#wait(Math.min(startDelayMs, periodMs));
   }
 
   #wait(delayMs: number): void {
     if (this.#isClosed) return;
     this.#timer = this.#options.clock.setTimer(delayMs, () => {
       const { storeBytes, periodMs } = this.#options;
-      this.#tickRows = Math.max(tickRowsMin, ((storeBytes() / rowBytesMin) * tickMs) / periodMs);
+      this.#tickRows = Math.max(minTickRows, ((storeBytes() / minRowBytes) * tickMs) / periodMs);
       this.#step();
     });
   }
 
   #step(): void {
-    const { mvcc, clock, isPaused, onDamaged, periodMs } = this.#options;
+    const { mvcc, clock, isPaused, onCorruption, periodMs } = this.#options;
     if (this.#isClosed) return;
     if (isPaused()) {
       this.#wait(tickMs);
@@ -69,20 +69,20 @@ export class Scrubber {
     // Restart the pass if a snapshot has replaced the state.
     if (this.#generation !== mvcc.generation) this.#steps = undefined;
     if (this.#steps === undefined) {
-      this.#steps = scrub(mvcc, this.#pace);
+      this.#steps = scrub(mvcc, this.#budget);
       this.#generation = mvcc.generation;
       this.#startedMs = clock.nowMs();
     }
     const { rows } = this.#stepSize;
     const fromMs = clock.nowMs();
-    this.#pace.begin(rows);
+    this.#budget.begin(rows);
     let isDone = false;
     try {
       isDone = this.#steps.next().done === true;
     } catch (error) {
       this.#steps = undefined;
       if (!(error instanceof CorruptRecordError)) throw error;
-      onDamaged(error);
+      onCorruption(error);
       this.#wait(periodMs);
       return;
     }

@@ -21,7 +21,7 @@ export interface WalRetentionOptions {
 }
 
 /** The WAL may always retain this much for lagging followers. */
-const heldBytesMin = 1024 ** 3;
+const minHeldBytes = 1024 ** 3;
 /** Interval for rechecking while segments are retained only for a follower. */
 const checkMs = 1000;
 
@@ -48,7 +48,7 @@ export class WalRetention {
     const straggler = node.straggler;
     const neededAfter = Math.min(index, straggler?.after ?? index);
     // Once the retained WAL exceeds the store's size, sending a new snapshot is faster than sending the entries.
-    const maxHeldBytes = wal.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
+    const maxHeldBytes = wal.isShort || isDiskFull() ? 0 : Math.max(minHeldBytes, storeBytes());
     wal.release(index, { neededAfter, maxHeldBytes }).catch(onFailed);
     if (straggler !== undefined && wal.firstIndex() - 1 > straggler.after) {
       logger.log("warn", "follower lag exceeds WAL retention; snapshot required", {

@@ -40,13 +40,13 @@ const retryMs = 50;
 export class MembershipChanges {
   readonly #options: MembershipChangesOptions;
   #confState: ConfState;
-  #isLoneVoter: boolean;
+  #isSoleVoter: boolean;
   #leader: bigint | undefined;
 
   constructor(options: MembershipChangesOptions) {
     this.#options = options;
     this.#confState = options.confState;
-    this.#isLoneVoter = isLoneVoter(options.confState, options.memberId);
+    this.#isSoleVoter = isSoleVoter(options.confState, options.memberId);
   }
 
   /** Raft configuration at the applied index. */
@@ -55,13 +55,13 @@ export class MembershipChanges {
   }
 
   /** Whether this member is the only voter. */
-  get isLoneVoter(): boolean {
-    return this.#isLoneVoter;
+  get isSoleVoter(): boolean {
+    return this.#isSoleVoter;
   }
 
   /** Whether this member is the only voter and there are no learners. */
-  get isAlone(): boolean {
-    return this.#isLoneVoter && this.#confState.learners.length === 0;
+  get isSingleMember(): boolean {
+    return this.#isSoleVoter && this.#confState.learners.length === 0;
   }
 
   /**
@@ -121,7 +121,7 @@ export class MembershipChanges {
   /** Switches to the configuration of a change or a snapshot. */
   adopt(confState: ConfState): void {
     this.#confState = confState;
-    this.#isLoneVoter = isLoneVoter(confState, this.#options.memberId);
+    this.#isSoleVoter = isSoleVoter(confState, this.#options.memberId);
     this.#options.machine.setConfiguration(encodeConfState(confState));
     this.updatePeers();
     this.#options.logger.log("info", "membership changed", {
@@ -153,7 +153,7 @@ export class MembershipChanges {
   }
 }
 
-function isLoneVoter(confState: ConfState, memberId: bigint): boolean {
+function isSoleVoter(confState: ConfState, memberId: bigint): boolean {
   const { voters, votersOutgoing } = confState;
   return voters.length === 1 && voters[0] === memberId && votersOutgoing.length === 0;
 }

@@ -160,8 +160,8 @@ export class JoinHandler {
           "it has stopped. To add another member, choose other peer URLs",
       );
     }
-    const obstacle = (await this.#freeLearnerSlot(previous)) ?? (await beforeAdd(peerUrls));
-    if (obstacle !== undefined) return wait(obstacle);
+    const waitReason = (await this.#freeLearnerSlot(previous)) ?? (await beforeAdd(peerUrls));
+    if (waitReason !== undefined) return wait(waitReason);
     const denial = this.#validDigest(request) === undefined ? await this.#options.onTokenUsed?.(request) : undefined;
     if (denial !== undefined) return wait(denial);
 

@@ -22,7 +22,7 @@ export interface ProposalRouteOptions {
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
   /** Whether this member is the only voter. Its entries then cannot be overwritten and need no tracking. */
-  readonly isLoneVoter: () => boolean;
+  readonly isSoleVoter: () => boolean;
   /** Whether this member has applied its own removal from the cluster. */
   readonly isRemoved: () => boolean;
   /** Schedules an iteration of the ready loop. */
@@ -66,7 +66,7 @@ export class ProposalRoute {
   /** How long proposals are held by backpressure: slightly less than the request timeout. */
   readonly #fullHoldMs: number;
   /** The message header of the most recently forwarded proposals. */
-  #way: Omit<ProposeMessage, "sequence" | "proposals"> | undefined;
+  #lastForwardHeader: Omit<ProposeMessage, "sequence" | "proposals"> | undefined;
   #held: Held[] = [];
   #heldBytes = 0;
   #hasLeader = false;
@@ -108,11 +108,11 @@ export class ProposalRoute {
 
   #tryToPropose(id: ProposalId, data: Uint8Array): ProposeOutcome {
     const inFlightBytes = this.#inFlightBytes;
-    const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
+    const hasCapacity = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
     const isSmall = data.length <= smallBytes;
     // A lone voter commits without waiting for any link.
-    const hasTurn = isSmall || (!this.#isFull && (this.#options.isLoneVoter() || this.#bulkWindow.isOpen));
-    if (!hasRoom || !hasTurn) return { kind: "rejected", reason: "uncommitted-full" };
+    const hasTurn = isSmall || (!this.#isFull && (this.#options.isSoleVoter() || this.#bulkWindow.isOpen));
+    if (!hasCapacity || !hasTurn) return { kind: "rejected", reason: "uncommitted-full" };
     const outcome = this.#options.node.propose(data);
     if (!isSmall && outcome.kind !== "rejected") this.#bulkWindow.onSent(id.sequence, data.length);
     return outcome;
@@ -136,7 +136,7 @@ export class ProposalRoute {
 
   #follow(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "rejected" }>): void {
     if (outcome.kind === "forwarded") this.#forwarded.add(outcome.sequence, id);
-    else if (!this.#options.isLoneVoter()) {
+    else if (!this.#options.isSoleVoter()) {
       // The replaced entry may be in other members' logs and be committed by the next leader, so its outcome is
       // unknown.
       const replaced = this.#accepted.add(outcome.index, id);
@@ -202,12 +202,12 @@ export class ProposalRoute {
     }
   }
 
-  /** Handles a lost proposal. It is retried if `isCertain`, and otherwise fails with an unknown outcome. */
-  #lose(id: ProposalId, isCertain: boolean): void {
+  /** Handles a lost proposal. It is retried if `isCertainlyLost`, and otherwise fails with an unknown outcome. */
+  #lose(id: ProposalId, isCertainlyLost: boolean): void {
     const { table, clock } = this.#options;
     // The proposal is not lost: it is still being applied while later entries finish. A retry would apply it twice.
     if (table.isApplying(id)) return;
-    const data = isCertain ? table.dataOf(id) : undefined;
+    const data = isCertainlyLost ? table.dataOf(id) : undefined;
     if (data === undefined || this.#heldBytes + data.length > maxHeldBytes) {
       table.reject(id, new ReplicaError("leader-changed"));
       return;
@@ -219,7 +219,8 @@ export class ProposalRoute {
   /** Call when forwarded proposals are sent to the leader. */
   onForwarded({ type, from, to, term, session, sequence, proposals }: ProposeMessage): void {
     this.#forwarded.onSent(sequence, proposals.length, term);
-    if (this.#way?.to !== to || this.#way.term !== term) this.#way = { type, from, to, term, session };
+    if (this.#lastForwardHeader?.to !== to || this.#lastForwardHeader.term !== term)
+      this.#lastForwardHeader = { type, from, to, term, session };
   }
 
   /**
@@ -227,13 +228,13 @@ export class ProposalRoute {
    * they are resent with their original sequence numbers, which the leader deduplicates.
    */
   onConnected(id: bigint): void {
-    const way = this.#way;
-    if (this.#isClosed || way?.to !== id) return;
+    const lastForwardHeader = this.#lastForwardHeader;
+    if (this.#isClosed || lastForwardHeader?.to !== id) return;
     this.#bulkWindow.forgetAll();
     const messages: ProposeMessage[] = [];
-    for (const [sequence, proposal] of this.#forwarded.sentIn(way.term)) {
+    for (const [sequence, proposal] of this.#forwarded.sentIn(lastForwardHeader.term)) {
       const data = this.#options.table.dataOf(proposal);
-      if (data !== undefined) messages.push({ ...way, sequence, proposals: [{ kind: "normal", data }] });
+      if (data !== undefined) messages.push({ ...lastForwardHeader, sequence, proposals: [{ kind: "normal", data }] });
     }
     this.#options.transport.send(messages);
   }

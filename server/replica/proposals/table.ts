@@ -39,7 +39,7 @@ export function outcomeOf(start: (waiter: OutcomeWaiter) => void): Promise<Apply
 
 /** Interval for checking deadlines. There is no timer per request, so a timeout may be this late. */
 const sweepMs = 250;
-const slotsMin = 256;
+const minSlots = 256;
 
 export class ProposalTable {
   readonly #proposer: number;
@@ -51,7 +51,7 @@ export class ProposalTable {
   /**
    * Indexed by the low bits of the sequence number, which rarely collide because pending numbers are close together.
    */
-  #slots: (Waiting | undefined)[] = Array.from({ length: slotsMin }, () => undefined);
+  #slots: (Waiting | undefined)[] = Array.from({ length: minSlots }, () => undefined);
   #size = 0;
   #bytes = 0;
   #sequence = 0;

@@ -86,7 +86,7 @@ export class Access {
   callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
     const caller = this.#identify(context);
-    return caller instanceof Promise ? caller.then((known) => noteUser(context, known)) : noteUser(context, caller);
+    return caller instanceof Promise ? caller.then((known) => recordUser(context, known)) : recordUser(context, caller);
   }
 
   #identify(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
@@ -117,7 +117,7 @@ export class Access {
   }
 }
 
-function noteUser(context: object, caller: Caller): Caller {
+function recordUser(context: object, caller: Caller): Caller {
   (context as Pick<ObservedCall, "user">).user = caller.principal;
   return caller;
 }

@@ -5,14 +5,14 @@ import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { isOverLimit } from "../grpc/errors.ts";
 
 /** These codes are preserved, because clients act on them by retrying or by refreshing their token. */
-const keptCodes: ReadonlySet<Status> = new Set([Status.UNAVAILABLE, Status.UNAUTHENTICATED]);
+const passedThroughCodes: ReadonlySet<Status> = new Set([Status.UNAVAILABLE, Status.UNAUTHENTICATED]);
 
 /** Awaits `result` and maps its error with {@link toConcurrencyError}. */
 export const withConcurrencyErrors = <T>(result: Promise<T>): Promise<T> =>
   result.catch((error: unknown) => Promise.reject(toConcurrencyError(error)));
 
 export function toConcurrencyError(error: unknown): unknown {
-  if (!(error instanceof ServerError) || keptCodes.has(error.code) || isOverLimit(error)) return error;
+  if (!(error instanceof ServerError) || passedThroughCodes.has(error.code) || isOverLimit(error)) return error;
   if (error.details === noReceiveMemory.details) return error;
   return new ServerError(Status.UNKNOWN, error.details);
 }

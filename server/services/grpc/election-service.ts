@@ -79,13 +79,13 @@ function expectLeader(leader: LeaderKey | undefined): LeaderKey {
   return leader;
 }
 
-interface LeaderNow {
+interface CurrentLeader {
   readonly header: ResponseHeader;
   /** Undefined if there is no leader. */
   readonly kv: KeyValue | undefined;
 }
 
-async function findLeader(store: LocalStore, queue: Queue, caller: LocalCaller): Promise<LeaderNow> {
+async function findLeader(store: LocalStore, queue: Queue, caller: LocalCaller): Promise<CurrentLeader> {
   const first = { sortTarget: RangeRequest_SortTarget.CREATE, sortOrder: RangeRequest_SortOrder.ASCEND, limit: 1n };
   const { header, kvs } = await store.range({ ...queue, ...first }, caller);
   return { header, kv: kvs[0] };

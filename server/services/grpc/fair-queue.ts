@@ -25,7 +25,7 @@ interface Client<Job> {
 }
 
 /** Rows per client and event loop iteration: about 4,000 keys or 4 MiB. */
-const maxGivenRows = 4000;
+const maxRowsPerTurn = 4000;
 
 /** Maximum number of queued jobs, per client and in total. */
 export interface QueueLimits {
@@ -117,7 +117,7 @@ export class FairQueue<Job> {
     if (client === undefined) return;
     if (client.rowsThisTurn === 0) this.#servedThisTurn.push(client);
     client.rowsThisTurn += Math.max(1, rows);
-    client.isServed = client.rowsThisTurn >= maxGivenRows;
+    client.isServed = client.rowsThisTurn >= maxRowsPerTurn;
     if (!client.isServed && client.short.length + client.long.length > 0) this.#ready.add(client);
   }
 
@@ -126,7 +126,7 @@ export class FairQueue<Job> {
     const served = this.#servedThisTurn;
     this.#servedThisTurn = [];
     for (const client of served) {
-      if (client.rowsThisTurn >= maxGivenRows) client.isServed = false;
+      if (client.rowsThisTurn >= maxRowsPerTurn) client.isServed = false;
       client.rowsThisTurn = 0;
       if (client.isServed) continue;
       if (client.short.length + client.long.length > 0) this.#ready.add(client);

@@ -103,7 +103,7 @@ function keepAlive(
   const renew = (id: bigint): void => {
     // As in etcd, the header has the revision from before the renewal.
     const revision = header.currentRevision;
-    const ttlSeconds = inFlight === 0 ? renewAtOnce(replica, id) : undefined;
+    const ttlSeconds = inFlight === 0 ? tryRenewSync(replica, id) : undefined;
     if (ttlSeconds === undefined) renewAsync(revision, id);
     else respond(revision, id, ttlSeconds);
   };
@@ -145,10 +145,10 @@ function keepAlive(
 }
 
 /** Renews a lease synchronously and returns its TTL. Returns undefined if that requires another member. */
-function renewAtOnce(replica: Replica, id: bigint): number | undefined {
+function tryRenewSync(replica: Replica, id: bigint): number | undefined {
   if (!replica.lessor.isPrimary) return undefined;
   const barrier = replica.leadershipBarrier();
-  if (barrier === undefined) return replica.lessor.renewAtOnce(id);
+  if (barrier === undefined) return replica.lessor.tryRenewSync(id);
   // The caller falls back to the asynchronous path, which shares this barrier and handles its failure.
   barrier.catch(() => undefined);
   return undefined;

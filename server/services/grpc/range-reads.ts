@@ -40,7 +40,7 @@ const maxActive = 4;
 /** Maximum number of queued reads, per client and in total. Further reads are rejected. */
 const maxWaiting = { client: 5_000, all: 100_000 } as const;
 /** Maximum queued long reads per client that have already taken their first step. Others are queued unstarted. */
-const maxBegun = 4;
+const maxStartedPerClient = 4;
 /** An active read may always use this much memory. A read that needs more is large. */
 const freeBytes = 1024 * 1024;
 /** The fraction of the pool available to active reads other than the largest, and separately to queued reads. */
@@ -144,7 +144,7 @@ export class RangeReads {
     if (this.#waiting.hasReady && !mayOvertake) return false;
     if (isShort) return true;
     if (caller.sendQuota?.isPoolFull === true) return false;
-    return this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.maxBytes * sideShare;
+    return this.#waiting.longOf(caller) < maxStartedPerClient && this.#waitingBytes < this.#pool.maxBytes * sideShare;
   }
 
   /** Updates the number of bytes that a job has charged to the pool. */

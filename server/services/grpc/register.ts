@@ -95,7 +95,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
       replica.roleState.leader !== undefined &&
       (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
     isLearner: () => replica.isLearner,
-    onCorruption: (error) => replica.maintenance.reportDamage(error),
+    onCorruption: (error) => replica.maintenance.reportCorruption(error),
     electionTimeoutMs: options.electionTimeoutMs,
   });
   const { maxTxnOps } = options;

@@ -125,7 +125,7 @@ export class RangeWireResponse implements WireResponse {
     const { revision, keyValues, hasMore, count } = this.#result;
     let end = this.#header.writeTo(target, at, revision);
     if (keyValues instanceof KeyValueBlocks) {
-      for (const piece of keyValues.chunks) end = putBytes(target, end, piece);
+      for (const chunk of keyValues.chunks) end = putBytes(target, end, chunk);
     } else for (const keyValue of keyValues) end = putField(target, end, 0x12, keyValue);
     if (hasMore) {
       target[end++] = 0x18;

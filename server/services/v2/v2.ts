@@ -328,7 +328,7 @@ async function* eventsOf(
       return isHiddenBelow(path, change.path) ? [] : [change];
     });
     for (const change of changes) {
-      if (!isConsequence(change, changes)) yield await toEvent(change, times);
+      if (!isSideEffect(change, changes)) yield await toEvent(change, times);
     }
   }
 }
@@ -341,7 +341,7 @@ const isHiddenBelow = (path: NodePath, changed: NodePath): boolean =>
     .some(isHiddenName);
 
 /** Returns whether a change is a side effect of another: a parent directory's creation, or a child's deletion. */
-function isConsequence({ kv, path, isDirectory, isDeletion }: Changed, changes: readonly Changed[]): boolean {
+function isSideEffect({ kv, path, isDirectory, isDeletion }: Changed, changes: readonly Changed[]): boolean {
   return changes.some((other) => {
     if (other.kv.modRevision !== kv.modRevision || other.isDeletion !== isDeletion || other.path === path) return false;
     return isDeletion

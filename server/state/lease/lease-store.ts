@@ -127,7 +127,7 @@ export class LeaseStore {
   }
 
   /** Synchronous variant of {@link keysOf}. Returns undefined if the lease has more than `maxKeys` keys. */
-  fewKeysOf(id: bigint, maxKeys: number): readonly ByteString[] | undefined {
+  tryKeysOf(id: bigint, maxKeys: number): readonly ByteString[] | undefined {
     const { keys, next } = this.#readKeys(id, leaseKeyOf(id), maxKeys);
     if (next !== undefined) return undefined;
     return hasLongKey(keys) ? keys.sort(compareKeys) : keys;

@@ -10,7 +10,7 @@ import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 /** Block sizes grow geometrically up to `max`, so that small responses allocate little. */
 const blockBytes = { first: 2 * 1024, growth: 4, max: 1024 * 1024 } as const;
 /** A larger field that does not fit the current block gets an exactly sized one, which avoids mostly empty blocks. */
-const ownBlockBytesMin = 64 * 1024;
+const minOwnBlockBytes = 64 * 1024;
 
 /** A tag and a 32-bit length. */
 const maxFieldHeadBytes = 6;
@@ -123,7 +123,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     this.#endChunk();
     const { first, growth, max } = blockBytes;
     const next = this.#block.length === 0 ? first : Math.min(this.#block.length * growth, max);
-    this.#block = Buffer.allocUnsafe(fieldBytes > Math.min(next, ownBlockBytesMin) ? fieldBytes : next);
+    this.#block = Buffer.allocUnsafe(fieldBytes > Math.min(next, minOwnBlockBytes) ? fieldBytes : next);
     this.#meter?.retain(this.#block.length);
     this.#start = 0;
     this.#end = 0;

@@ -142,18 +142,18 @@ export class RangeScan {
       const span = this.#span as KeySpan;
       const isMoved = this.#source.tableRevision !== this.revision;
       const isPlainCount = this.#isFull() && this.#source.deletion === undefined;
-      if (isPlainCount && (!isMoved || this.#knowsChanges(span))) budget -= this.#stepCount(span, budget);
+      if (isPlainCount && (!isMoved || this.#refreshChanges(span))) budget -= this.#stepCount(span, budget);
       else if (isMoved) budget -= this.#stepMerged(span, budget);
       else budget -= this.#stepCurrent(span, budget);
       if (this.#isFull() && !this.#isCounting) this.#isDone = true;
-      if (this.#isDone) this.#keepCount();
+      if (this.#isDone) this.#cachePageCount();
     }
     this.#rowsSeen += maxRows - budget;
     return this.#isDone;
   }
 
   /** A read collects one key more than it returns, so the last collected key is the first of the next page. */
-  #keepCount(): void {
+  #cachePageCount(): void {
     const { limit, isCounted } = this.#options;
     if (!isCounted || limit < 2 || !this.#isFull()) return;
     this.#pageCounts?.keep(this.revision, this.#lastKey, this.#to, this.count - limit + 1);
@@ -223,7 +223,7 @@ export class RangeScan {
   }
 
   /** Updates `#changes` and returns whether it can be used to correct a native count. Not supported for long keys. */
-  #knowsChanges(span: KeySpan): boolean {
+  #refreshChanges(span: KeySpan): boolean {
     const { tableRevision } = this.#source;
     if (span.currentTable !== "current" || this.#changes === undefined) return false;
     if (this.#changesUntil === tableRevision) return true;

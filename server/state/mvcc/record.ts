@@ -168,10 +168,10 @@ export function checkKeyAndEventRow(bytes: Buffer, keyAt: number, rowAt: number,
 }
 
 function checkEventRow(eventKey: ByteString, bytes: Uint8Array, start = 0, end: number = bytes.length): void {
-  const isGood =
+  const isValid =
     end - start >= eventHeaderBytes + eventCrcBytes &&
     crc32(bytes, start, end, crc32OfByteString(eventKey)) === crc32Residue;
-  if (!isGood) throw new CorruptRecordError("events", eventKey);
+  if (!isValid) throw new CorruptRecordError("events", eventKey);
 }
 
 /** Returns the key of an encoded KeyValue, which is always its first field. */

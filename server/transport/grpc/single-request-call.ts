@@ -28,14 +28,14 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     // Replenish the window immediately: at most one message is buffered, bounded by the size limit and the budget.
     if (!isLast) this.stream.consumed(length);
     if (this.isFinished) return;
-    const isWhole =
+    const isComplete =
       isLast &&
       this.#assembler === undefined &&
       length >= messagePrefixBytes &&
       bytes[start] === 0 &&
       readUint32(bytes, start + 1) === length - messagePrefixBytes &&
       length - messagePrefixBytes <= this.environment.limits.maxReceiveMessageBytes;
-    if (isWhole) {
+    if (isComplete) {
       this.#run(bytes, start + messagePrefixBytes, end);
       return;
     }

@@ -22,7 +22,7 @@ const grpcStatusOk = ["grpc-status", "0"] as const;
 const sizeOf = ([name, value]: readonly [string, string]): number =>
   name.length + value.length + headerFieldOverheadBytes;
 /** The dynamic table size needed to hold both indexed fields. */
-const tableBytesWanted = sizeOf(grpcContentType) + sizeOf(grpcStatusOk);
+const requiredTableBytes = sizeOf(grpcContentType) + sizeOf(grpcStatusOk);
 
 const statusIndex = new Map([
   [200, 8],
@@ -64,7 +64,7 @@ export class HpackEncoder {
     if (this.#sizeUpdates.length > 0 && Math.min(...this.#sizeUpdates) >= chosen) this.#sizeUpdates = [];
     this.#sizeUpdates = [...this.#sizeUpdates.slice(0, 1), chosen];
     this.#tableBytes = chosen;
-    if (chosen < tableBytesWanted) this.#isTableUsable = false;
+    if (chosen < requiredTableBytes) this.#isTableUsable = false;
   }
 
   /** Writes the HEADERS frame that starts a gRPC response. */

@@ -35,13 +35,13 @@ export function protocolOf(bytes: Buffer): Protocol | undefined {
 
 /**
  * Reads from `socket` until the protocol is known, then pauses the socket and calls `onDecided` with the bytes read.
- * Calls `onGiveUp` instead if the socket closes or fails, or if `timeoutMs` elapses.
+ * Calls `onUndecided` instead if the socket closes or fails, or if `timeoutMs` elapses.
  */
 export function sniffProtocol(
   socket: Socket,
   options: { readonly clock: Clock; readonly timeoutMs: number },
   onDecided: (protocol: Protocol, received: Buffer) => void,
-  onGiveUp: (reason: string) => void,
+  onUndecided: (reason: string) => void,
 ): void {
   let received: Buffer | undefined;
   const stop = (): void => {
@@ -53,7 +53,7 @@ export function sniffProtocol(
   };
   const giveUp = (reason: string): void => {
     stop();
-    onGiveUp(reason);
+    onUndecided(reason);
   };
   const onData = (chunk: Buffer): void => {
     received = received === undefined ? chunk : Buffer.concat([received, chunk]);

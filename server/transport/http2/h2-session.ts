@@ -167,9 +167,9 @@ export class H2Session implements FrameSink {
     }
     this.sender.sendQuota.sweep();
     for (const stream of [...this.streams.values()]) {
-      const isInTheWay = stream.sampleRate() && stream.holdsContendedMemory;
-      if (isInTheWay) this.sender.sendQuota.markSlow();
-      if (isInTheWay || (stream.waitingBytes > 0 && nowMs - stream.movedAtMs >= this.#stallTimeoutMsOf(stream))) {
+      const isBlockingOthers = stream.sampleRate() && stream.holdsContendedMemory;
+      if (isBlockingOthers) this.sender.sendQuota.markSlow();
+      if (isBlockingOthers || (stream.waitingBytes > 0 && nowMs - stream.movedAtMs >= this.#stallTimeoutMsOf(stream))) {
         this.streams.fail(stream, errorCode.enhanceYourCalm);
       } else stream.owner?.onSweep(nowMs);
     }

@@ -21,7 +21,7 @@ import {
   frameType,
   windowBytesLimit,
 } from "../http2-constants.ts";
-import { referenceBytesMin } from "../output-buffer.ts";
+import { minReferenceBytes } from "../output-buffer.ts";
 import type { Sender, WaitingStream } from "./sender.ts";
 
 /** The reason why a stream was aborted. */
@@ -310,7 +310,7 @@ export class H2Stream implements WaitingStream {
       const chunk = this.#waiting[used]!;
       const from = this.#sentOfFirst;
       const length = Math.min(left, chunk.length - from);
-      if (length < referenceBytesMin) {
+      if (length < minReferenceBytes) {
         const at = output.reserve(length);
         output.bytes.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), at);
       } else output.append(chunk.subarray(from, from + length));

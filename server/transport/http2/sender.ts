@@ -96,13 +96,13 @@ export class Sender {
     while (this.#next < this.#queue.length && this.canSend(1)) {
       const stream = this.#queue[this.#next++]!;
       if (stream.sendTurn()) this.#queue.push(stream);
-      if (this.#next === this.#queue.length) this.#cutQueue();
-      else if (this.#next >= 64 && this.#next * 2 >= this.#queue.length) this.#cutQueue();
+      if (this.#next === this.#queue.length) this.#compactQueue();
+      else if (this.#next >= 64 && this.#next * 2 >= this.#queue.length) this.#compactQueue();
     }
     this.#isPumping = false;
   }
 
-  #cutQueue(): void {
+  #compactQueue(): void {
     this.#queue = this.#next === this.#queue.length ? [] : this.#queue.slice(this.#next);
     this.#next = 0;
   }

@@ -79,7 +79,7 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     strictReconfigCheck: true,
     preVote: true,
     authTokenTtlMs: 300_000,
-    meetsOtherHistory: () => false,
+    hasDivergedPeer: () => false,
     onStateReplaced: () => undefined,
     onRemoved: () => undefined,
     onEvents: () => undefined,

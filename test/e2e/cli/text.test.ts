@@ -221,7 +221,7 @@ test("lines are reassembled from chunks, and an unterminated line is dropped", a
   );
   assert.equal(await lines.next(), undefined);
   assert.equal(await lines.next(), undefined);
-  assert.equal(lines.brokenOff, "d");
+  assert.equal(lines.unterminated, "d");
 });
 
 test("every command has help that lists its flags, and has completions", async () => {

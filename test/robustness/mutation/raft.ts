@@ -126,7 +126,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/early-pre-votes-kept",
     description: "Pre-votes that were granted during an earlier suspicion count again.",
     file: "server/raft/early-election.ts",
-    line: "if (!suspicion.isAsking) raft.tracker.clearVotes();",
+    line: "if (!suspicion.hasRequestedPreVotes) raft.tracker.clearVotes();",
     broken: "",
   },
   {
@@ -147,7 +147,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/split-vote-awaited",
     description: "Both candidates of a split vote wait for the election timeout.",
     file: "server/raft/raft.ts",
-    line: "if (!isPreVote) noteRivalCandidate(raft, message);",
+    line: "if (!isPreVote) recordRivalCandidate(raft, message);",
     broken: "",
   },
   {
@@ -243,7 +243,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/leader-without-quorum-stays",
     description: "A leader does not step down after losing contact with a quorum.",
     file: "server/raft/step-leader.ts",
-    line: "if (raft.nowTicks - heard >= electionTicks) {",
+    line: "if (raft.nowTicks - quorumContactTicks >= electionTicks) {",
     broken: "if (false) {",
   },
   {

@@ -64,8 +64,8 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/lease-without-slack",
     description: "A lease expires without a margin for clock drift between leader and client.",
     file: "server/replica/lessor.ts",
-    line: "const endMs = promisedMs + ttlSeconds * 1000 * (this.#options.slack ?? slackDefault);",
-    broken: "const endMs = promisedMs;",
+    line: "const endMs = reportedDeadlineMs + ttlSeconds * 1000 * (this.#options.slack ?? slackDefault);",
+    broken: "const endMs = reportedDeadlineMs;",
   },
   {
     name: "replica/lease-not-restarted",

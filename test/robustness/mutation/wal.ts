@@ -28,14 +28,14 @@ export const walMutants: readonly Mutant[] = [
     name: "log/damage-taken-for-torn",
     description: "Corrupt durable entries are truncated as if they were a torn write.",
     file: "server/wal/recover.ts",
-    line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
-    broken: 'if (isLast) return bytes.length - offset;\n  if (frame.kind === "damaged" || !isLast || isFollowed) {',
+    line: 'if (frame.kind === "damaged" || !isLast || hasDataAfter) {',
+    broken: 'if (isLast) return bytes.length - offset;\n  if (frame.kind === "damaged" || !isLast || hasDataAfter) {',
   },
   {
     name: "log/torn-tail-refused",
     description: "A torn write is reported as corruption.",
     file: "server/wal/recover.ts",
-    line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
+    line: 'if (frame.kind === "damaged" || !isLast || hasDataAfter) {',
     broken: "if (true) {",
   },
   {

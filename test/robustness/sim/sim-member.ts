@@ -347,7 +347,7 @@ export class SimMember {
     this.isRegistered = true;
     if (this.isEmptied) observer.onViolation(this, "takes part, and has forgotten what it acknowledged", undefined);
     await ready.promise;
-    await this.#untilCurrent(core, life.process);
+    await this.#waitForFirstRead(core, life.process);
     life.isServing = true;
     if (extension !== undefined) await extension.start();
     const { directoryId } = core.peerVerifier.identity;
@@ -360,7 +360,7 @@ export class SimMember {
   }
 
   /** Waits until the member has caught up, as server.ts does before serving clients. */
-  async #untilCurrent({ replica }: MemberCore, { clock }: SimProcess): Promise<void> {
+  async #waitForFirstRead({ replica }: MemberCore, { clock }: SimProcess): Promise<void> {
     for (;;) {
       try {
         await replica.readBarrier();

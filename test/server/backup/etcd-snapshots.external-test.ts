@@ -91,7 +91,7 @@ function assertState(machine: StateMachine, listing: Listing): void {
     [...leases.list()].map(({ id, ttlSeconds }) => ({
       id: String(id),
       granted_ttl: ttlSeconds,
-      keys: leases.fewKeysOf(id, 1000),
+      keys: leases.tryKeysOf(id, 1000),
     })),
     listing.leases,
   );

@@ -11,7 +11,12 @@ import {
 import { HealthRecord } from "../../../server/console/health/record.ts";
 import type { Overview } from "../../../server/console/shared/overview.ts";
 import type { ErrorResponse } from "../../../server/console/shared/session.ts";
-import { type ClusterReport, judge, probeEndpoints, reportCluster } from "../../../server/diagnostics/index.ts";
+import {
+  type ClusterReport,
+  evaluateChecks,
+  probeEndpoints,
+  reportCluster,
+} from "../../../server/diagnostics/index.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -110,7 +115,7 @@ test("with auth enabled and no quorum, a running member is not reported as down"
     return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   });
   const known = withKnownMembers(report, before);
-  const findings = judge({ report: known, ...(await probeEndpoints(known, {})) });
+  const findings = evaluateChecks({ report: known, ...(await probeEndpoints(known, {})) });
   assert.deepEqual(
     known.members.map(({ endpoint }) => endpoint),
     [survivor.endpoint, undefined],
@@ -185,7 +190,7 @@ test("the slow disk warning clears once recent fsyncs are fast", async () => {
     }),
   });
   const codesOf = (before: ClusterReport | undefined, now: ClusterReport): readonly string[] =>
-    withoutResolved(judge({ report: now, ...probes }), before, now).map(({ code }) => code);
+    withoutResolved(evaluateChecks({ report: now, ...probes }), before, now).map(({ code }) => code);
   const probes = await probeEndpoints(report);
   const slow = withSyncs(1_000, 200, 0);
   assert(codesOf(undefined, slow).includes("disk.slow"));

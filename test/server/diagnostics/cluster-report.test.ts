@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { judge, probeEndpoints } from "../../../server/diagnostics/doctor.ts";
+import { evaluateChecks, probeEndpoints } from "../../../server/diagnostics/doctor.ts";
 import {
   type ClusterReport,
-  examine,
   type Histogram,
   quantile,
   ratesBetween,
   reportCluster,
+  runDoctor,
 } from "../../../server/diagnostics/index.ts";
 import { readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
@@ -92,7 +92,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
       ],
     );
     // Reuse this report: under load, another one could coincide with an election.
-    const findings = judge({ report: report!, ...(await probeEndpoints(report!, unhurried)) });
+    const findings = evaluateChecks({ report: report!, ...(await probeEndpoints(report!, unhurried)) });
     const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
       findings.filter(({ level }) => level !== "good").map(({ code, values }) => [code, values["member"]]),
@@ -110,7 +110,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
       return alone.leaderId === undefined;
     });
     const alarms = context.mock.method(client.maintenance, "alarms");
-    const helpless = await examine(client, unhurried);
+    const helpless = await runDoctor(client, unhurried);
     assert.equal(alarms.mock.callCount(), 0, "no member could respond");
     assert(helpless.some(({ code }) => code === "quorum.lost"));
     await servers[0]!.kill();
@@ -118,7 +118,7 @@ test("reports a stopped member and a stopped cluster with the cause", async (con
     assert.deepEqual(last.members, []);
     assert.equal(last.deadEndpoints.length, 3);
     assert.notEqual(last.failure, undefined);
-    const end = await examine(client, { timeoutMs: 500 });
+    const end = await runDoctor(client, { timeoutMs: 500 });
     assert.deepEqual(
       end.map(({ code }) => code),
       ["endpoint.dead", "endpoint.dead", "endpoint.dead"],
@@ -162,7 +162,7 @@ test("with auth enabled and no quorum, doctor reports the missing leader instead
   await using root = await connect({ endpoints: survivor.endpoint, credentials, lazy: true });
   for (const asker of [client, root]) {
     await waitFor("the leader is missed, and nothing else", async () => {
-      const findings = await examine(asker, { timeoutMs: 1000 });
+      const findings = await runDoctor(asker, { timeoutMs: 1000 });
       return findings.map(({ code }) => code).join() === "endpoint.leaderless,endpoint.peers,quorum.unknown";
     });
   }

@@ -6,8 +6,8 @@ import { createServer } from "node:tls";
 import { connect } from "../../../sdk/index.ts";
 import type { ClusterReport, MemberReport, StatusReport } from "../../../server/diagnostics/cluster-report.ts";
 import type { CheckContext } from "../../../server/diagnostics/doctor/check-context.ts";
-import { judge } from "../../../server/diagnostics/doctor.ts";
-import { examine } from "../../../server/diagnostics/index.ts";
+import { evaluateChecks } from "../../../server/diagnostics/doctor.ts";
+import { runDoctor } from "../../../server/diagnostics/index.ts";
 import { type MemberMetrics, readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
@@ -78,7 +78,7 @@ const certificate = {
 };
 
 test("a healthy cluster has only good findings", () => {
-  const findings = judge(checkContext({ certificates: [certificate] }));
+  const findings = evaluateChecks(checkContext({ certificates: [certificate] }));
   assert.deepEqual(
     findings.filter(({ level }) => level !== "good"),
     [],
@@ -327,7 +327,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
 
 for (const [what, change, codes, advice] of cases) {
   test(`reports exactly: ${what}`, () => {
-    const findings = judge(checkContext(change)).filter(({ level }) => level !== "good");
+    const findings = evaluateChecks(checkContext(change)).filter(({ level }) => level !== "good");
     assert.deepEqual(findings.map(({ code }) => code).sort(), [...codes].sort());
     if (advice !== undefined)
       assert(
@@ -344,14 +344,16 @@ test("different loopback names count as one host", () => {
     return member(index + 1, { endpoint, clientUrls: [endpoint], peerUrls: [`http://${host}:${index + 1}2380`] });
   });
   assert.deepEqual(
-    judge(checkContext({ members })).filter(({ level }) => level !== "good"),
+    evaluateChecks(checkContext({ members })).filter(({ level }) => level !== "good"),
     [],
   );
 });
 
 test("a hostname mismatch in an auto-TLS peer certificate is not a problem", () => {
   const levelOf = (isPeer: boolean, distrust: string) => {
-    const findings = judge(checkContext({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
+    const findings = evaluateChecks(
+      checkContext({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }),
+    );
     return findings.find(({ code }) => code === "certificate.name")?.level;
   };
   assert.equal(levelOf(true, "DEPTH_ZERO_SELF_SIGNED_CERT"), "note");
@@ -365,7 +367,7 @@ eachServer((world) => {
     const alarm = { memberId: 0xabcn, alarm: "NOSPACE" } as const;
     await client.maintenance.raiseAlarm(alarm);
     await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
-    const [worst] = await examine(client, unhurried);
+    const [worst] = await runDoctor(client, unhurried);
     await runInProcess(["--endpoints", world.endpoint, "alarm", "disarm"]);
     assert.deepEqual([worst?.code, worst?.values], ["space.alarm", { member: "abc" }]);
   });
@@ -375,7 +377,7 @@ eachServer((world) => {
     const { header } = await client.kv.put("full", "x");
     await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "NOSPACE" });
     await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
-    const [worst] = await examine(client, unhurried);
+    const [worst] = await runDoctor(client, unhurried);
     assert.equal(worst?.code, "space.alarm");
     for (const command of worst!.advice!.split(" && ")) {
       const [program, ...args] = command.split(" ");
@@ -385,7 +387,7 @@ eachServer((world) => {
     }
     await client.kv.put("full", "y");
     assert.equal(
-      (await examine(client, unhurried)).find(({ level }) => level === "problem"),
+      (await runDoctor(client, unhurried)).find(({ level }) => level === "problem"),
       undefined,
     );
   });
@@ -414,7 +416,7 @@ test("detects an expiring certificate on a real connection", async () => {
   const tls = { ca: certificatePem };
   const client = await connect({ endpoints: `https://127.0.0.1:${frontPort}`, tls });
   try {
-    const findings = await examine(client, { tls, ...unhurried });
+    const findings = await runDoctor(client, { tls, ...unhurried });
     const found = findings.find(({ code }) => code === "certificate.expiring");
     assert.deepEqual(found?.values["days"], 10);
     assert.equal(
@@ -422,9 +424,9 @@ test("detects an expiring certificate on a real connection", async () => {
       undefined,
     );
     // Reading the certificate must not cause a handshake error on the server.
-    for (let look = 0; look < 6; look++) await examine(client, { tls, ...unhurried });
+    for (let look = 0; look < 6; look++) await runDoctor(client, { tls, ...unhurried });
     assert.deepEqual(faults, []);
-    const untrusting = await examine(client, unhurried);
+    const untrusting = await runDoctor(client, unhurried);
     assert(untrusting.some(({ code }) => code === "certificate.untrusted"));
   } finally {
     await client.close();

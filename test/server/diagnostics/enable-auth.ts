@@ -1,5 +1,5 @@
 import type { Client } from "../../../sdk/index.ts";
-import { examine } from "../../../server/diagnostics/index.ts";
+import { runDoctor } from "../../../server/diagnostics/index.ts";
 import { waitFor } from "../../support/wait.ts";
 import { unhurried } from "./each-server.ts";
 
@@ -10,6 +10,6 @@ export async function enableAccounts(client: Client): Promise<void> {
     await client.auth.users.add("root", "secret").catch(() => undefined);
     await client.auth.users.grantRole("root", "root").catch(() => undefined);
     await client.auth.enable().catch(() => undefined);
-    return (await examine(client, unhurried))[0]?.code === "login.missing";
+    return (await runDoctor(client, unhurried))[0]?.code === "login.missing";
   });
 }

@@ -79,7 +79,7 @@ test("Consul indexes across a restore", async (t) => {
     await using preserving = await startDiscovery(own, { clock, losses: { share: 0.5, keepMs: 60_000 } });
     const { view } = preserving;
     await outage(cut.proxy, view, () => client.lease.revoke(leaseId));
-    await waitFor("the instances are preserved", () => view.service("web").kept.size === 4);
+    await waitFor("the instances are preserved", () => view.service("web").preserved.size === 4);
     const before = view.indexOf("web");
     await clock.advance(61_000);
     assert.deepEqual([view.instances("web"), view.indexOf("web") > before], [[], true]);

@@ -63,7 +63,7 @@ class World {
   }
 
   kept(service: string): string[] {
-    return this.guard.keptOf(service).map(({ id }) => id);
+    return this.guard.preservedOf(service).map(({ id }) => id);
   }
 }
 
@@ -108,7 +108,7 @@ test("an instance is no longer preserved when it registers again", () => {
   world.guard.onListed("web", [], [{ ...instance("web", 2), id: "another" }], 1_000);
   assert.deepEqual(world.kept("web"), ["web-2", "web-3"], "a known address is no replacement");
   assert.deepEqual(world.list("web", [1, 2, 3], 2_000), ["web"]);
-  assert.equal(world.guard.keptSinceMs("web"), undefined);
+  assert.equal(world.guard.preservedSinceMs("web"), undefined);
 });
 
 test("a replacement ends self-preservation, and prevents it until the next outage", () => {
@@ -126,7 +126,7 @@ test("overlapping outages each get the full period", () => {
   assert.equal(world.kept("web").length, 5);
   assert.deepEqual(world.evaluate(60_000), ["web"]);
   assert.deepEqual(world.kept("web"), ["web-4", "web-5"]);
-  assert.equal(world.guard.keptSinceMs("web"), 59_000);
+  assert.equal(world.guard.preservedSinceMs("web"), 59_000);
   assert.deepEqual(world.evaluate(119_000), ["web"]);
   assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
 });
@@ -145,5 +145,5 @@ test("self-preservation can be disabled", () => {
   const guard = new SelfPreservation({ share: 0.5, keepMs: 0 });
   guard.onVanished("web", [instance("web", 1), instance("web", 2)], 0);
   assert.equal(guard.evaluate(() => 0, 0).size, 0);
-  assert.deepEqual(guard.keptOf("web"), []);
+  assert.deepEqual(guard.preservedOf("web"), []);
 });

@@ -86,9 +86,9 @@ export async function openEnd(
     peerVerifier,
     versions,
     timeouts,
-    connectionsMax: 10,
+    maxConnections: 10,
     members: () => [],
-    onCaller: (caller) => transport.meet(caller),
+    onCaller: (caller) => transport.onPeerConnected(caller),
   });
   peerUrls.push(await listener.listen("http://127.0.0.1:0"));
   return { peerUrls, refusals, transport, close: () => Promise.all([transport.close(), listener.close()]) };

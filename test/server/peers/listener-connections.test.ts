@@ -13,7 +13,7 @@ import { PeerVersions, unversioned } from "../../../server/peers/peer-versions.t
 import { peerTimeouts } from "../../../server/peers/timeouts.ts";
 import type { PeerHandler } from "../../../server/replica/transport.ts";
 
-const connectionsMax = 10;
+const maxConnections = 10;
 
 async function openListener(): Promise<{ readonly listener: PeerListener; readonly port: number }> {
   const listener = new PeerListener({
@@ -27,7 +27,7 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
     versions: new PeerVersions({ supported: unversioned, current: () => 1, onFailed: assert.ifError }),
     // Never reached.
     peerVerifier: {} as PeerVerifier,
-    connectionsMax,
+    maxConnections,
     members: () => [],
     onCaller: () => undefined,
   });
@@ -62,7 +62,7 @@ async function ask(port: number, purpose: HelloPurpose): Promise<string> {
 test("sequential handshakes do not exhaust the connection limit", async () => {
   const { listener, port } = await openListener();
   try {
-    for (let i = 0; i < 5 * connectionsMax; i++) {
+    for (let i = 0; i < 5 * maxConnections; i++) {
       assert.match(await ask(port, "stream"), /cluster-mismatch/, `call ${i}`);
       assert.match(await ask(port, "members"), /"kind":"members"/, `call ${i}`);
     }

@@ -55,9 +55,9 @@ class Group {
 }
 
 async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
-  const refusal = await listener.admit(caller.identity);
-  if (refusal === undefined) caller.onAdmittedBy(listener.identity.memberId);
-  else caller.onRejectedBy(listener.identity.memberId, refusal);
+  const rejection = await listener.admit(caller.identity);
+  if (rejection === undefined) caller.onAdmittedBy(listener.identity.memberId);
+  else caller.onRejectedBy(listener.identity.memberId, rejection);
 }
 
 /** Returns a member's registration state once pending work has finished. */
@@ -136,9 +136,9 @@ rule("members with diverged histories reject each other; a member without a hist
   const [first, second, third] = [await group.start(1n), await group.start(2n), await group.start(3n)];
   assert.equal(await first.admit(third.identity), undefined);
   assert.equal(await second.admit(third.identity), undefined);
-  assert.equal(first.meetsOtherHistory, false);
+  assert.equal(first.hasDivergedPeer, false);
   assert.equal(await first.admit(second.identity), "other-history");
-  assert.equal(first.meetsOtherHistory, true);
+  assert.equal(first.hasDivergedPeer, true);
 });
 
 rule("after --force-new-cluster only the old history stops, whichever side dials", async () => {
@@ -150,7 +150,7 @@ rule("after --force-new-cluster only the old history stops, whichever side dials
   assert.deepEqual(group.superseded, []);
   await greet(old, forced);
   assert.deepEqual(group.superseded, [2n]);
-  assert.equal(forced.meetsOtherHistory, false);
+  assert.equal(forced.hasDivergedPeer, false);
 });
 
 rule("two members that were both forced do not stop each other", async () => {

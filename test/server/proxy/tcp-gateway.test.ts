@@ -20,7 +20,7 @@ const host = "127.0.0.1";
 async function startGateway(
   t: TestContext,
   ports: readonly number[],
-  connectionsMax = 1_000,
+  maxConnections = 1_000,
   clock: Clock = systemClock,
 ): Promise<TcpGateway> {
   const gateway = await TcpGateway.start({
@@ -28,7 +28,7 @@ async function startGateway(
     endpoints: ports.map((port) => ({ host, port })),
     retryDelayMs: 50,
     connectTimeoutMs: 5_000,
-    connectionsMax,
+    maxConnections,
     logger: silentLogger,
     clock,
   });

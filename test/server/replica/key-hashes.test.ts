@@ -72,7 +72,7 @@ test("a hash that loses its pin starts again on the compacted store", async () =
   const { machine, maintenance } = member.replica;
   // This hash makes no progress until the test runs its steps.
   const clock = new ManualClock();
-  const options = { clock, metrics: noMetrics, waitForCommandBoundary: () => undefined, onDamaged: assert.fail };
+  const options = { clock, metrics: noMetrics, waitForCommandBoundary: () => undefined, onCorruption: assert.fail };
   const keyHashes = new KeyHashes({ ...options, mvcc: machine.mvcc });
   const stalled = keyHashes.at(0);
   await nextTurn();
@@ -112,7 +112,13 @@ test("compaction hashes are suspended after one takes too long", async () => {
   // Each clock read advances time by six seconds, so every step appears slow.
   const clock: Clock = { nowMs: () => (nowMs += 6000), wallMs: () => 0, setTimer, nextTurn: (turn) => due.push(turn) };
   const { mvcc } = member.replica.machine;
-  const options = { mvcc, clock, metrics: noMetrics, waitForCommandBoundary: () => undefined, onDamaged: assert.fail };
+  const options = {
+    mvcc,
+    clock,
+    metrics: noMetrics,
+    waitForCommandBoundary: () => undefined,
+    onCorruption: assert.fail,
+  };
   const keyHashes = new KeyHashes(options);
   const stepsAfterCompaction = async (revision: number): Promise<number> => {
     await world.value(compact(member, revision));

@@ -202,7 +202,7 @@ test("a renewal right after a pause is not extended by the pause", async () => {
   scene.grant(1n, 10);
   await scene.clock.advance(9000);
   scene.clock.stall(30_000);
-  assert.equal(scene.lessor.renewAtOnce(1n), 10);
+  assert.equal(scene.lessor.tryRenewSync(1n), 10);
   await scene.clock.advance(10_000);
   assert.deepEqual(scene.revoked, []);
   await scene.clock.advance(2000);
@@ -321,22 +321,22 @@ test("a renewal responds only after its checkpoint is applied", async () => {
 
 test("a renewal is synchronous unless it needs a checkpoint", async () => {
   const scene = new Scene();
-  assert.equal(scene.lessor.renewAtOnce(1n), 0, "there is no leader");
+  assert.equal(scene.lessor.tryRenewSync(1n), 0, "there is no leader");
   scene.lead(1);
-  assert.equal(scene.lessor.renewAtOnce(1n), 0, "no such lease");
+  assert.equal(scene.lessor.tryRenewSync(1n), 0, "no such lease");
   scene.grant(1n, 1000);
   await scene.clock.advance(2 * minuteMs);
-  assert.equal(scene.lessor.renewAtOnce(1n), 1000);
+  assert.equal(scene.lessor.tryRenewSync(1n), 1000);
   assert.equal(scene.lessor.timeToLive(1n)?.remainingSeconds, 1000);
   await scene.clock.advance(4 * minuteMs);
   assert.equal(scene.leases.get(1n)?.remainingTtlSeconds, 820, "a checkpoint was written");
-  assert.equal(scene.lessor.renewAtOnce(1n), undefined);
+  assert.equal(scene.lessor.tryRenewSync(1n), undefined);
   assert.equal(scene.lessor.timeToLive(1n)?.remainingSeconds, 760, "nothing was done");
   assert.deepEqual(await scene.lessor.renew(1n), { ttlSeconds: 1000 });
-  assert.equal(scene.lessor.renewAtOnce(1n), 1000);
+  assert.equal(scene.lessor.tryRenewSync(1n), 1000);
   scene.isHolding = true;
   await scene.clock.advance(1000 * 1100 + 1000);
-  assert.equal(scene.lessor.renewAtOnce(1n), 0, "its end was decided");
+  assert.equal(scene.lessor.tryRenewSync(1n), 0, "its end was decided");
 });
 
 test("a renewal right after a leader change restarts the TTL", async () => {
@@ -344,7 +344,7 @@ test("a renewal right after a leader change restarts the TTL", async () => {
   scene.leases.grant(1n, 10);
   scene.lead(1);
   // The renewal removes the election timeout extension.
-  assert.equal(scene.lessor.renewAtOnce(1n), 10);
+  assert.equal(scene.lessor.tryRenewSync(1n), 10);
   await scene.clock.advance(10 * 1100 - 1);
   assert.deepEqual(scene.revoked, []);
   await scene.clock.advance(2);
@@ -361,7 +361,7 @@ test("each renewed lease expires at its own latest deadline", async () => {
   for (let second = 0; second < 10; second++) {
     await scene.clock.advance(1000);
     for (let i = second; i < leases; i += 10) {
-      scene.lessor.renewAtOnce(BigInt(i));
+      scene.lessor.tryRenewSync(BigInt(i));
       ends.set(BigInt(i), scene.clock.nowMs() + 11_000);
     }
   }
@@ -394,12 +394,12 @@ test("a renewal during a pending checkpoint checkpoints the full TTL after it", 
   assert.deepEqual(answered, { ttlSeconds: 1000 });
   assert.equal(scene.leases.get(1n)?.remainingTtlSeconds, 1000);
   // The next leader must honor the full TTL from this point.
-  const promisedMs = clock.nowMs();
+  const reportedDeadlineMs = clock.nowMs();
   const next = new Scene(clock, scene.leases);
   scene.lessor.close();
   next.lead(2);
   await clock.advance(3_000_000);
-  assert((next.lifeMs(promisedMs) ?? 0) >= 1_000_000);
+  assert((next.lifeMs(reportedDeadlineMs) ?? 0) >= 1_000_000);
 });
 
 test("a renewal fails if its checkpoint fails", async () => {

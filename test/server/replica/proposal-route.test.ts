@@ -33,7 +33,7 @@ function setUp() {
     table,
     clock,
     electionTimeoutMs,
-    isLoneVoter: () => false,
+    isSoleVoter: () => false,
     isRemoved: () => false,
     schedule: () => undefined,
   });

@@ -10,7 +10,7 @@ class Scene {
   readonly clock = new VirtualClock();
   readonly asked: number[] = [];
   hasLeader = true;
-  leadsAlone = false;
+  isSingleMemberLeader = false;
   applied = 10;
   readonly reads: ReadIndex;
 
@@ -27,7 +27,7 @@ class Scene {
       metrics: noMetrics,
       timeoutMs: 7000,
       appliedIndex: () => this.applied,
-      leadsAlone: () => this.leadsAlone,
+      isSingleMemberLeader: () => this.isSingleMemberLeader,
       schedule: () => this.clock.nextTurn(() => this.reads.request()),
     });
   }
@@ -148,9 +148,9 @@ test("a confirmed read times out if its index is never applied", async () => {
 
 test("a single member reads immediately, and a closed ReadIndex rejects reads", async () => {
   const scene = new Scene();
-  scene.leadsAlone = true;
+  scene.isSingleMemberLeader = true;
   assert.equal(scene.reads.barrier(), undefined);
-  scene.leadsAlone = false;
+  scene.isSingleMemberLeader = false;
   const waiting = scene.read();
   scene.reads.close();
   const after = scene.read();

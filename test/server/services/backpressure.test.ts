@@ -154,7 +154,7 @@ class Client<Request> {
 function keepAlives(random: Random, answersAtOnce: () => boolean) {
   const waiting: (() => void)[] = [];
   const replica = {
-    lessor: { isPrimary: true, renewAtOnce: () => 60 },
+    lessor: { isPrimary: true, tryRenewSync: () => 60 },
     leadershipBarrier: () => (answersAtOnce() ? undefined : Promise.resolve()),
     leaderForwarder: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
   } as unknown as Replica;

@@ -134,7 +134,7 @@ export class AuthChecker {
   }
 
   #keysOn(lease: bigint): readonly string[] {
-    return this.#machine.leases.fewKeysOf(lease, Number.POSITIVE_INFINITY) ?? [];
+    return this.#machine.leases.tryKeysOf(lease, Number.POSITIVE_INFINITY) ?? [];
   }
 
   #changeAccounts(): void {

@@ -426,15 +426,15 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
 
 /** Counts the rows that are scanned. */
 class CountingStore extends MemoryStore {
-  looked = 0;
+  visited = 0;
 
   override cursor(...range: Parameters<MemoryStore["cursor"]>): RowCursor {
-    return counted(super.cursor(...range), () => this.looked++);
+    return counted(super.cursor(...range), () => this.visited++);
   }
 
   override count(...range: Parameters<MemoryStore["count"]>): RowCount {
     const count = super.count(...range);
-    this.looked += count.rows;
+    this.visited += count.rows;
     return count;
   }
 }
@@ -450,13 +450,13 @@ test("repeated scans of a deleted range skip its tombstones only once", async ()
     // Cover both a reader that rescans after every delete and one that scans only at the end.
     if (at < 2000) assert.equal(backend.first("current", "b", undefined)?.key, keys[at + 1] ?? "z");
   }
-  assert(store.looked < 10 * 3000, `${store.looked} rows looked at`);
-  store.looked = 0;
+  assert(store.visited < 10 * 3000, `${store.visited} rows looked at`);
+  store.visited = 0;
   assert.deepEqual(
     [...backend.scan("current", "", undefined)].map(({ key }) => key),
     ["a", "z"],
   );
-  assert(store.looked < 300, `${store.looked} rows looked at by one walk`);
+  assert(store.visited < 300, `${store.visited} rows looked at by one walk`);
   backend.insert("current", "key 1500", Buffer.from("x"));
   assert.equal(backend.first("current", "b", undefined)?.key, "key 1500");
   await backend.close();
@@ -472,9 +472,9 @@ test("a single delete never scans a large range of tombstones", async () => {
   const half = keys.length / 2;
   const removals = keys.slice(0, half).flatMap((key, at) => [key, keys[half + at] as string]);
   for (const key of [...removals.slice(0, -400), ...removals.slice(-400).sort()]) {
-    store.looked = 0;
+    store.visited = 0;
     backend.remove("events", key);
-    assert(store.looked < 3000, `${store.looked} rows looked at`);
+    assert(store.visited < 3000, `${store.visited} rows looked at`);
   }
   assert.equal(backend.first("events", "", undefined), undefined);
   await backend.close();

@@ -10,7 +10,7 @@ import { readCertificate } from "../../../server/diagnostics/read-certificate.ts
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { httpGetText } from "../../../server/lib/system-http-get.ts";
 import { dial } from "../../../server/peers/dial.ts";
-import { encodeHello, encodeRefusal, type Hello } from "../../../server/peers/hello.ts";
+import { encodeHello, encodeRejection, type Hello } from "../../../server/peers/hello.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -117,7 +117,9 @@ test("a CRL revokes intermediate CAs and matches issuers by decoded name, on the
 
   await t.test("a member does not connect to a revoked peer", async (t) => {
     const dialTo = async (peer: ReturnType<typeof presenting>): Promise<string> => {
-      const server = createServer(peer, (socket) => socket.on("error", () => undefined).end(encodeRefusal("accepted")));
+      const server = createServer(peer, (socket) =>
+        socket.on("error", () => undefined).end(encodeRejection("accepted")),
+      );
       t.after(() => void server.close());
       await new Promise<void>((resolve) => server.listen(0, hosts[0], resolve));
       const { port } = server.address() as { port: number };

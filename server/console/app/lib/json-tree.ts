@@ -75,7 +75,7 @@ export function formatYaml(node: JsonNode, indent = ""): string {
 }
 
 const plain = /^[A-Za-z_/][\w./@ -]*$/;
-const meansSomethingElse = /^(?:true|false|null|yes|no|on|off|y|n)$/i;
+const yamlKeywords = /^(?:true|false|null|yes|no|on|off|y|n)$/i;
 
 /**
  * Formats a scalar. Strings are unquoted when YAML would parse them identically, and multi-line strings use block
@@ -84,7 +84,7 @@ const meansSomethingElse = /^(?:true|false|null|yes|no|on|off|y|n)$/i;
 function yamlLeaf(json: string, indent: string | undefined): string {
   if (!json.startsWith('"')) return json;
   const text = JSON.parse(json) as string;
-  if (plain.test(text) && !text.endsWith(" ") && !meansSomethingElse.test(text)) return text;
+  if (plain.test(text) && !text.endsWith(" ") && !yamlKeywords.test(text)) return text;
   const lines = text.replace(/\n$/, "").split("\n");
   const isBlock = indent !== undefined && lines.length > 1 && /^[^\s]/.test(text) && !/[^\P{C}\n]|\n\n$/u.test(text);
   return isBlock ? `${text.endsWith("\n") ? "|" : "|-"}\n${lines.map((line) => indent + line).join("\n")}` : json;

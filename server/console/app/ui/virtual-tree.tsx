@@ -50,7 +50,7 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
     return () => observer.disconnect();
   }, []);
 
-  const bring = (index: number): void => {
+  const scrollTo = (index: number): void => {
     const top = index * treeRowPixels;
     const element = box.current!;
     if (top < element.scrollTop) element.scrollTop = top;
@@ -60,13 +60,13 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
   const selectedKey = rows[selected]?.key;
   useEffect(() => {
     // Scroll to a row that was selected externally or has just been loaded.
-    if (selected !== -1) bring(selected);
+    if (selected !== -1) scrollTo(selected);
   }, [selectedKey]);
   const goTo = (index: number): void => {
     const row = rows[Math.max(0, Math.min(rows.length - 1, index))];
     if (row === undefined) return;
     setActiveKey(row.key);
-    bring(rows.indexOf(row));
+    scrollTo(rows.indexOf(row));
   };
   const parentOf = (index: number): number => {
     const { level } = rows[index]!;

@@ -7,7 +7,7 @@ import type { HttpRequest } from "../request.ts";
 import { formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";
 import type { Route } from "../route.ts";
 import { parseWaitMs } from "./blocking.ts";
-import { bare, filterOf } from "./readings.ts";
+import { filterOf, sampleInstance } from "./readings.ts";
 import { checkRecords, serviceRecord } from "./records.ts";
 
 export interface AgentReadsOptions {
@@ -34,7 +34,7 @@ export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOp
   ) => ({
     path,
     async handle(request: HttpRequest): Promise<HttpResponse> {
-      const passes = filterOf(request.query, toRecords(bare)[0]!);
+      const passes = filterOf(request.query, toRecords(sampleInstance)[0]!);
       const records = (await registrationsOf(request))().flatMap(toRecords).filter(passes);
       return json(formatJson(Object.fromEntries(records.map((one) => [idOf(one), one])), request.query));
     },

@@ -44,7 +44,7 @@ export interface ConsulApiOptions {
  * Wait limit for an index from the future. It comes either from another discovery server that is slightly ahead, or
  * from before a snapshot restore. The two cases are indistinguishable, so the query blocks only briefly.
  */
-const strangeIndexWaitMs = 5000;
+const unknownIndexWaitMs = 5000;
 
 /** A reconnect or an election shorter than this is not reported as the loss of the leader. */
 const leaderGraceMs = 5000;
@@ -179,9 +179,9 @@ export class ConsulApi {
     while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
       const restMs = endMs - this.#clock.nowMs();
       if (restMs <= 0) return;
-      const isStrange = seen > this.#view.horizon;
-      await this.#held.hold(subject, isStrange ? Math.min(restMs, strangeIndexWaitMs) : restMs, signal);
-      if (isStrange && seen > this.#view.horizon) return;
+      const isUnknownIndex = seen > this.#view.horizon;
+      await this.#held.hold(subject, isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs, signal);
+      if (isUnknownIndex && seen > this.#view.horizon) return;
     }
   }
 }

@@ -85,7 +85,7 @@ class Parser {
     if (this.#takes("contains")) return this.#contains(path, this.#value(), isNegated);
     if (this.#takes("in")) return this.#contains(this.#path(), path.join("."), isNegated);
     if (this.#tokens[this.#at]?.text === "matches") {
-      throw refusal("`matches` is not supported; use `==`, `contains` or `in`");
+      throw rejection("`matches` is not supported; use `==`, `contains` or `in`");
     }
     throw this.#unexpected("`==`, `!=`, `contains`, `in` or `is empty`");
   }
@@ -115,14 +115,14 @@ class Parser {
       if (typeof value === "object" && !Array.isArray(value) && names.length === 0) return;
       if (!Object.hasOwn(fields, name)) {
         const choice = names.length === 0 ? "the value has no fields" : `valid fields are ${names.join(", ")}`;
-        throw refusal(`unknown selector \`${path.join(".")}\`: ${choice}`);
+        throw rejection(`unknown selector \`${path.join(".")}\`: ${choice}`);
       }
       value = fields[name];
     }
     const kind = typeof value;
     if (kinds.includes(kind)) return;
     const choice = kind === "object" ? "`contains` and `is empty`" : "`==` and `!=`";
-    throw refusal(`\`${path.join(".")}\` supports only ${choice}`);
+    throw rejection(`\`${path.join(".")}\` supports only ${choice}`);
   }
 
   #path(): Path {
@@ -156,12 +156,12 @@ class Parser {
   }
 
   #nested(parse: () => Filter): Filter {
-    if (++this.#nesting > maxNesting) throw refusal(`expression has more than ${maxNesting} terms`);
+    if (++this.#nesting > maxNesting) throw rejection(`expression has more than ${maxNesting} terms`);
     return parse();
   }
 
   #unexpected(wanted: string, at = this.#at): HttpError {
-    return refusal(`expected ${wanted}, found ${this.#tokens[at]?.text ?? "end of input"}`);
+    return rejection(`expected ${wanted}, found ${this.#tokens[at]?.text ?? "end of input"}`);
   }
 }
 
@@ -171,7 +171,7 @@ function tokensOf(expression: string): readonly Token[] {
   for (let at = 0; at < text.length; at = tokens.lastIndex) {
     tokens.lastIndex = at;
     const match = tokens.exec(text);
-    if (match === null) throw refusal(`syntax error at ${text.slice(at, at + 20).trim()}`);
+    if (match === null) throw rejection(`syntax error at ${text.slice(at, at + 20).trim()}`);
     const [, word, quoted, sign] = match;
     if (word !== undefined) found.push({ kind: "word", text: word });
     else if (quoted !== undefined) found.push({ kind: "text", text: unquoted(quoted) });
@@ -185,11 +185,11 @@ function unquoted(quoted: string): string {
   try {
     return JSON.parse(quoted) as string;
   } catch {
-    throw refusal(`invalid escape sequence in string ${quoted}`);
+    throw rejection(`invalid escape sequence in string ${quoted}`);
   }
 }
 
-const refusal = (why: string): HttpError => new HttpError(400, `Invalid filter: ${why}`);
+const rejection = (why: string): HttpError => new HttpError(400, `Invalid filter: ${why}`);
 
 function valueAt(record: object, path: Path): unknown {
   let value: unknown = record;

@@ -37,7 +37,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
   }
   const isSingleHost = host !== undefined && isLoopback(host);
   // Often only a host's own /etc/hosts has its name.
-  const isKnownOnlyHere = (target: string): boolean =>
+  const resolvesOnlyLocally = (target: string): boolean =>
     localHost.isOnBridge(target) || target.toLowerCase() === hostname().toLowerCase();
   const place: Origin["place"] = (check, instanceHost) => {
     if (check.ttl !== undefined) return check;
@@ -48,12 +48,12 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
       const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
       throw new HttpError(400, `Invalid check: ${cause}; use the address of the instance`);
     }
-    const isBound = isSingleHost ? needsRunOn(check, instanceHost) : (isOwn ?? isKnownOnlyHere(target));
+    const isBound = isSingleHost ? needsRunOn(check, instanceHost) : (isOwn ?? resolvesOnlyLocally(target));
     return isBound && host !== undefined ? { ...check, runOn: host } : check;
   };
   const hostChecks: Origin["hostChecks"] = async (id, instanceHost) => {
-    const isHere = instanceHost === host || isLoopback(instanceHost) || isKnownOnlyHere(instanceHost);
-    if (host === undefined || isSingleHost || isGlobal || !isHere) return [];
+    const isLocalInstance = instanceHost === host || isLoopback(instanceHost) || resolvesOnlyLocally(instanceHost);
+    if (host === undefined || isSingleHost || isGlobal || !isLocalInstance) return [];
     // A checker that cannot list its interfaces knows only this address.
     const runOn = await localHost.address();
     if (runOn === undefined) return [];

@@ -26,11 +26,11 @@ export interface ReadingsOptions {
 interface Listed {
   readonly instance: Instance;
   /** Set if the instance has expired and is listed only because of self-preservation. */
-  readonly keptSince: Date | undefined;
+  readonly preservedSince: Date | undefined;
 }
 
 /** A minimal instance, from which the sample records for filter validation are built. */
-export const bare: Instance = {
+export const sampleInstance: Instance = {
   service: "",
   id: "",
   host: "",
@@ -69,7 +69,7 @@ export class Readings {
       return { subject: "services", read: () => Object.fromEntries(this.#catalog.services) };
     }
     const toRecord = (instance: Instance) => catalogRecord(instance, this.#view, this.#datacenter);
-    const passes = filterOf(query, toRecord(bare));
+    const passes = filterOf(query, toRecord(sampleInstance));
     const read = (): object => {
       const tags = new Map<string, Set<string>>();
       for (const name of this.#view.allNames) {
@@ -88,25 +88,25 @@ export class Readings {
 
   health(name: string, query: URLSearchParams): Reading {
     const isPassingOnly = isEnabled(query, "passing");
-    return this.#ofService(name, query, ({ instance, keptSince }) => {
-      const record = healthRecord(instance, keptSince, this.#view, this.#datacenter);
+    return this.#ofService(name, query, ({ instance, preservedSince }) => {
+      const record = healthRecord(instance, preservedSince, this.#view, this.#datacenter);
       return isPassingOnly && record.Checks.some(({ Status }) => Status !== "passing") ? [] : [record];
     });
   }
 
   checks(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance, keptSince }) => checkRecords(instance, keptSince));
+    return this.#ofService(name, query, ({ instance, preservedSince }) => checkRecords(instance, preservedSince));
   }
 
   state(state: string, query: URLSearchParams): Reading {
     if (!["any", "passing", "warning", "critical"].includes(state)) {
       throw new HttpError(400, "Invalid state: expected any, passing, warning or critical");
     }
-    const passes = filterOf(query, checkRecords(bare, undefined)[0]!);
+    const passes = filterOf(query, checkRecords(sampleInstance, undefined)[0]!);
     const read = (): object =>
       this.#view.allNames
         .flatMap((name) => this.#instances(name, query))
-        .flatMap(({ instance, keptSince }) => checkRecords(instance, keptSince))
+        .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
         .filter((check) => (state === "any" || check.Status === state) && passes(check));
     return { subject: "health", read };
   }
@@ -122,19 +122,19 @@ export class Readings {
   }
 
   nodeChecks(name: string, query: URLSearchParams): Reading {
-    const passes = filterOf(query, checkRecords(bare, undefined)[0]!);
+    const passes = filterOf(query, checkRecords(sampleInstance, undefined)[0]!);
     const read = (): object =>
       [...(this.#catalog.node(name)?.services.keys() ?? [])]
         .flatMap((service) => this.#instances(service, query))
         .filter(({ instance }) => instance.host.toLowerCase() === name.toLowerCase())
-        .flatMap(({ instance, keptSince }) => checkRecords(instance, keptSince))
+        .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
         .filter(passes);
     return { subject: "health", read };
   }
 
   /** `self` is the name of this server's own node, which exists even without instances. */
   node(name: string, query: URLSearchParams, self: string): Reading {
-    const passes = filterOf(query, serviceRecord(bare, this.#view));
+    const passes = filterOf(query, serviceRecord(sampleInstance, this.#view));
     const read = (): unknown => {
       const empty = { name, zone: undefined, services: new Map<string, readonly Instance[]>() };
       const node = this.#catalog.node(name) ?? (name === self ? empty : undefined);
@@ -154,7 +154,7 @@ export class Readings {
   }
 
   #ofService(name: string, query: URLSearchParams, toRecords: (listed: Listed) => readonly object[]): Reading {
-    const passes = filterOf(query, toRecords({ instance: bare, keptSince: undefined })[0]!);
+    const passes = filterOf(query, toRecords({ instance: sampleInstance, preservedSince: undefined })[0]!);
     const read = (): object =>
       this.#catalog
         .namesLike(name)
@@ -165,11 +165,11 @@ export class Readings {
   }
 
   #instances(name: string, query: URLSearchParams): readonly Listed[] {
-    const { all, kept, keptForMs = 0 } = this.#view.service(name);
-    const since = new Date(this.#clock.wallMs() - keptForMs);
+    const { all, preserved, preservedForMs = 0 } = this.#view.service(name);
+    const since = new Date(this.#clock.wallMs() - preservedForMs);
     return nearestFirst(all, ({ host }) => host, query)
       .filter((instance) => hasTags(instance, query) && hasNodeMeta(instance.zone, query))
-      .map((instance) => ({ instance, keptSince: kept.has(instance) ? since : undefined }));
+      .map((instance) => ({ instance, preservedSince: preserved.has(instance) ? since : undefined }));
   }
 }
 

@@ -93,10 +93,10 @@ export function serviceRecord(instance: Instance, view: RegistryView): ServiceRe
 }
 
 /**
- * Builds an instance's checks, of which at least one is critical unless the instance receives traffic. `keptSince` is
+ * Builds an instance's checks, of which at least one is critical unless the instance receives traffic. `preservedSince` is
  * set during self-preservation.
  */
-export function checkRecords(instance: Instance, keptSince: Date | undefined): readonly CheckRecord[] {
+export function checkRecords(instance: Instance, preservedSince: Date | undefined): readonly CheckRecord[] {
   const { service, host, tags, revision, state, reason, checks, isCheckerMissing } = instance;
   const id = consulIdOf(instance);
   const lease: CheckRecord = {
@@ -136,21 +136,21 @@ export function checkRecords(instance: Instance, keptSince: Date | undefined): r
     };
     records.push({ ...lease, ...maintenance, Status: "critical", Notes, Output: Notes });
   }
-  if (keptSince === undefined) return records;
-  const Output = `The lease expired during a suspected outage; preserved since ${keptSince.toISOString()}.`;
+  if (preservedSince === undefined) return records;
+  const Output = `The lease expired during a suspected outage; preserved since ${preservedSince.toISOString()}.`;
   return records.map((record) => ({ ...record, Output }));
 }
 
 export function healthRecord(
   instance: Instance,
-  keptSince: Date | undefined,
+  preservedSince: Date | undefined,
   view: RegistryView,
   datacenter: string,
 ): HealthRecord {
   return {
     Node: nodeRecord({ name: instance.host, zone: instance.zone }, datacenter),
     Service: serviceRecord(instance, view),
-    Checks: checkRecords(instance, keptSince),
+    Checks: checkRecords(instance, preservedSince),
   };
 }
 

@@ -123,7 +123,7 @@ export class InProcessServices {
       metrics: noMetrics,
       replica,
       storeSizeBytes: () => backend.sizeBytes(),
-      hasDivergedPeer: () => peerVerifier.meetsOtherHistory,
+      hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
       snapshots,
       authComponents: accounts,
       hub,
@@ -145,7 +145,7 @@ export class InProcessServices {
       random,
       clusterId: 1n,
       appliedIndex: () => replica.machine.appliedIndex,
-      pages: () => ({ status: 404 }),
+      routes: () => ({ status: 404 }),
       mounts: {},
     });
     return new InProcessServices(new LocalCalls(services, { clock }), site, accounts.passwords);
@@ -180,7 +180,7 @@ export class InProcessServices {
       body: only(Buffer.from(body)),
     };
     const response = await this.#site(request);
-    const text = await beginningOf(response.body ?? "");
+    const text = await bootstrapPositionOf(response.body ?? "");
     gone.abort();
     return text;
   }
@@ -190,7 +190,7 @@ async function* only<T>(item: T): AsyncGenerator<T> {
   yield item;
 }
 
-async function beginningOf(body: string | Uint8Array | AsyncIterable<string | Uint8Array>): Promise<string> {
+async function bootstrapPositionOf(body: string | Uint8Array | AsyncIterable<string | Uint8Array>): Promise<string> {
   if (typeof body === "string" || body instanceof Uint8Array) return Buffer.from(body).toString();
   for await (const piece of body) return Buffer.from(piece).toString();
   return "";

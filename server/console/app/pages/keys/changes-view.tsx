@@ -78,7 +78,7 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
     setOn(!isOn);
     if (!isOn) setSeen(nothing);
   };
-  const isWhole = error === undefined && seen.isLive && seen.starts <= 1;
+  const isComplete = error === undefined && seen.isLive && seen.starts <= 1;
   return (
     <Section
       title={text().title}
@@ -92,7 +92,7 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
       {isOn && !seen.isLive && <Notice level="warning">{text().unavailable}</Notice>}
       {seen.starts > 1 && <Notice level="note">{text().interrupted}</Notice>}
       {seen.changes.length === 0 && !isOn && <p class="quiet">{text().hint}</p>}
-      {seen.changes.length === 0 && isOn && isWhole && (
+      {seen.changes.length === 0 && isOn && isComplete && (
         <p class="quiet">{seen.starts === 0 ? text().beginning : text().waiting}</p>
       )}
       {seen.left > 0 && <p class="quiet">{text().left(seen.left)}</p>}

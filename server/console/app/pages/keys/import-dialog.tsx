@@ -141,12 +141,12 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
     setFile(given);
     setWithLeased(isWithLeased);
     setStep("comparing");
-    const isWhole = await send(
+    const isComplete = await send(
       given,
       (part) => ["/keys/import-preview", { ...part, withLeased: isWithLeased }],
       setPreview,
     );
-    setStep((old) => (old === "comparing" ? (isWhole ? "looking" : "choosing") : old));
+    setStep((old) => (old === "comparing" ? (isComplete ? "looking" : "choosing") : old));
   };
   const write = async (): Promise<void> => {
     setStep("writing");

@@ -182,7 +182,7 @@ interface ManageUserProps extends AddUserProps {
 
 function ManageUser({ rbac, user, onClose, onChanged }: ManageUserProps): JSX.Element {
   const { isBusy, error, send } = useRbacMutation();
-  const [isSure, setSure] = useState(false);
+  const [isConfirmed, setConfirmed] = useState(false);
   const [roles, setRoles] = useState(user.roles);
   const { name } = user;
   const setPassword = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
@@ -193,17 +193,17 @@ function ManageUser({ rbac, user, onClose, onChanged }: ManageUserProps): JSX.El
     form.reset();
     toast(text().passwordChanged);
   };
-  const setRole = async (role: string, isGiven: boolean): Promise<void> => {
+  const setRole = async (role: string, isGranted: boolean): Promise<void> => {
     const withRole = (isIn: boolean) => (old: readonly string[]) =>
       isIn ? [...old, role] : old.filter((other) => other !== role);
     // Update optimistically, and roll back if the request fails.
-    setRoles(withRole(isGiven));
-    const isDone = await send({ do: isGiven ? "grant-role" : "revoke-role", user: name, role });
-    if (!isDone) setRoles(withRole(!isGiven));
+    setRoles(withRole(isGranted));
+    const isDone = await send({ do: isGranted ? "grant-role" : "revoke-role", user: name, role });
+    if (!isDone) setRoles(withRole(!isGranted));
     onChanged();
   };
   const remove = async (): Promise<void> => {
-    if (!isSure) setSure(true);
+    if (!isConfirmed) setConfirmed(true);
     else if (await send({ do: "delete-user", user: name })) {
       onChanged();
       onClose();
@@ -241,10 +241,10 @@ function ManageUser({ rbac, user, onClose, onChanged }: ManageUserProps): JSX.El
           </div>
         </form>
         <ErrorNotice error={error} loadedAtMs={0} />
-        {isSure && <Notice level="warning">{text().removeHint}</Notice>}
+        {isConfirmed && <Notice level="warning">{text().removeHint}</Notice>}
         <div class="actions">
           <button type="button" class="danger" disabled={isBusy} onClick={() => void remove()}>
-            {isSure ? text().removeSure(name) : text().remove}
+            {isConfirmed ? text().removeSure(name) : text().remove}
           </button>
         </div>
       </div>
