@@ -24,6 +24,16 @@ interface CallRecord {
 const recordOption = "quorateCallRecord";
 type RecordOption = { readonly [recordOption]?: CallRecord };
 
+/**
+ * nice-grpc wraps only the errors of its own copy of grpc-js. If the application depends on another version of grpc-js,
+ * npm may give that copy to nice-grpc, and the errors of our channel arrive unwrapped.
+ */
+function toGrpcError(error: unknown, path: string): unknown {
+  const { code, details, metadata } = (error ?? {}) as { code?: unknown; details?: unknown; metadata?: unknown };
+  const isStatus = typeof code === "number" && typeof details === "string" && metadata !== undefined;
+  return isStatus ? new GrpcError(path, code, details) : error;
+}
+
 /** The innermost middleware. It fills in the {@link CallRecord}. */
 const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
   const record = options[recordOption];
@@ -36,7 +46,8 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
   record.attempts += 1;
   try {
     return yield* call.next(call.request, { ...options, onTrailer });
-  } catch (error) {
+  } catch (thrown) {
+    const error = toGrpcError(thrown, call.method.path);
     if (error instanceof GrpcError) {
       const hasServerTrailers = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
       const { code, details } = error;
