@@ -1,21 +1,25 @@
 // Builds `quorate-client`, the SDK and recipes without the server, as a directory and a tarball in dist/. The code is
 // dist/commonjs. ES module wrappers re-export it, so each class exists once per process.
+// With an argument, it writes the package to that directory and makes no tarball.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join, posix } from "node:path";
+import { dirname, join, posix, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { entries, external, frameworkEntries } from "./build-commonjs.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const target = join(root, "dist", "quorate-client");
+const [ownTarget] = process.argv.slice(2);
+const target = resolve(ownTarget ?? join(root, "dist", "quorate-client"));
 const entryNames = Object.keys({ ...entries, ...frameworkEntries });
 const readme = "sdk/README.md";
 
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 function writeManifest() {
-  const { version, license, engines, dependencies, peerDependencies, peerDependenciesMeta } = manifest;
+  const { version, license, engines, dependencies } = manifest;
+  const withoutServer = (peers) =>
+    Object.fromEntries(Object.entries(peers).filter(([name]) => !/^@aws-sdk/.test(name)));
   const exports = Object.fromEntries(
     entryNames.map((name) => [
       name === "index" ? "." : `./${name}`,
@@ -37,8 +41,8 @@ function writeManifest() {
     types: "./index.d.ts",
     exports: { ...exports, "./package.json": "./package.json" },
     dependencies: Object.fromEntries(external.map((name) => [name, dependencies[name]])),
-    peerDependencies,
-    peerDependenciesMeta,
+    peerDependencies: withoutServer(manifest.peerDependencies),
+    peerDependenciesMeta: withoutServer(manifest.peerDependenciesMeta),
   };
   writeFileSync(join(target, "package.json"), `${JSON.stringify(own, null, 2)}\n`);
 }
@@ -67,7 +71,8 @@ const examples = "recipes/examples";
 /** Rewrites imports of `quorate` to `quorate-client`. */
 const renamed = (text) => text.replace(/"quorate(\/(?:sdk|recipes|nestjs|fastify))?"/g, '"quorate-client$1"');
 
-const isPackaged = (path) => /^(?:sdk|recipes)\//.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
+const isPackaged = (path) =>
+  /^(?:sdk|recipes|docs\/guide)(\/|$)/.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
 
 function filesAt(path) {
   const isDir = statSync(join(root, path)).isDirectory();
@@ -104,10 +109,12 @@ const copied = new Set();
 copyDocument(readme, copied, "README.md");
 copyDocument("CHANGELOG.md", copied);
 cpSync(join(root, "LICENSE"), join(target, "LICENSE"));
-const result = spawnSync("npm", ["pack", "--silent", "--pack-destination", ".."], {
-  cwd: target,
-  encoding: "utf8",
-  shell: process.platform === "win32",
-});
-if (result.status !== 0) throw new Error(`npm pack failed: ${result.stderr}`);
-process.stdout.write(`dist/quorate-client\ndist/${result.stdout.trim()}\n`);
+if (ownTarget === undefined) {
+  const result = spawnSync("npm", ["pack", "--silent", "--pack-destination", ".."], {
+    cwd: target,
+    encoding: "utf8",
+    shell: process.platform === "win32",
+  });
+  if (result.status !== 0) throw new Error(`npm pack failed: ${result.stderr}`);
+  process.stdout.write(`dist/quorate-client\ndist/${result.stdout.trim()}\n`);
+}

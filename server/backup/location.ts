@@ -1,6 +1,7 @@
 // A backup location: a directory or an S3 prefix that holds snapshot files. The name of a backup carries its cluster,
 // time and revision, so a listing needs no index that could disagree with the files.
 import { createWriteStream } from "node:fs";
+import { createRequire } from "node:module";
 import { isIP } from "node:net";
 import { basename, dirname } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -107,15 +108,34 @@ export function splitBackupUrl(url: string): { readonly location: string; readon
   return { location: location + query, name };
 }
 
+/** The optional peer dependencies that S3 locations need, at the tested versions. */
+const awsSdk = { "@aws-sdk/client-s3": "3.1194.0", "@aws-sdk/lib-storage": "3.1193.0" };
+
+/** Returns the command that installs the AWS SDK, or undefined if it is installed. Does not load the SDK. */
+export function awsSdkInstallCommand(): string | undefined {
+  const { resolve } = createRequire(import.meta.url);
+  try {
+    for (const name of Object.keys(awsSdk)) resolve(name);
+    return undefined;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw error;
+    const packages = Object.entries(awsSdk).map(([name, version]) => `${name}@${version}`);
+    return `npm install ${packages.join(" ")} (with --global if Quorate is installed globally)`;
+  }
+}
+
 /**
  * Opens a directory or an `s3://` URL without accessing it.
  *
- * @throws BackupLocationError if the URL is invalid.
+ * @throws BackupLocationError if the URL is invalid, or if it needs the AWS SDK and that is not installed.
  */
 export async function openBackupLocation(url: string): Promise<BackupLocation> {
   const address = parseLocation(url);
   if (address === undefined) return new BackupLocation(url, new DirectoryStore(url));
-  // Imported lazily, because the AWS SDK is large.
+  const install = awsSdkInstallCommand();
+  if (install !== undefined)
+    throw new BackupLocationError(`failed to open ${url}: the AWS SDK is not installed. Run ${install}`);
+  // Imported lazily, because the AWS SDK is optional and large.
   const { S3Store } = await import("./s3-store.ts");
   return new BackupLocation(url, new S3Store(address));
 }

@@ -6,7 +6,10 @@ WORKDIR /src
 COPY package.json package-lock.json ./
 RUN npm ci --no-audit --no-fund
 COPY . .
-RUN npm run build && npm prune --omit=dev --no-audit --no-fund && rm -rf dist/test
+RUN npm run build && rm -rf dist/test
+# Removes the development dependencies except the AWS SDK, which S3 backups need. The versions stay those of the lockfile.
+RUN npm pkg delete peerDependencies peerDependenciesMeta \
+    && npm install --omit=dev --save-prod --no-audit --no-fund @aws-sdk/client-s3 @aws-sdk/lib-storage
 
 FROM node:22-bookworm-slim
 WORKDIR /opt/quorate

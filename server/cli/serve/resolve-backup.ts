@@ -1,5 +1,5 @@
 // Resolves the flags of scheduled backups.
-import { BackupLocationError, parseLocation } from "../../backup/location.ts";
+import { awsSdkInstallCommand, BackupLocationError, parseLocation } from "../../backup/location.ts";
 import type { BackupConfig } from "../../config.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
@@ -22,7 +22,11 @@ export function resolveBackup(table: SettingsTable, problems: Problem[], warning
     return undefined;
   }
   try {
-    parseLocation(location);
+    const install = parseLocation(location) && awsSdkInstallCommand();
+    if (install !== undefined) {
+      const found = "an s3:// URL, but the AWS SDK is not installed";
+      problems.push({ label: table.label("backup-location"), found, expected: "the AWS SDK", type: install });
+    }
   } catch (error) {
     if (!(error instanceof BackupLocationError)) throw error;
     // The value is not repeated, because it may contain credentials.

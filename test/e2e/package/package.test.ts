@@ -2,9 +2,9 @@
 // covers more runtimes and tools.
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
@@ -18,10 +18,12 @@ import {
   packages,
   program,
   requireLine,
+  secondGrpcCopy,
   typedProgram,
 } from "./programs.ts";
 
 const clientPackage = join(repositoryRoot, "dist", "quorate-client");
+const manifest = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
 let scratch = "";
 let server: ServerUnderTest;
 
@@ -127,8 +129,49 @@ test("TypeScript finds the declarations, whatever the module is and however it r
   }
 });
 
+test("errors keep their code when nice-grpc uses the application's copy of grpc-js", () =>
+  run("second-grpc.cjs", secondGrpcCopy));
+
 test("the client package has only the expected dependencies and no install scripts", () => {
-  const manifest = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
-  assert.deepEqual(Object.keys(manifest.dependencies), ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"]);
-  assert.equal(manifest.scripts, undefined);
+  const client = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
+  assert.deepEqual(Object.keys(client.dependencies), ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"]);
+  assert.deepEqual(Object.keys(client.peerDependencies), ["@nestjs/common", "@nestjs/core", "fastify"]);
+  assert.equal(client.scripts, undefined);
+});
+
+test("dependencies have exact versions, and no overrides, which npm ignores in an installed package", () => {
+  for (const version of Object.values<string>(manifest.dependencies)) assert.match(version, /^\d+\.\d+\.\d+$/);
+  assert.equal(manifest.overrides, undefined);
+});
+
+test("the package contains the source of every source map", () => {
+  const options = { cwd: repositoryRoot, encoding: "utf8" } as const;
+  const { stdout } = spawnSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], options);
+  const packed = new Set([...stdout.matchAll(/"path": "(.*)"/g)].map(([, path = ""]) => path));
+  const sources = [...packed]
+    .filter((path) => path.endsWith(".map"))
+    .map((map) => join(dirname(map), JSON.parse(readFileSync(join(repositoryRoot, map), "utf8")).sources[0]));
+  assert(sources.length > 500);
+  assert.deepEqual(
+    sources.filter((path) => !packed.has(path)),
+    [],
+  );
+});
+
+test("without the AWS SDK, an S3 location fails at once and names the install command", async () => {
+  const home = join(scratch, "without-aws");
+  cpSync(join(repositoryRoot, "dist", "bin"), join(home, "dist", "bin"), { recursive: true });
+  for (const name of Object.keys(manifest.dependencies)) {
+    mkdirSync(dirname(join(home, "node_modules", name)), { recursive: true });
+    symlinkSync(join(repositoryRoot, "node_modules", name), join(home, "node_modules", name));
+  }
+  const tested = ["@aws-sdk/client-s3", "@aws-sdk/lib-storage"].map(
+    (name) => `${name}@${manifest.devDependencies[name]}`,
+  );
+  for (const command of ["serve --backup-location", "init --backup-location", "snapshot list", "snapshot restore"]) {
+    const child = launchNode(["dist/bin/quorate.js", ...command.split(" "), "s3://bucket/prefix"], { cwd: home });
+    assert.notEqual((await child.closed)[0], 0);
+    assert(child.output.includes(`npm install ${tested.join(" ")}`), child.output);
+  }
+  assert.deepEqual(readdirSync(home), ["dist", "node_modules"]);
 });

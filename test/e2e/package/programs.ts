@@ -57,6 +57,17 @@ assert.deepStrictEqual(Object.keys(all).sort(), [...new Set([...Object.keys(sdk)
 })();
 `;
 
+/** Loads grpc-js twice, as happens when the application depends on another version, and checks a server's error. */
+export const secondGrpcCopy = `
+require(require.resolve("nice-grpc", { paths: [require.resolve("quorate-client")] }));
+for (const file of Object.keys(require.cache)) if (file.includes("grpc-js")) delete require.cache[file];
+require("quorate-client").connect(process.env.${endpointVariable}).then(async (client) => {
+  await require("node:assert").rejects(client.kv.put("a", "b", { leaseId: 5n }), { code: "LEASE_NOT_FOUND" });
+  await client.close();
+  console.log("done");
+});
+`;
+
 /** Uses important types, so that a wrong or missing declaration fails to compile. */
 export const typedProgram = (name: PackageName): string => `${importLine(name)}
 import type { KeyValue, WatchBatch } ${from(`${name}/sdk`)};
