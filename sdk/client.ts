@@ -20,8 +20,9 @@ import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "./errors.ts";
+import { type Clock, systemClock, timeoutSignal } from "./internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
-import { maxTimerMs } from "./internal/sleep.ts";
+import { type Random, systemRandom } from "./internal/random.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
@@ -83,6 +84,10 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly maintenance: Maintenance;
   /** Calls with etcd's protobuf messages. See {@link Raw}. */
   readonly raw: Raw;
+  /** The source of time for this client and its recipes. See {@link ClientOptions.clock}. */
+  readonly clock: Clock;
+  /** @internal The source of jitter and IDs for this client and its recipes. */
+  readonly random: Random;
   readonly #options: ClientOptions;
   readonly #root: Keyspace;
   readonly #pool: EndpointPool;
@@ -103,6 +108,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     super();
     this.#options = options;
     const settings = readSettings(options);
+    this.clock = settings.connection.clock;
+    this.random = settings.connection.random;
     this.#connectTimeoutMs = settings.connectTimeoutMs;
     this.#logger = childLogger(options.logger ?? silentLogger, { component: "quorate-sdk" });
     this.#budget = new RetryBudget(settings.retryShare);
@@ -120,6 +127,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       onReplaced: (mismatch, isMajority) => this.#shouldFollow(mismatch, isMajority) && this.#follow(mismatch),
     });
     const anonymous = new UnaryInvoker({
+      clock: this.clock,
+      random: this.random,
       pool: this.#pool,
       guard: this.#guard,
       processRef: this.#processRef,
@@ -336,7 +345,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /** Revokes the newest lease first, because later leases may depend on earlier ones. */
   async #releaseLeases(timeoutMs: number): Promise<void> {
-    const signal = AbortSignal.timeout(Math.min(timeoutMs, maxTimerMs));
+    const signal = timeoutSignal(this.clock, timeoutMs);
     for (const lease of [...this.lease.handles].reverse()) {
       try {
         await lease.revoke({ signal });
@@ -433,14 +442,8 @@ export async function connect(options: string | readonly string[] | ClientOption
 const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
-  ...{
-    electionTimeout: true,
-    maxReceiveBytes: true,
-    middleware: true,
-    channelOptions: true,
-    proxy: true,
-    logger: true,
-  },
+  ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
+  ...{ logger: true, clock: true, random: true },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -454,6 +457,10 @@ function checkNames(options: ClientOptions): void {
   const { middleware = [], channelOptions = {} } = options;
   if (!Array.isArray(middleware) || middleware.some((item) => typeof item !== "function")) {
     throw new InvalidArgumentError("invalid middleware: expected an array of nice-grpc client middleware functions");
+  }
+  const { clock = systemClock } = options;
+  if (Object.keys(systemClock).some((name) => typeof clock?.[name as keyof Clock] !== "function")) {
+    throw new InvalidArgumentError("invalid clock: expected the methods nowMs, wallMs, setTimer and nextTurn");
   }
   for (const [name, instead] of reservedChannelOptions) {
     if (name in channelOptions) throw new InvalidArgumentError(`unsupported channel option "${name}": use ${instead}`);
@@ -498,6 +505,8 @@ function readSettings(options: ClientOptions) {
     retryShare: options.retry?.budget ?? 0.1,
     backoff: { initialMs: ms(options.retry?.backoff, 50, "retry.backoff"), maxMs: 1000 },
     connection: {
+      clock: options.clock ?? systemClock,
+      random: options.random ?? systemRandom,
       tls: options.tls,
       connectTimeoutMs,
       probeAfterMs,

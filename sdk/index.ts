@@ -58,6 +58,7 @@ export {
   UnavailableError,
   WatchOverflowError,
 } from "./errors.ts";
+export type { Clock, Timer } from "./internal/clock.ts";
 export {
   bytes,
   type Codec,

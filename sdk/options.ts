@@ -1,6 +1,8 @@
 // The options of the client and of its calls.
 import type { ClientMiddleware } from "nice-grpc-common";
 import type { Duration } from "./duration.ts";
+import type { Clock } from "./internal/clock.ts";
+import type { Random } from "./internal/random.ts";
 import type { Logger } from "./logger.ts";
 
 /**
@@ -114,6 +116,14 @@ export interface ClientOptions {
   readonly proxy?: string | undefined;
   /** Any logger with pino's methods. Default: silent. */
   readonly logger?: Logger;
+  /**
+   * For tests: the source of time for the client and every recipe that uses it, such as timeouts, keepalives, backoffs
+   * and schedules. `quorate/testing` has one that a test can advance. Default: the system clock. A lock is safe only if
+   * this clock runs as fast as the cluster's.
+   */
+  readonly clock?: Clock;
+  /** @internal The source of jitter and IDs, which the simulator seeds. */
+  readonly random?: Random;
 }
 
 /** The options that every asynchronous call accepts. */

@@ -404,7 +404,7 @@ function moduleOf(file: string): string {
 function allows(rule: Rule, file: string, target: string): boolean {
   if (!target.includes(":") && moduleOf(target) === moduleOf(file)) return true;
   if (target === "sdk/internal/backoff.ts") return true;
-  if (target === "sdk/internal/sleep.ts" && rule.may.includes("sdk/index.ts")) return true;
+  if (target === "sdk/internal/clock.ts" && rule.may.includes("sdk/index.ts")) return true;
   return rule.may.some((allowed) => {
     if (allowed === "package:" || allowed === "node:") return target.startsWith(allowed);
     if (allowed.includes(":")) return target === allowed;
@@ -500,6 +500,48 @@ test("the server uses timers that support delays above 2^31 ms", () => {
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
   );
   assert.deepEqual(bare, [], "use a Clock, or SystemTimer: Node.js timers fire immediately for delays above 24.8 days");
+});
+
+/** Returns the files of the SDK and the recipes whose code matches `pattern`. The examples are applications. */
+const clientFilesWith = (pattern: RegExp): string[] =>
+  sources
+    .filter((file) => /^(sdk|recipes)\//.test(file) && !file.startsWith("recipes/examples/"))
+    .filter((file) => pattern.test(withoutComments(textOf.get(file) ?? "")));
+
+test("the SDK and the recipes use no timers, time or randomness of Node.js directly", () => {
+  const timers = /(?<!\.)\bset(Timeout|Interval|Immediate)\b|node:timers|AbortSignal\.timeout/;
+  const time = /Date\.now|new Date\(\)|performance\.now|hrtime/;
+  const random = /Math\.random|\brandom(UUID|Bytes|Int|Fill)|getRandomValues/;
+  assert.deepEqual(clientFilesWith(timers), ["sdk/internal/clock.ts"]);
+  assert.deepEqual(clientFilesWith(time), ["sdk/internal/clock.ts"]);
+  // Encryption keys must be unpredictable even in a test. The backoff formula has a default for the server and the CLI.
+  const randomFiles = ["sdk/internal/backoff.ts", "sdk/internal/random.ts", "recipes/config/release-secrets.ts"];
+  assert.deepEqual(clientFilesWith(random), randomFiles);
+});
+
+/** Path prefixes that may use the system's clock or randomness instead of their client's, with the reason. */
+const systemTimeUsers: { readonly [prefix: string]: string } = {
+  "sdk/internal/": "defines them",
+  "sdk/client.ts": "selects them by default",
+  "recipes/internal/waiting.ts": "defines systemTiming",
+  "recipes/config/config.ts": "a configuration may have no cluster source",
+  "recipes/registry/resolver/pick.ts": "an application may call a strategy itself",
+  "recipes/registry/calls/": "times real connections to other services",
+  "recipes/service/graceful-shutdown.ts": "races the process manager's kill timeout",
+  "recipes/service/stoppable.ts": "waits for the application's real connections",
+  "recipes/config/schema-threads.ts": "limits the CPU time of a worker thread",
+  "recipes/config/last-good.ts": "dates a real file",
+  "recipes/internal/atomic-file.ts": "names a real file",
+  "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
+  "recipes/session/session.ts": "rate-limits a warning for the whole process",
+  "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
+};
+
+test("the SDK and the recipes take time and randomness from their client", () => {
+  const prefixes = Object.keys(systemTimeUsers);
+  const users = clientFilesWith(/\bsystem(Clock|Random|Timing)\b/);
+  const owners = users.map((file) => prefixes.find((prefix) => file.startsWith(prefix)) ?? file);
+  assert.deepEqual([...new Set(owners)].sort(), prefixes.sort());
 });
 
 test("product code contains no mutant switches", () => {

@@ -1,14 +1,12 @@
 // A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
 
-import { randomUUID } from "node:crypto";
 import { type Client, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { randomUuid } from "../../sdk/internal/random.ts";
 import { checkedName, lenientText } from "../internal/ownership/contenders.ts";
 import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
   awaitWatch,
-  connectionError,
-  noResponseError,
   retry,
   retryRead,
   type WaitDeadline,
@@ -69,7 +67,7 @@ export class Barrier {
           ? 0n
           : (await sessionsOf(this.#client, session).get(deadline.signal, deadline.onError)).id;
       // A unique value identifies our own key when the request is retried after a lost response.
-      const mark = randomUUID();
+      const mark = randomUuid(this.#client.random);
       const closing = this.#client
         .txn()
         .if(compare(this.name).missing())
@@ -120,7 +118,7 @@ export class Barrier {
         if (await this.#untilOpened(now.revision, deadline)) return;
       }
     };
-    await waitForOthers(`barrier ${this.name} to be released`, options, () => connectionError(this.#client), untilOpen);
+    await waitForOthers(this.#client, `barrier ${this.name} to be released`, options, untilOpen);
   }
 
   /** Returns `false` if the watch was inconclusive and the key must be read again. */
@@ -137,6 +135,6 @@ export class Barrier {
   }
 
   #withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
-    return waitForCluster(this.name, options, noResponseError(this.#client), work);
+    return waitForCluster(this.#client, this.name, options, work);
   }
 }

@@ -14,7 +14,6 @@ import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
   anySignal,
   awaitWatch,
-  connectionError,
   retry,
   retryRead,
   type WaitDeadline,
@@ -89,13 +88,13 @@ export class DoubleBarrier {
       sessions: this.#sessions,
       place: (leaseId) => ({
         name,
-        key: waitersPrefix(name) + uniquePart(leaseId),
+        key: waitersPrefix(name) + uniquePart(this.#sessions.client, leaseId),
         waiters: { prefix: waitersPrefix(name) },
         isWaiter: isSessionKey,
         // Joining never blocks on earlier keys. The wait for the other participants happens in `complete`.
         capacity: Number.POSITIVE_INFINITY,
       }),
-      value: () => describeHolder(this.#label),
+      value: () => describeHolder(this.#sessions.client, this.#label),
       complete: (entry, deadline) => this.#untilReady(entry, deadline),
     };
     return new BarrierHandle(await acquire(claim, options));
@@ -233,11 +232,8 @@ export class BarrierHandle extends Ownership {
    */
   async leave(options: WaitOptions = {}): Promise<void> {
     await this.release();
-    await waitForOthers(
-      `all participants to leave barrier ${this.name}`,
-      options,
-      () => connectionError(this.client),
-      (deadline) => this.#untilAllLeft(deadline),
+    await waitForOthers(this.client, `all participants to leave barrier ${this.name}`, options, (deadline) =>
+      this.#untilAllLeft(deadline),
     );
   }
 

@@ -1,6 +1,5 @@
 // The source that reads plain keys.
 import { bytes, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { reasonOf } from "../errors.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
@@ -40,6 +39,7 @@ export function cluster(client: Client, keys: ClusterKeys): LiveSource {
       : { client, range: { prefix: keys.prefix }, parse: async (values) => parsePrefix(values, keys.prefix) };
   return {
     kind: "live",
+    timing: client,
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),
@@ -85,7 +85,7 @@ class ClusterFeed implements LiveFeed {
   readonly #values = new Map<string, Uint8Array>();
   readonly #watches: readonly ListWatch<Uint8Array>[];
   readonly #closing = new AbortController();
-  readonly #startMs = monotonicMs();
+  readonly #startMs: number;
   #reading: Promise<unknown> = Promise.resolve();
   /** Revision of the last delivered states. */
   #revision: bigint | undefined;
@@ -93,6 +93,7 @@ class ClusterFeed implements LiveFeed {
   constructor(locations: readonly ClusterLocation[], onStates: OnStates, onError: OnError) {
     this.#locations = locations;
     this.#onStates = onStates;
+    this.#startMs = locations[0]!.client.clock.nowMs();
     const onBatch = (batch: WatchBatch<Uint8Array>) =>
       locations.length === 1 ? this.#apply(batch) : this.#read(batch);
     this.#watches = locations.map(
@@ -101,7 +102,7 @@ class ClusterFeed implements LiveFeed {
   }
 
   staleForMs(): number {
-    if (this.#revision === undefined) return monotonicMs() - this.#startMs;
+    if (this.#revision === undefined) return this.#locations[0]!.client.clock.nowMs() - this.#startMs;
     return Math.max(...this.#watches.map((watch) => watch.staleForMs()));
   }
 

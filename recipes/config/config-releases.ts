@@ -1,11 +1,11 @@
 // The publisher's API for configuration releases.
-import { randomUUID } from "node:crypto";
 import { hostname, userInfo } from "node:os";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
+import type { Clock } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { randomUuid } from "../../sdk/internal/random.ts";
 import { RecipeError, WaitTimeoutError } from "../errors.ts";
-import { noResponseError, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
 import { type ConfigTree, maskSecrets, pathText } from "./config-tree.ts";
 import { findMoved } from "./known-secrets.ts";
@@ -164,7 +164,7 @@ export class ConfigReleases {
     checkPaths(options);
     const bakeTimeMs = toMs(options.bakeTime ?? (selector === undefined ? 0 : defaultCanaryBakeTime), "bakeTime");
     const copy = copyValues(values);
-    const remaining = countDown(options);
+    const remaining = countDown(this.#client.clock, options);
     let isUnfinished = true;
     let warnings: readonly ConfigIssue[] = [];
     let result = await this.#change("publish", options, async (store, snapshot) => {
@@ -223,7 +223,7 @@ export class ConfigReleases {
   async promote(options: PromoteOptions = {}): Promise<PublishResult> {
     checkOptions(options, [...finishNames, "version", "force", "wait"], "promote");
     const { force: isForced = false, wait: isAwaited = false } = options;
-    const remaining = countDown(options);
+    const remaining = countDown(this.#client.clock, options);
     let { version } = options;
     const result = await this.#run(options, async (store) => {
       for (let isRetry = false; ; isRetry = true) {
@@ -256,7 +256,7 @@ export class ConfigReleases {
     checkPaths(options);
     checkInteger(options.to, "to", 1);
     const reason = checkMessage(options.message || `requested by ${this.#author ?? defaultAuthor()}`);
-    const remaining = countDown(options);
+    const remaining = countDown(this.#client.clock, options);
     /** The canary that this call is withdrawing. A retry must not go on to roll back the stable release. */
     let withdrawing: number | undefined;
     const result = await this.#change("roll back", options, async (store, snapshot) => {
@@ -414,7 +414,13 @@ export class ConfigReleases {
 
   #newRelease(snapshot: Snapshot, content: Omit<StoredRelease, "id" | "version" | "author" | "time">): StoredRelease {
     const author = this.#author ?? defaultAuthor();
-    return { id: randomUUID(), version: snapshot.latest + 1, author, time: new Date().toISOString(), ...content };
+    return {
+      id: randomUuid(this.#client.random),
+      version: snapshot.latest + 1,
+      author,
+      time: new Date(this.#client.clock.wallMs()).toISOString(),
+      ...content,
+    };
   }
 
   /** Runs `attempt` until it returns a result, as long as no other release is published or promoted. */
@@ -445,11 +451,8 @@ export class ConfigReleases {
   }
 
   #run<T>({ timeout, signal }: WaitOptions, work: (store: ReleaseStore) => Promise<T>): Promise<T> {
-    return waitForCluster(
-      `configuration ${this.name}`,
-      { timeout, signal },
-      noResponseError(this.#client),
-      (deadline) => work(new ReleaseStore(this.#client, this.#keys, deadline)),
+    return waitForCluster(this.#client, `configuration ${this.name}`, { timeout, signal }, (deadline) =>
+      work(new ReleaseStore(this.#client, this.#keys, deadline)),
     );
   }
 
@@ -490,9 +493,9 @@ async function outcomeOf(store: ReleaseStore, { current }: Snapshot, version: nu
 }
 
 /** Returns a function that gives the options for the next phase of a call, with the rest of its timeout. */
-function countDown({ timeout, signal, onProgress }: FinishOptions): () => FinishOptions {
-  const endMs = timeout === undefined ? undefined : monotonicMs() + toMs(timeout, "timeout");
-  const remainingMs = (end: number): number => Math.max(0, Math.ceil(end - monotonicMs()));
+function countDown(clock: Clock, { timeout, signal, onProgress }: FinishOptions): () => FinishOptions {
+  const endMs = timeout === undefined ? undefined : clock.nowMs() + toMs(timeout, "timeout");
+  const remainingMs = (end: number): number => Math.max(0, Math.ceil(end - clock.nowMs()));
   return () => ({ signal, onProgress, timeout: endMs === undefined ? undefined : remainingMs(endMs) });
 }
 

@@ -2,6 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 import type { Client, KeyOrRange, StandardSchema } from "../../sdk/index.ts";
+import type { Timing } from "../internal/waiting.ts";
 import type { ConfigError } from "./config-error.ts";
 import { type ConfigTree, isTree, type Path, pathId, problemOf } from "./config-tree.ts";
 import { parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
@@ -52,6 +53,8 @@ export interface LiveSource {
   readonly lastError?: () => Error | undefined;
   /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
   readonly watch: (options: FollowOptions) => LiveFeed;
+  /** @internal The clock on which the wait for the first state is timed. */
+  readonly timing?: Timing;
   /** @internal Converts what was saved in the `lastGood` file back to a state. */
   readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<SourceState>;
   /** @internal The client's namespace, without which `name` does not identify the source. */

@@ -9,7 +9,14 @@ import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { isRetryable, keepProcessAlive, raceAbort, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import {
+  isRetryable,
+  keepAliveDuring,
+  raceAbort,
+  systemTiming,
+  WaitDeadline,
+  type WaitOptions,
+} from "../internal/waiting.ts";
 import { watchSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
@@ -219,9 +226,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   async #waitFor(work: Promise<unknown>, options: WaitOptions): Promise<void> {
-    const deadline = new WaitDeadline("configuration", options);
+    const [timing = systemTiming] = this.#slots.flatMap(
+      ({ source }) => (source.kind === "live" && source.timing) || [],
+    );
+    const deadline = new WaitDeadline(timing, "configuration", options);
     try {
-      await keepProcessAlive(raceAbort(work, deadline.signal));
+      await keepAliveDuring(raceAbort(work, deadline.signal));
     } finally {
       deadline.dispose();
     }

@@ -1,5 +1,7 @@
 // On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
 // invalid. Only values from the cluster are saved; the other sources are always available.
+
+import { systemClock } from "../../sdk/internal/clock.ts";
 import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
 import type { LiveSource, SourceState } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
@@ -26,7 +28,7 @@ const formatVersion = 1;
 export async function saveLastGood(path: string, sources: readonly SavedSource[]): Promise<void> {
   const stored = {
     version: formatVersion,
-    savedAt: new Date().toISOString(),
+    savedAt: new Date(systemClock.wallMs()).toISOString(),
     sources: sources.map(({ name, namespace, clusterId, revision, tree, texts }) => ({
       name,
       namespace,

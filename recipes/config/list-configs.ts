@@ -1,7 +1,7 @@
 // Finds the configurations that have releases.
 import type { Client, KeyInfo, KeyRange } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { noResponseError, retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { codecs, currentSuffix, infoOf } from "./release-layout.ts";
 import type { ConfigSummary } from "./release-types.ts";
 
@@ -19,7 +19,7 @@ export async function listConfigs(
   const { prefix = "", ...wait } = options;
   // UTF-8 has no byte 0xff, so incrementing the last byte cannot overflow.
   const to = Buffer.from(prefix).map((byte, index, all) => (index === all.length - 1 ? byte + 1 : byte));
-  return waitForCluster("the list of configurations", wait, noResponseError(client), async (deadline) => {
+  return waitForCluster(client, "the list of configurations", wait, async (deadline) => {
     const configs: ConfigSummary[] = [];
     for (let range: KeyRange | undefined = { prefix }; range !== undefined; ) {
       const keys: KeyRange = range;

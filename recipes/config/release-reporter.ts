@@ -2,19 +2,12 @@
 //
 // The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
 // therefore never passes, although its earlier report lasts until its lease expires.
-import { createHash, randomBytes } from "node:crypto";
+import { createHash } from "node:crypto";
 import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
-import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import type { Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import {
-  anySignal,
-  cleanupTimeoutMs,
-  isRetryable,
-  raceAbort,
-  retryDelayMs,
-  timeoutSignal,
-} from "../internal/waiting.ts";
+import { anySignal, backoff, cleanupTimeoutMs, isRetryable, raceAbort, timeLimit } from "../internal/waiting.ts";
 import { type HealthCheck, HealthProbe } from "../registry/registration/health-probe.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
@@ -56,7 +49,7 @@ export class Reporter {
   readonly #stopping = new AbortController();
   /** Set while the writer is idle. */
   #wake: (() => void) | undefined;
-  #wakeTimer: NodeJS.Timeout | undefined;
+  #wakeTimer: Timer | undefined;
   /** The latest state received, which may not have been validated yet. */
   #received = emptyCurrent;
   /** The state that `#outcome` is about. */
@@ -70,7 +63,7 @@ export class Reporter {
   #checkedBake: object | undefined;
   #hasChecked = false;
   /** The bake of the version in effect: first its time elapses, then a health check must pass. */
-  #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: NodeJS.Timeout } | undefined;
+  #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: Timer } | undefined;
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
   #failure: { readonly version: number; readonly reason: string } | undefined;
   #isDirty = false;
@@ -85,11 +78,12 @@ export class Reporter {
     this.#keys = keys;
     this.#sessions = sessions;
     this.#identity = identity;
-    this.#key = `${keys.instances}${identity.id}#${randomBytes(6).toString("hex")}`;
+    this.#key = `${keys.instances}${identity.id}#${this.#client.random.bytes(6).toString("hex")}`;
     const { check } = identity;
     this.#isHealthy = check === undefined;
     const run: HealthCheck["run"] = (context) => this.#runCheck(context);
-    this.#probe = check && new HealthProbe({ ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
+    this.#probe =
+      check && new HealthProbe(this.#client.clock, { ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
   }
 
   receive(current: Current): void {
@@ -120,7 +114,7 @@ export class Reporter {
       this.#running = this.#run(resolve);
     }).then(() => {
       // Deferred, so that the check can use the result of `loadConfig`.
-      setImmediate(() => this.#stopping.signal.aborted || this.#probe?.start()).unref();
+      this.#client.clock.nextTurn(() => this.#stopping.signal.aborted || this.#probe?.start());
     });
     return this.#registered;
   }
@@ -129,7 +123,7 @@ export class Reporter {
   stop(): void {
     this.#stopping.abort();
     this.#probe?.close();
-    clearTimeout(this.#bake?.timer);
+    this.#bake?.timer?.cancel();
   }
 
   /** Stops and deletes the report. Waits at most 3 s and never rejects; the report expires with its session. */
@@ -144,7 +138,7 @@ export class Reporter {
       ops.push(op.put(this.#keys.departures(rollout.version) + (canary === undefined ? anyInstance : id), ""));
     }
     if (ops.length === 0) return;
-    const limit = timeoutSignal(cleanupTimeoutMs);
+    const limit = timeLimit(this.#client.clock, cleanupTimeoutMs);
     const closing = this.#commitClose(ops);
     await raceAbort(closing, limit.signal).catch(() => undefined);
     limit.dispose();
@@ -161,7 +155,7 @@ export class Reporter {
         return;
       } catch (error) {
         if (!isRetryable(error) || this.#written === undefined || this.#written.session.lost !== undefined) return;
-        await sleep(retryDelayMs(attempt), undefined, { ref: false });
+        await backoff(this.#client, attempt, undefined, { ref: false });
       }
     }
   }
@@ -180,7 +174,7 @@ export class Reporter {
     if (this.#wake === undefined) return;
     const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
     if (this.#failure !== undefined) this.#wake();
-    else this.#wakeTimer ??= setTimeout(this.#wake, (spreadMs * (1 + Math.random())) / 2).unref();
+    else this.#wakeTimer ??= this.#client.clock.setTimer((spreadMs * (1 + this.#client.random.next())) / 2, this.#wake);
   }
 
   #fail(version: number, reason: string): void {
@@ -196,7 +190,7 @@ export class Reporter {
     // A manual promotion cuts the bake time short.
     const isCutShort = this.#bake?.phase === "timing" && !rollout?.bakeTimeMs;
     if (this.#bake?.version === version && !isCutShort) return;
-    clearTimeout(this.#bake?.timer);
+    this.#bake?.timer?.cancel();
     const elapsed = this.#probe === undefined ? "done" : "checking";
     if (rollout?.version !== version) this.#bake = { version, phase: "done" };
     else if (rollout.bakeTimeMs === 0) this.#bake = { version, phase: elapsed };
@@ -205,7 +199,7 @@ export class Reporter {
         this.#bake = { version, phase: elapsed };
         this.#touch();
       };
-      const timer = setTimeout(onElapsed, Math.min(rollout.bakeTimeMs, maxTimerMs)).unref();
+      const timer = this.#client.clock.setTimer(rollout.bakeTimeMs, onElapsed);
       this.#bake = { version, phase: "timing", timer };
     }
   }
@@ -262,7 +256,7 @@ export class Reporter {
           onAttempt();
         }
         if (isFinal) break;
-        await sleep(retryDelayMs(attempt++, maxRetryDelayMs), signal, { ref: false });
+        await backoff(this.#client, attempt++, signal, { maxMs: maxRetryDelayMs, ref: false });
       }
     }
     onAttempt();
@@ -277,7 +271,7 @@ export class Reporter {
       if (this.#isDirty) this.#touch();
       await raceAbort(woken, scope.signal);
     } finally {
-      clearTimeout(this.#wakeTimer);
+      this.#wakeTimer?.cancel();
       this.#wake = this.#wakeTimer = undefined;
       scope.stop();
     }

@@ -1,7 +1,6 @@
 // The source that follows releases.
 import { hostname } from "node:os";
 import { type Client, ClientError, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
@@ -108,7 +107,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
   const watch = ({ onState, onError }: FollowOptions): LiveFeed => {
     const identity = { id, labels, keyIds: keyring.ids, relativeName: keyring.relativeName, check, jsonSchema };
     const reporter = report ? new Reporter(client, keys, sessions, identity) : undefined;
-    let waitingSinceMs: number | undefined = monotonicMs();
+    let waitingSinceMs: number | undefined = client.clock.nowMs();
     const onBatch = async ({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> => {
       waitingSinceMs = undefined;
       // Only the latest state matters. An earlier one may hold a canary that has since been rolled back.
@@ -132,7 +131,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
       onEnd: () => reporter?.stop(),
     });
     return {
-      staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : monotonicMs() - waitingSinceMs),
+      staleForMs: () => (waitingSinceMs === undefined ? listWatch.staleForMs() : client.clock.nowMs() - waitingSinceMs),
       report: (outcome) => reporter?.report(outcome),
       async close() {
         await listWatch.close();
@@ -144,6 +143,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
 
   return {
     kind: "live",
+    timing: client,
     name: `releases ${name}`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),

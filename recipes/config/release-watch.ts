@@ -1,11 +1,11 @@
 // Waits for the instances of a configuration.
 import { isDeepStrictEqual } from "node:util";
 import { type Client, toMs } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
+import { sleep } from "../../sdk/internal/clock.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { connectionError, type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
+import { type WaitDeadline, waitForOthers } from "../internal/waiting.ts";
 import { follow } from "../internal/watch-changes.ts";
 import type { ReleaseKeys } from "./release-layout.ts";
 import { listIds, statusOf } from "./release-status.ts";
@@ -42,7 +42,7 @@ export async function watchStatus<T>(
       shown = status;
       const result = await step(store, snapshot, status);
       if (result !== undefined) return result;
-      await sleep(snapshot.reports.length * pauseMsPerInstance, deadline.signal);
+      await sleep(client.clock, snapshot.reports.length * pauseMsPerInstance, deadline.signal);
       await changed.until(
         () => isChanged,
         deadline.signal,
@@ -51,7 +51,7 @@ export async function watchStatus<T>(
     }
   };
   try {
-    return await waitForOthers(subject, { timeout, signal }, () => connectionError(client), run);
+    return await waitForOthers(client, subject, { timeout, signal }, run);
   } catch (error) {
     if (!(error instanceof WaitTimeoutError) || error.cause !== undefined || shown === undefined) throw error;
     throw new WaitTimeoutError(subject, toMs(timeout ?? 0, "timeout"), shown.rollout?.reason ?? shown.summary);

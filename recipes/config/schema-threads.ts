@@ -4,6 +4,7 @@ import { dirname, extname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { runInNewContext } from "node:vm";
 import { Worker } from "node:worker_threads";
+import { systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
 import type { SchemaJob, SchemaVerdict } from "./schema-check.ts";
@@ -18,7 +19,7 @@ const idleTimeoutMs = 10_000;
 /** The configurations that have a thread. Each gets one, so that its slow schemas do not delay the others. */
 const busy = new Set<string>();
 const released = new Condition();
-let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
+let idle: { readonly worker: Worker; readonly timer: Timer } | undefined;
 
 export interface SchemaVerdicts {
   /** In the order of the job's schemas. */
@@ -51,7 +52,7 @@ export async function checkSchemas(
 function takeWorker(): Worker | undefined {
   const kept = idle;
   idle = undefined;
-  clearTimeout(kept?.timer);
+  kept?.timer?.cancel();
   kept?.worker.ref();
   if (kept !== undefined) return kept.worker;
   try {
@@ -73,7 +74,7 @@ function keepWorker(worker: Worker): void {
     idle = undefined;
     void worker.terminate();
   };
-  idle = { worker, timer: setTimeout(onIdle, idleTimeoutMs).unref() };
+  idle = { worker, timer: systemClock.setTimer(idleTimeoutMs, onIdle) };
 }
 
 /** Resolves with `undefined` if the thread does not start. */
@@ -85,9 +86,9 @@ function runOnThread(
 ): Promise<SchemaVerdicts | undefined> {
   return new Promise((resolve, reject) => {
     const verdicts: SchemaVerdict[] = [];
-    let timer: NodeJS.Timeout | undefined;
+    let timer: Timer | undefined;
     const end = (): void => {
-      clearTimeout(timer);
+      timer?.cancel();
       signal.removeEventListener("abort", onAbort);
       worker.off("message", onMessage).off("error", onError);
       if (verdicts.length === job.schemas.length) keepWorker(worker);
@@ -103,7 +104,8 @@ function runOnThread(
     };
     const onError = (error: unknown): void => finish(timer && { verdicts, failure: reasonOf(error) });
     const onMessage = (verdict: SchemaVerdict | null): void => {
-      if (verdict === null) timer = setTimeout(() => finish({ verdicts, failure: tooSlow(timeoutMs) }), timeoutMs);
+      if (verdict === null)
+        timer = systemClock.setTimer(timeoutMs, () => finish({ verdicts, failure: tooSlow(timeoutMs) }), { ref: true });
       else if (verdicts.push(verdict) === job.schemas.length) finish({ verdicts });
     };
     signal.addEventListener("abort", onAbort);

@@ -7,14 +7,7 @@ import { type Contender, checkedName, listContenders, waiterSpecOf } from "../in
 import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import {
-  noResponseError,
-  raceAbort,
-  retry,
-  type WaitDeadline,
-  type WaitOptions,
-  waitForCluster,
-} from "../internal/waiting.ts";
+import { raceAbort, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 
@@ -81,15 +74,10 @@ export class Leadership extends Ownership {
    */
   proclaim(value: string, options: WaitOptions = {}): Promise<void> {
     const previous = this.#proclaiming;
-    const proclaiming = waitForCluster(
-      `a proclamation in ${this.name}`,
-      options,
-      noResponseError(this.client),
-      async (deadline) => {
-        await raceAbort(previous, deadline.signal);
-        await this.#proclaim(value, deadline);
-      },
-    );
+    const proclaiming = waitForCluster(this.client, `a proclamation in ${this.name}`, options, async (deadline) => {
+      await raceAbort(previous, deadline.signal);
+      await this.#proclaim(value, deadline);
+    });
     // Also wait for the previous proclamation: if this one times out early, the next must not overtake it.
     this.#proclaiming = Promise.allSettled([previous, proclaiming]).then(() => undefined);
     return proclaiming;

@@ -1,7 +1,7 @@
 // This process's membership in a group. Like a registration, it is restored automatically after an outage.
-import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import type { Client } from "../../sdk/index.ts";
+import { randomUuid } from "../../sdk/internal/random.ts";
 import type { Authorship } from "../internal/leased-key/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../internal/leased-key/presence.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -53,7 +53,8 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   readonly id: string;
   /** The key in the store. */
   readonly key: string;
-  readonly #instanceId = randomUUID();
+  readonly #client: Client;
+  readonly #instanceId: string;
   readonly #presence: Presence<T | undefined>;
   readonly #check: (data: unknown) => unknown;
   #since: string | undefined;
@@ -67,6 +68,8 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     { id, data, check }: JoinOptions<T> & { readonly check: (data: unknown) => unknown },
   ) {
     super();
+    this.#client = client;
+    this.#instanceId = randomUuid(client.random);
     this.#check = check;
     this.group = group;
     this.id = id === undefined ? this.#instanceId : checkedMemberId(id);
@@ -141,11 +144,11 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const obstacle = (): unknown => this.#presence.lastError ?? new Error("no response from the cluster");
     const subject = `membership ${this.id} in group ${this.group}`;
-    await waitForCluster(subject, options, obstacle, ({ signal }) => work(signal));
+    await waitForCluster(this.#client, subject, options, ({ signal }) => work(signal), obstacle);
   }
 
   #authorAt(epoch: number, version: number): Author {
-    this.#since ??= new Date().toISOString();
+    this.#since ??= new Date(this.#client.clock.wallMs()).toISOString();
     return { id: this.#instanceId, epoch, version, since: this.#since };
   }
 

@@ -1,8 +1,8 @@
 // Cache files for starting while the cluster is unavailable. Writes are atomic, and the files are readable only by
 // their owner because they may contain secrets.
-import { randomUUID } from "node:crypto";
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { randomUuid, systemRandom } from "../../sdk/internal/random.ts";
 
 interface FileAttributes {
   /** Applied regardless of the umask. Default: the file is readable only by its owner. */
@@ -15,7 +15,7 @@ interface FileAttributes {
 export async function writeFileAtomic(path: string, text: string, { mode, owner }: FileAttributes = {}): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   // A hidden name keeps the partial file out of patterns such as `conf.d/*`.
-  const scratch = join(dirname(path), `.${basename(path)}.${randomUUID()}`);
+  const scratch = join(dirname(path), `.${basename(path)}.${randomUuid(systemRandom)}`);
   try {
     const handle = await open(scratch, "wx", 0o600);
     try {

@@ -1,13 +1,13 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
 import { AbortError, type Client, toMs } from "../../sdk/index.ts";
-import { monotonicMs, onAbort } from "../../sdk/internal/abort.ts";
-import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
+import { maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import {
   cleanupTimeoutMs,
   connectionError,
-  keepProcessAlive,
+  keepAliveDuring,
   unconfirmedError,
   WaitDeadline,
   type WaitOptions,
@@ -34,7 +34,7 @@ interface Call<Item, Result> {
   readonly resolve: (result: Result) => void;
   readonly reject: (error: unknown) => void;
   stopListening: () => void;
-  timer: NodeJS.Timeout | undefined;
+  timer: Timer | undefined;
   /** Set if the call timed out or was aborted while its item was being written. */
   expiry: Error | undefined;
 }
@@ -86,11 +86,11 @@ export class Batcher<Item, Result> {
         resolve,
         reject,
         stopListening: onAbort(signal, () => this.#expire(call, abortError())),
-        timer: timeoutMs > maxTimerMs ? undefined : setTimeout(onTimeout, timeoutMs),
+        timer: timeoutMs > maxTimerMs ? undefined : this.#client.clock.setTimer(timeoutMs, onTimeout, { ref: true }),
         expiry: undefined,
       };
       this.#calls.add(call);
-      if (this.#current === undefined) void keepProcessAlive(this.#run());
+      if (this.#current === undefined) void keepAliveDuring(this.#run());
     });
   }
 
@@ -98,13 +98,13 @@ export class Batcher<Item, Result> {
     while (this.#calls.size > 0) {
       const abandoned = new AbortController();
       const { signal } = abandoned;
-      const deadline = new WaitDeadline(this.#subject, { signal }, () => connectionError(this.#client));
+      const deadline = new WaitDeadline(this.#client, this.#subject, { signal }, () => connectionError(this.#client));
       this.#current = { deadline, abandoned };
       const { endMs, durationMs } = this.#lastWrite;
-      if (monotonicMs() - endMs < durationMs && Math.random() < yielding.probability) {
-        await sleep(Math.min(durationMs * yielding.writes, yielding.maxMs), signal);
+      if (this.#client.clock.nowMs() - endMs < durationMs && this.#client.random.next() < yielding.probability) {
+        await sleep(this.#client.clock, Math.min(durationMs * yielding.writes, yielding.maxMs), signal);
       }
-      const startMs = monotonicMs();
+      const startMs = this.#client.clock.nowMs();
       try {
         const results = await this.#write({
           deadline,
@@ -119,7 +119,7 @@ export class Batcher<Item, Result> {
         for (const call of failed) this.#remove(call).reject(error);
       } finally {
         this.#taken = new Set();
-        this.#lastWrite = { endMs: monotonicMs(), durationMs: monotonicMs() - startMs };
+        this.#lastWrite = { endMs: this.#client.clock.nowMs(), durationMs: this.#client.clock.nowMs() - startMs };
         deadline.dispose();
       }
     }
@@ -147,9 +147,13 @@ export class Batcher<Item, Result> {
     }
     // The write continues for the other calls. Its outcome is usually known within the cleanup time.
     call.stopListening();
-    clearTimeout(call.timer);
+    call.timer?.cancel();
     call.expiry = error;
-    call.timer = setTimeout(() => this.#giveUp(call, unconfirmedError(error.message, error)), cleanupTimeoutMs);
+    call.timer = this.#client.clock.setTimer(
+      cleanupTimeoutMs,
+      () => this.#giveUp(call, unconfirmedError(error.message, error)),
+      { ref: true },
+    );
   }
 
   #giveUp(call: Call<Item, Result>, error: Error): void {
@@ -159,7 +163,7 @@ export class Batcher<Item, Result> {
 
   #remove(call: Call<Item, Result>): Call<Item, Result> {
     call.stopListening();
-    clearTimeout(call.timer);
+    call.timer?.cancel();
     this.#calls.delete(call);
     return call;
   }

@@ -1,5 +1,5 @@
 // A queue of capacity one that keeps only the latest value. Suitable for state, not for events.
-import { keepProcessAlive } from "./waiting.ts";
+import { keepAliveDuring } from "./waiting.ts";
 
 /** An async iterator for a single reader. A pending `next()` keeps the process alive. */
 export class LatestQueue<T> implements AsyncIterableIterator<T> {
@@ -43,7 +43,7 @@ export class LatestQueue<T> implements AsyncIterableIterator<T> {
       const news = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
-      await keepProcessAlive(news);
+      await keepAliveDuring(news);
       this.#wake = undefined;
     }
     const { value } = this.#latest;

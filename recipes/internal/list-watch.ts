@@ -9,9 +9,7 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
-import { isRetryable, noResponseError, raceAbort, retryDelayMs, type WaitOptions, waitForCluster } from "./waiting.ts";
+import { backoff, isRetryable, raceAbort, type WaitOptions, waitForCluster } from "./waiting.ts";
 
 export interface ListWatchOptions<T> {
   readonly range: KeyOrRange;
@@ -60,7 +58,7 @@ export class ListWatch<T> {
 
   /** Milliseconds since the state was last known to be up to date; 0 while it is. */
   staleForMs(): number {
-    const brokenMs = this.#brokenSinceMs === undefined ? 0 : monotonicMs() - this.#brokenSinceMs;
+    const brokenMs = this.#brokenSinceMs === undefined ? 0 : this.#client.clock.nowMs() - this.#brokenSinceMs;
     return Math.max(brokenMs, this.#watch?.staleForMs() ?? 0);
   }
 
@@ -71,9 +69,7 @@ export class ListWatch<T> {
 
   /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */
   async untilFirst(subject: string, options: WaitOptions): Promise<void> {
-    await waitForCluster(subject, options, noResponseError(this.#client), ({ signal }) =>
-      raceAbort(this.#first, signal),
-    );
+    await waitForCluster(this.#client, subject, options, ({ signal }) => raceAbort(this.#first, signal));
   }
 
   async close(): Promise<void> {
@@ -102,10 +98,10 @@ export class ListWatch<T> {
         if (signal.aborted) return;
         if ((error as ClientError).code === "CLIENT_CLOSED") return onEnd();
         // The SDK retries transient errors itself, so this is a revoked permission or a store mismatch.
-        this.#brokenSinceMs ??= monotonicMs();
+        this.#brokenSinceMs ??= this.#client.clock.nowMs();
         if (!isRetryable(error)) this.#onNever(error as ClientError);
         onError(error as ClientError);
-        await sleep(retryDelayMs(attempt + 3), signal, { ref: false });
+        await backoff(this.#client, attempt + 3, signal, { ref: false });
       }
     }
   }

@@ -1,7 +1,7 @@
 // An observable value: its current state, a promise for the first state, and an iterator of changes.
 import { ClosedError } from "../../sdk/index.ts";
 import { LatestQueue } from "./latest-queue.ts";
-import { keepProcessAlive } from "./waiting.ts";
+import { keepAliveDuring } from "./waiting.ts";
 
 export class LiveValue<T> {
   readonly #followers = new Set<LatestQueue<T>>();
@@ -27,7 +27,7 @@ export class LiveValue<T> {
 
   /** Resolves on the first value and rejects if closed before that. Keeps the process alive while pending. */
   get ready(): Promise<void> {
-    return keepProcessAlive(this.#first);
+    return keepAliveDuring(this.#first);
   }
 
   /** Like {@link ready}, but does not keep the process alive. */

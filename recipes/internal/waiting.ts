@@ -1,10 +1,10 @@
 // Deadlines, cancellation and retries shared by the recipes.
 
 import { AbortError, type Client, ClientError, type Duration, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { type Clock, keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
-import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import { type Random, systemRandom } from "../../sdk/internal/random.ts";
 import { reasonOf, UnconfirmedError, WaitTimeoutError } from "../errors.ts";
 
 /** A signal that aborts when any of its sources does. */
@@ -59,25 +59,39 @@ export async function raceAbort<T>(promise: Promise<T>, signal: AbortSignal | un
 }
 
 /** Keeps the process alive until `promise` settles. */
-export async function keepProcessAlive<T>(promise: Promise<T>): Promise<T> {
-  const timer = setInterval(() => undefined, maxTimerMs);
+export async function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
+  const timer = keepProcessAlive();
   try {
     return await promise;
   } finally {
-    clearInterval(timer);
+    timer.cancel();
   }
 }
 
 /** Like `AbortSignal.timeout`, but keeps the process alive until it is disposed of. */
-export function timeoutSignal(ms: number): { readonly signal: AbortSignal; dispose(): void } {
+export function timeLimit(clock: Clock, ms: number): { readonly signal: AbortSignal; dispose(): void } {
   const controller = new AbortController();
-  const timer = setTimeout(() => controller.abort(), Math.min(ms, maxTimerMs));
-  return { signal: controller.signal, dispose: () => clearTimeout(timer) };
+  const timer = clock.setTimer(ms, () => controller.abort(), { ref: true });
+  return { signal: controller.signal, dispose: () => timer.cancel() };
 }
 
 /** Returns the backoff before retry number `attempt`, counted from 1: 20 ms, doubling up to `maxMs`. */
-export const retryDelayMs = (attempt: number, maxMs: number = 1000): number =>
-  backoffMs({ initialMs: 20, maxMs }, attempt);
+export const retryDelayMs = (random: Random, attempt: number, maxMs: number = 1000): number =>
+  backoffMs({ initialMs: 20, maxMs }, attempt, random);
+
+/** The sources of time and randomness, which a recipe takes from its client. */
+export type Timing = Pick<Client, "clock" | "random">;
+
+/** For work that has no client, or that waits for something other than the cluster. */
+export const systemTiming: Timing = { clock: systemClock, random: systemRandom };
+
+/** Sleeps for {@link retryDelayMs}, or until `signal` aborts. With `ref: false` the process may exit meanwhile. */
+export const backoff = (
+  { clock, random }: Timing,
+  attempt: number,
+  signal: AbortSignal | undefined,
+  { maxMs = 1000, ref = true } = {},
+): Promise<void> => sleep(clock, retryDelayMs(random, attempt, maxMs), signal, { ref });
 
 /** Longest backoff after a failed compare-and-swap. It is short, because a sleeping writer loses to the busy ones. */
 export const maxConflictBackoffMs = 50;
@@ -119,7 +133,7 @@ export async function retry<T>(
       if (!isRetryable(error)) throw unconfirmed === undefined ? error : unconfirmedError(reasonOf(error), unconfirmed);
       deadline.onError(error);
     }
-    await sleep(retryDelayMs(attempt), deadline.signal);
+    await backoff(deadline.timing, attempt, deadline.signal);
   }
 }
 
@@ -139,7 +153,7 @@ export async function awaitWatch<T>(
     if (signal.aborted) throw signal.reason;
     if (!isRetryable(error)) throw error;
     deadline.onError(error);
-    await sleep(retryDelayMs(1), signal);
+    await backoff(deadline.timing, 1, signal);
     return undefined;
   }
 }
@@ -180,35 +194,36 @@ const warningDelayMs = { first: 5000, next: 60_000 } as const;
  * unavailable.
  */
 export class WaitDeadline {
+  readonly timing: Timing;
   readonly #subject: string;
-  readonly #startMs = monotonicMs();
+  readonly #startMs: number;
   readonly #waitMs: number;
   readonly #given: AbortSignal | undefined;
   readonly #over = new AbortController();
   readonly #settled = new AbortController();
   readonly #onAbort = (): void => this.#end();
-  #timer: NodeJS.Timeout | undefined;
-  #warner: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
+  #warner: Timer | undefined;
   #isTimeout = false;
   #lastError: unknown;
   readonly #getError: () => unknown;
 
   /** `subject` completes the phrase "waiting for ...". `getError` supplies a cause if no attempt has failed yet. */
-  constructor(subject: string, options: WaitOptions, getError: () => unknown = () => undefined) {
+  constructor(timing: Timing, subject: string, options: WaitOptions, getError: () => unknown = () => undefined) {
     checkOptions(options, callOptionNames);
+    this.timing = timing;
+    this.#startMs = timing.clock.nowMs();
     this.#subject = subject;
     this.#getError = getError;
     this.#given = options.signal;
     this.#waitMs = options.timeout === undefined ? Number.POSITIVE_INFINITY : toMs(options.timeout, "timeout");
     this.#warnAfter(warningDelayMs.first);
     if (Number.isFinite(this.#waitMs)) {
-      this.#timer = setTimeout(
-        () => {
-          this.#isTimeout = true;
-          this.#end();
-        },
-        Math.min(this.#waitMs, maxTimerMs),
-      );
+      const onTimeout = (): void => {
+        this.#isTimeout = true;
+        this.#end();
+      };
+      this.#timer = this.timing.clock.setTimer(this.#waitMs, onTimeout, { ref: true });
     }
     if (options.signal?.aborted) this.#end();
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
@@ -253,30 +268,29 @@ export class WaitDeadline {
 
   /** Clears the timers and detaches from the caller's signal. */
   dispose(): void {
-    clearTimeout(this.#timer);
-    clearTimeout(this.#warner);
+    this.#timer?.cancel();
+    this.#warner?.cancel();
     this.#given?.removeEventListener("abort", this.#onAbort);
   }
 
   #warnAfter(ms: number): void {
-    this.#warner = setTimeout(() => {
+    this.#warner = this.timing.clock.setTimer(ms, () => {
       const { lastError } = this;
       this.#warnAfter(lastError === undefined ? warningDelayMs.first : warningDelayMs.next);
       if (lastError === undefined) return;
-      const seconds = Math.round((monotonicMs() - this.#startMs) / 1000);
+      const seconds = Math.round((this.timing.clock.nowMs() - this.#startMs) / 1000);
       process.emitWarning(
         `still waiting for ${this.#subject} after ${seconds} s: ${reasonOf(lastError)}`,
         "QuorateWaitingWarning",
       );
-    }, ms);
-    this.#warner.unref();
+    });
   }
 
   #end(): void {
     if (this.#over.signal.aborted) return;
     this.dispose();
     this.#over.abort(this.error);
-    this.#timer = setTimeout(() => this.#settled.abort(this.error), cleanupTimeoutMs);
+    this.#timer = this.timing.clock.setTimer(cleanupTimeoutMs, () => this.#settled.abort(this.error), { ref: true });
   }
 }
 
@@ -308,22 +322,23 @@ export function withDefaultTimeout(options: WaitOptions): WaitOptions & { readon
  * process, and therefore have no default timeout.
  */
 export async function waitForOthers<T>(
+  client: Client,
   subject: string,
   options: WaitOptions,
-  getError: () => unknown,
   work: (deadline: WaitDeadline) => Promise<T>,
+  getError: () => unknown = () => connectionError(client),
 ): Promise<T> {
-  const deadline = new WaitDeadline(subject, options, getError);
+  const deadline = new WaitDeadline(client, subject, options, getError);
   try {
-    return await keepProcessAlive(work(deadline));
+    return await keepAliveDuring(work(deadline));
   } finally {
     deadline.dispose();
   }
 }
 
 /** Like {@link waitForOthers}, for calls that wait only for the cluster. Applies {@link defaultTimeoutMs}. */
-export const waitForCluster: typeof waitForOthers = async (subject, options, getError, work) =>
-  waitForOthers(subject, withDefaultTimeout(options), getError, work);
+export const waitForCluster: typeof waitForOthers = async (client, subject, options, work, getError) =>
+  waitForOthers(client, subject, withDefaultTimeout(options), work, getError ?? noResponseError(client));
 
 /** Performs a read, with retries, under the caller's `timeout` and `signal`. */
 export const readFromCluster = <T>(
@@ -331,18 +346,18 @@ export const readFromCluster = <T>(
   subject: string,
   options: WaitOptions,
   read: (signal: AbortSignal) => Promise<T>,
-): Promise<T> => waitForCluster(subject, options, noResponseError(client), (deadline) => retryRead(deadline, read));
+): Promise<T> => waitForCluster(client, subject, options, (deadline) => retryRead(deadline, read));
 
 /** Waits for work that continues in the background if the caller's `timeout` elapses or its `signal` aborts. */
-export async function waitForCompletion<T>(subject: string, options: WaitOptions, work: Promise<T>): Promise<T> {
+export async function waitForCompletion<T>(
+  client: Client,
+  subject: string,
+  options: WaitOptions,
+  work: Promise<T>,
+): Promise<T> {
   // Avoid an unhandled rejection if the caller has stopped waiting.
   work.catch(() => undefined);
   checkOptions(options, callOptionNames);
   if (options.timeout === undefined && options.signal === undefined) return work;
-  return waitForOthers(
-    subject,
-    options,
-    () => undefined,
-    ({ signal }) => raceAbort(work, signal),
-  );
+  return waitForOthers(client, subject, options, ({ signal }) => raceAbort(work, signal));
 }

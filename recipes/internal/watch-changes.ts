@@ -1,8 +1,7 @@
 // Change notifications without an initial list, for recipes that read the keys themselves.
 
 import { type Client, ClosedError, type KeyOrRange } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
-import { retryDelayMs } from "./waiting.ts";
+import { backoff } from "./waiting.ts";
 
 export interface FollowOptions {
   readonly only?: "put" | "delete";
@@ -33,7 +32,7 @@ export async function follow(client: Client, range: KeyOrRange, options: FollowO
       return;
     } catch (error) {
       if (signal.aborted || error instanceof ClosedError) return;
-      await sleep(retryDelayMs(attempt, maxPauseMs), signal, { ref: false });
+      await backoff(client, attempt, signal, { maxMs: maxPauseMs, ref: false });
     } finally {
       await watch.close();
     }

@@ -3,11 +3,10 @@
 
 import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError } from "../errors.ts";
 import { describeHolder, lenientText } from "../internal/ownership/contenders.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
-import { isRetryable, readFromCluster, retryDelayMs, type WaitOptions } from "../internal/waiting.ts";
+import { backoff, isRetryable, readFromCluster, type WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "../lock/lockable.ts";
 import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 
@@ -62,7 +61,7 @@ export async function once(
     const finish = async (txn: AnyTxn): Promise<void> => {
       if (isFinished)
         throw new RecipeError("CONFLICT", `failed to finish ${name}: already finished; nothing was written`);
-      await commitOnce(client, name, lock, txn, describeHolder(label));
+      await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
     await body({ signal, lock, finish });
@@ -99,7 +98,7 @@ async function commitOnce(client: Client, name: string, lock: HeldLock, txn: Any
       throw lock.disown();
     } catch (error) {
       if (!isRetryable(error)) throw error;
-      await sleep(retryDelayMs(attempt), lock.signal);
+      await backoff(client, attempt, lock.signal);
     }
   }
 }

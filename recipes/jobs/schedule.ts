@@ -7,8 +7,8 @@ import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
 import { type Client, type Duration, op, toMs } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
@@ -131,7 +131,11 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   /** The time of the next slot; `undefined` if the pattern has no future match. */
   get next(): Date | undefined {
-    return this.#cron.nextRun() ?? undefined;
+    return this.#cron.nextRun(this.#now()) ?? undefined;
+  }
+
+  #now(): Date {
+    return new Date(this.#client.clock.wallMs());
   }
 
   /**
@@ -150,7 +154,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
    * @throws {WaitTimeoutError} `timeout` (default: no limit) elapsed before the run returned. Closing continues.
    */
   async close(options: WaitOptions = {}): Promise<void> {
-    await waitForCompletion(`job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
+    await waitForCompletion(this.#client, `job ${this.name} to stop`, options, (this.#closing ??= this.#close()));
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -160,7 +164,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   async #close(): Promise<void> {
     const finished = new AbortController();
-    await Promise.race([this.#running, sleep(this.#gracePeriodMs, finished.signal)]);
+    await Promise.race([this.#running, sleep(this.#client.clock, this.#gracePeriodMs, finished.signal)]);
     finished.abort();
     await this.#singleton.close();
   }
@@ -181,7 +185,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     const last = stored.run;
     if (last !== undefined) {
       await this.#retryIfInterrupted(last, record, context);
-      if (last.slot.getTime() - Date.now() > maxClockDifferenceMs) {
+      if (last.slot.getTime() - this.#client.clock.wallMs() > maxClockDifferenceMs) {
         const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
         this.#reportFailure(new RecipeError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
       }
@@ -189,8 +193,10 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     for (let after = last !== undefined && last.slot > since ? last.slot : since; !signal.aborted; ) {
       const slot = this.#nextSlot(after);
       if (slot === undefined || this.#closing !== undefined) return await untilAbort(signal);
-      while (slot.getTime() > Date.now() && !signal.aborted) {
-        await sleep(Math.min(slot.getTime() - Date.now(), sleepMs), signal, { ref: false });
+      while (slot.getTime() > this.#client.clock.wallMs() && !signal.aborted) {
+        await sleep(this.#client.clock, Math.min(slot.getTime() - this.#client.clock.wallMs(), sleepMs), signal, {
+          ref: false,
+        });
       }
       await this.#start(slot, { ...record, crashes: 0 }, context);
       after = slot;
@@ -199,7 +205,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   /** Returns when this instance's pattern took effect. Its earlier slots were never scheduled, so they were not missed. */
   #effectiveSince({ pattern, since, run }: ScheduleRecord): Date {
-    const now = new Date();
+    const now = this.#now();
     if (pattern === this.#pattern && since !== undefined) return since < now ? since : now;
     if (pattern !== undefined || run === undefined) return now;
     // Earlier versions stored no pattern. It is taken to be unchanged if it matches the last slot.
@@ -212,7 +218,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     const crashes = record.crashes + (last.outcome === "running" ? 1 : 0);
     if (crashes < maxCrashes) return this.#start(last.slot, { ...record, crashes }, context);
     await this.#write(
-      { ...record, crashes, run: { ...last, outcome: "failed", finishedAt: new Date() } },
+      { ...record, crashes, run: { ...last, outcome: "failed", finishedAt: this.#now() } },
       context.leadership,
     );
     const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
@@ -221,7 +227,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
   #nextSlot(after: Date): Date | undefined {
-    const now = new Date();
+    const now = this.#now();
     const following = this.#cron.nextRun(after) ?? undefined;
     if (this.#missed === "all" || following === undefined || following > now) return following;
     const [latest] = this.#cron.previousRuns(1, new Date(now.getTime() + 1));
@@ -239,7 +245,13 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<void> {
     const by = `${hostname()} ${process.pid}`;
-    const run: ScheduleRun = { slot, outcome: "running", startedAt: new Date(), finishedAt: undefined, by };
+    const run: ScheduleRun = {
+      slot,
+      outcome: "running",
+      startedAt: this.#now(),
+      finishedAt: undefined,
+      by,
+    };
     await this.#write({ ...record, run }, context.leadership);
     let failure: { readonly error: unknown } | undefined;
     try {
@@ -249,7 +261,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     }
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
     const outcome = context.signal.aborted ? "interrupted" : failure === undefined ? "done" : "failed";
-    const end: ScheduleRun = { ...run, outcome, finishedAt: new Date() };
+    const end: ScheduleRun = { ...run, outcome, finishedAt: this.#now() };
     await this.#write({ ...record, run: end }, context.leadership);
     safeEmit(() => this.emit("run", end));
     if (failure !== undefined && !isCausedByAbort(context.signal, failure.error))
@@ -258,7 +270,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
 
   /** Stores the record, guarded by the leadership. Idempotent. */
   async #write(record: ScheduleRecord, leadership: Leadership): Promise<void> {
-    const deadline = new WaitDeadline(this.name, { signal: leadership.signal });
+    const deadline = new WaitDeadline(this.#client, this.name, { signal: leadership.signal });
     const txn = this.#client.txn().then(op.put(this.name, encodeRecord(record)));
     try {
       await retry(deadline, (signal) => leadership.commit(txn, { signal }));

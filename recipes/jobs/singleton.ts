@@ -3,15 +3,14 @@
 
 import { EventEmitter } from "node:events";
 import { type Client, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
+import { sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { keepProcessAlive, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { keepAliveDuring, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
 
@@ -88,7 +87,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     this.#label = options.label;
     this.#restartDelayMs = toMs(options.restartDelay ?? "1s", "restartDelay");
     // Keep the process alive both on standby and while running.
-    this.#running = keepProcessAlive(this.#run());
+    this.#running = keepAliveDuring(this.#run());
   }
 
   /** The current state. */
@@ -104,7 +103,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
    */
   async close(options: WaitOptions = {}): Promise<void> {
     this.#closing.abort();
-    await waitForCompletion(`job ${this.name} to stop`, options, this.#running);
+    await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#running);
   }
 
   /** Calls `close()` at the end of an `await using` block. */
@@ -117,7 +116,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     for (let failures = 0; !signal.aborted; ) {
       try {
         this.#report("waiting");
-        const leadership = await this.#election.campaign(describeHolder(this.#label), { signal });
+        const leadership = await this.#election.campaign(describeHolder(this.#client, this.#label), { signal });
         await this.#lead(leadership);
         failures = 0;
       } catch (error) {
@@ -130,7 +129,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
       if (signal.aborted) break;
       this.#report("backoff");
       await this.#pause(
-        backoffMs({ initialMs: this.#restartDelayMs, maxMs: maxRestartDelayMs }, failures + 1, () => 1),
+        backoffMs({ initialMs: this.#restartDelayMs, maxMs: maxRestartDelayMs }, failures + 1, noJitter),
       );
     }
     this.#report("closed");
@@ -138,10 +137,10 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
 
   /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */
   async #pause(ms: number): Promise<void> {
-    const endMs = monotonicMs() + ms;
-    for (let leftMs = ms; leftMs > 0 && !this.#client.isClosing; leftMs = endMs - monotonicMs()) {
+    const endMs = this.#client.clock.nowMs() + ms;
+    for (let leftMs = ms; leftMs > 0 && !this.#client.isClosing; leftMs = endMs - this.#client.clock.nowMs()) {
       if (this.#closing.signal.aborted) return;
-      await sleep(Math.min(leftMs, pauseStepMs), this.#closing.signal);
+      await sleep(this.#client.clock, Math.min(leftMs, pauseStepMs), this.#closing.signal);
     }
   }
 

@@ -1,5 +1,6 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
+import type { Client } from "../../sdk/index.ts";
 import { acquire, type Claim, tryAcquire } from "../internal/ownership/acquire.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import { Ownership } from "../internal/ownership/ownership.ts";
@@ -23,6 +24,11 @@ export abstract class Lockable {
 
   /** @internal Describes how to acquire this lock. */
   protected abstract claim(): Claim;
+
+  /** @internal The client through which the lock is acquired. */
+  get client(): Client {
+    return this.claim().sessions.client;
+  }
 
   /**
    * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process,

@@ -142,7 +142,7 @@ export async function acquireAll(locks: readonly Lockable[], options: WaitOption
   if (twice !== undefined) {
     throw new RecipeError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
-  const deadline = new WaitDeadline(ordered.map(({ name }) => name).join(", "), options);
+  const deadline = new WaitDeadline(ordered[0]!.client, ordered.map(({ name }) => name).join(", "), options);
   const held: HeldLock[] = [];
   try {
     for (const lock of ordered) held.push(await acquireNext(lock, held, deadline.signal));

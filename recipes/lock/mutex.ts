@@ -78,7 +78,7 @@ export class Mutex extends Lockable {
       name: this.name,
       sessions: this.#sessions,
       place: (leaseId) => waiterSpecOf(this.name, leaseId),
-      value: () => describeHolder(this.#label),
+      value: () => describeHolder(this.#sessions.client, this.#label),
     };
   }
 }

@@ -103,13 +103,13 @@ class LockSide extends Lockable {
       sessions: this.#sessions,
       place: (leaseId): WaiterSpec => ({
         name,
-        key: `${name}/${side}/${side}-${uniquePart(leaseId)}`,
+        key: `${name}/${side}/${side}-${uniquePart(this.#sessions.client, leaseId)}`,
         // Readers wait for earlier writers; writers wait for all earlier keys.
         waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },
         isWaiter: (info) => sideOf(name, info) !== undefined,
         capacity: 1,
       }),
-      value: () => describeHolder(this.#label),
+      value: () => describeHolder(this.#sessions.client, this.#label),
     };
   }
 }

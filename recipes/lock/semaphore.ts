@@ -129,13 +129,13 @@ export class Semaphore extends Lockable {
       sessions: this.#sessions,
       place: (leaseId) => ({
         name,
-        key: holdersPrefix(name) + uniquePart(leaseId),
+        key: holdersPrefix(name) + uniquePart(this.#sessions.client, leaseId),
         waiters: { prefix: holdersPrefix(name) },
         isWaiter: (info) => this.#isContender(info),
         capacity: permits,
       }),
       seats: { name: `${name}/holders`, count: permits },
-      value: () => describeHolder(this.#label),
+      value: () => describeHolder(this.#sessions.client, this.#label),
       check: (session) => this.#compare(agreedIn(session, `${name}/holders`)),
       prepare: (session, turn, deadline) => this.#agree(session, turn, deadline),
     };

@@ -204,7 +204,9 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     // NestJS ignores the message that PM2 can send instead of a signal. The application's own handler goes first.
     const onMessage = (message: unknown): void => {
       if (message === "shutdown")
-        setImmediate(() => this.#service.signal.aborted || process.emit(signals[0]!, signals[0]!));
+        this.#service.client.clock.nextTurn(
+          () => this.#service.signal.aborted || process.emit(signals[0]!, signals[0]!),
+        );
     };
     if (signals.length > 0 && this.#service.expectsShutdownMessage) process.on("message", onMessage);
     this.#removeSignalHandlers = () => {

@@ -3,10 +3,16 @@
 import { EventEmitter, setMaxListeners } from "node:events";
 import { ClosedError, type Duration, toMs } from "../../sdk/index.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn } from "../internal/safe-emit.ts";
-import { keepProcessAlive, raceAbort, retryDelayMs, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
+import {
+  backoff,
+  keepAliveDuring,
+  raceAbort,
+  type Timing,
+  WaitDeadline,
+  type WaitOptions,
+} from "../internal/waiting.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;
@@ -39,6 +45,7 @@ export interface ConsumerEvents<T> {
 }
 
 export interface ItemSource<T> {
+  readonly timing: Timing;
   take(): Promise<QueueItem<T>>;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
@@ -104,11 +111,11 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   async close(options: WaitOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames, "close");
     const { signal, timeout = this.#gracePeriodMs } = options;
-    const deadline = new WaitDeadline(`the handlers of queue ${this.name}`, { signal, timeout });
+    const deadline = new WaitDeadline(this.#source.timing, `the handlers of queue ${this.name}`, { signal, timeout });
     this.#closing.abort();
     void this.#source.close();
     const hasStopped = (limit: AbortSignal): Promise<boolean> =>
-      keepProcessAlive(raceAbort(this.#stopped, limit)).then(
+      keepAliveDuring(raceAbort(this.#stopped, limit)).then(
         () => true,
         () => false,
       );
@@ -156,7 +163,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         // The queue was given a fixed session, which cannot be replaced.
         if (error instanceof SessionLostError) return;
         // `take` retries outages itself, so this error, such as a missing permission, lasts until an operator acts.
-        await sleep(retryDelayMs(attempt++ + 3, maxTakeBackoffMs), signal);
+        await backoff(this.#source.timing, attempt++ + 3, signal, { maxMs: maxTakeBackoffMs });
         continue;
       }
       if (signal.aborted) return item.abandon();
@@ -188,7 +195,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         if (item.isSettled) return;
         const text = `failed to requeue item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
         emitOrWarn(this, "warning", [error], text);
-        await sleep(retryDelayMs(attempt + 3, 10_000), this.#closing.signal);
+        await backoff(this.#source.timing, attempt + 3, this.#closing.signal, { maxMs: 10_000 });
         if (this.#closing.signal.aborted) return;
       }
     }

@@ -3,7 +3,7 @@
 import { bytes, type Client, type Codec, op } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { noResponseError, retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord } from "./layout.ts";
 import type { Layouts } from "./layout-selector.ts";
@@ -96,7 +96,7 @@ export class DeadLetterQueue<T> {
       throw new RangeError(`invalid limit: expected a positive integer, got ${limit}`);
     }
     const { client, name, layouts } = this.#context;
-    const letters = await waitForCluster(`queue ${name}`, waitOptions, noResponseError(client), (deadline) =>
+    const letters = await waitForCluster(client, `queue ${name}`, waitOptions, (deadline) =>
       layouts.run("read", deadline, (selected) =>
         retryRead(deadline, (signal) => readDeadLetters(client, selected, limit, signal)),
       ),

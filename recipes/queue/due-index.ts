@@ -54,7 +54,7 @@ export class DueIndex {
 
   /** Receives the puts of delayed items, or `undefined` if some were missed. */
   onChange(changed: readonly ChangedKey[] | undefined): void {
-    const nowMs = Date.now();
+    const nowMs = this.#client.clock.wallMs();
     // An item that is not due yet lies in the tail, which every search reads.
     for (const { key } of changed ?? []) if (this.#layout.dueMsOf(key) <= nowMs) this.#changes?.push(key);
     if (changed === undefined || (this.#changes?.length ?? 0) > maxChanges) this.#changes = undefined;
@@ -87,7 +87,7 @@ export class DueIndex {
     search: DueSearch,
   ): Promise<{ readonly entries: readonly Entry[]; readonly nextMs: number }> {
     const { count, includeSuspects, deadline } = search;
-    const nowMs = Date.now();
+    const nowMs = this.#client.clock.wallMs();
     const layout = this.#layout;
     const read = new Set<Segment>();
     let entries: Entry[] = [];

@@ -2,7 +2,7 @@
 // has crashed.
 
 import { type Client, ClientError, ClosedError, compare, op, QuotaExceededError } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
+import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { describeHolder, uniquePart } from "../internal/ownership/contenders.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
 import { connectionError, isRetryable, retry, retryDelayMs, WaitDeadline } from "../internal/waiting.ts";
@@ -46,8 +46,8 @@ export class Fetcher {
   #serving: AbortController | undefined;
   /** The watches of {@link #serving}, and the number of layouts that they cover. */
   #watches: { readonly layouts: number; readonly stop: () => void } | undefined;
-  #idleTimer: NodeJS.Timeout | undefined;
-  #sweepTimer: NodeJS.Timeout | undefined;
+  #idleTimer: Timer | undefined;
+  #sweepTimer: Timer | undefined;
   #wake: (() => void) | undefined;
   /** Number of items that are being claimed or are not settled yet. */
   #held = 0;
@@ -80,7 +80,7 @@ export class Fetcher {
         // Otherwise wait for the result of the first read.
       };
       this.#takers.add(taker);
-      clearTimeout(this.#idleTimer);
+      this.#idleTimer?.cancel();
       if (this.#serving === undefined) {
         this.#serving = new AbortController();
         void this.#run(this.#serving.signal);
@@ -105,7 +105,7 @@ export class Fetcher {
   }
 
   #stop(): void {
-    clearTimeout(this.#idleTimer);
+    this.#idleTimer?.cancel();
     this.#serving?.abort();
     this.#serving = undefined;
     this.#watches?.stop();
@@ -121,13 +121,13 @@ export class Fetcher {
   /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #remove(taker: Taker): boolean {
     if (!this.#takers.delete(taker)) return false;
-    if (this.#takers.size === 0) this.#idleTimer = setTimeout(() => this.#onIdle(), idleMs).unref();
+    if (this.#takers.size === 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
     return true;
   }
 
   /** A worker that holds an item will ask for the next. Without the watches, it would scan all due items again. */
   #onIdle(): void {
-    if (this.#held > 0) this.#idleTimer?.refresh();
+    if (this.#held > 0) this.#idleTimer = this.#client.clock.setTimer(idleMs, () => this.#onIdle());
     else this.#stop();
   }
 
@@ -167,11 +167,11 @@ export class Fetcher {
   }
 
   #sweepSoon(): void {
-    this.#sweepTimer ??= setTimeout(() => {
+    this.#sweepTimer ??= this.#client.clock.setTimer(this.#client.random.next() * maxSweepDelayMs, () => {
       this.#sweepTimer = undefined;
       this.#isSweepDue = true;
       this.#notify();
-    }, Math.random() * maxSweepDelayMs).unref();
+    });
   }
 
   // --- delivery ---
@@ -186,7 +186,7 @@ export class Fetcher {
       } catch (error) {
         if (signal.aborted) return;
         if (!isRetryable(error)) for (const taker of this.#takers) this.#reject(taker, error);
-        sleepMs = retryDelayMs(attempt++);
+        sleepMs = retryDelayMs(this.#client.random, attempt++);
       }
       await this.#untilChanged(sleepMs, signal);
     }
@@ -195,7 +195,7 @@ export class Fetcher {
   /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
     const { name, sessions, layouts } = this.#context;
-    const deadline = new WaitDeadline(`queue ${name}`, { signal: serving });
+    const deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
     try {
       while (this.#takers.size > 0) {
         // A lost session is replaced here; the takers do not need to know.
@@ -297,7 +297,7 @@ export class Fetcher {
     const { kv, record } = candidate;
     const text = recordText(record);
     // Identifies the consumer, and identifies our own claim after a lost response.
-    const mark = describeHolder(uniquePart(session.id));
+    const mark = describeHolder(session.client, uniquePart(session.client, session.id));
     const claiming = this.#client
       .txn()
       .if(compare(kv.key).modRevision("==", kv.modRevision))
@@ -308,7 +308,7 @@ export class Fetcher {
         op.put(layout.claims + text, mark, { leaseId: session.id }),
       )
       .else(op.get(layout.claims + text));
-    const deadline = new WaitDeadline(`queue ${this.#context.name}`, { signal: session.signal });
+    const deadline = new WaitDeadline(this.#client, `queue ${this.#context.name}`, { signal: session.signal });
     const end = this.#hold(record.isSuspect, session);
     let token: bigint | undefined;
     try {
@@ -357,7 +357,7 @@ export class Fetcher {
     if (this.#isChanged || serving.aborted) return;
     const woken = new AbortController();
     this.#wake = () => woken.abort();
-    await sleep(sleepMs, woken.signal, { ref: false });
+    await sleep(this.#client.clock, sleepMs, woken.signal, { ref: false });
     if (!serving.aborted) this.#wake = undefined;
   }
 }

@@ -59,7 +59,7 @@ export class Finder {
   async find(search: Search): Promise<SearchResult> {
     const { layouts, count, deadline } = search;
     const { own, all } = layouts;
-    const startMs = Date.now();
+    const startMs = this.#client.clock.wallMs();
     const horizonMs = startMs + maxSleepMs;
     const indexes = all.map((layout) => this.#dueIndexOf(layout));
     const tails = indexes.map((index) => index.begin(horizonMs));
@@ -98,7 +98,7 @@ export class Finder {
     const nextMs = Math.min(horizonMs, ...due.map(({ nextMs }) => nextMs));
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && urgent.length > 0) return this.find(search);
-    return { candidates, sleepMs: Math.max(0, nextMs - Date.now()) + 1 };
+    return { candidates, sleepMs: Math.max(0, nextMs - this.#client.clock.wallMs()) + 1 };
   }
 
   #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {

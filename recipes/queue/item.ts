@@ -14,14 +14,7 @@ import {
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import {
-  anySignal,
-  noResponseError,
-  retry,
-  type WaitDeadline,
-  type WaitOptions,
-  waitForCluster,
-} from "../internal/waiting.ts";
+import { anySignal, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
@@ -168,7 +161,11 @@ export class QueueItem<T = string> implements AsyncDisposable {
     if (!(delayMs >= 0 && delayMs <= maxDelayMs)) {
       throw new RangeError(`invalid delayMs: expected a number from 0 to ${maxDelayMs}, got ${delayMs}`);
     }
-    await this.#fail(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs), waitOptions);
+    await this.#fail(
+      reason,
+      this.attempt >= maxAttempts ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs),
+      waitOptions,
+    );
   }
 
   /**
@@ -254,7 +251,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     this.#isSettled = true;
     const { session, end } = this.#claim;
     const subject = `${kind}() of ${this.#subject}`;
-    const settling = waitForCluster(subject, options, noResponseError(this.#context.client), work);
+    const settling = waitForCluster(this.#context.client, subject, options, work);
     const onEnd = (isSettled: boolean): void => {
       this.#settling = undefined;
       this.#isSettled = isSettled;

@@ -1,7 +1,6 @@
 // Selects the key layout of a queue. A process writes to one layout and reads every layout that its role permits, so
 // processes that disagree, as in a rolling deploy, still deliver each other's items and nothing has to be migrated.
 import { type Client, ClientError, op } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { isRetryable, retry, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
@@ -38,8 +37,8 @@ export class LayoutSelector {
   constructor(client: Client, name: string, option?: QueueKeyLayout) {
     this.#client = client;
     this.#option = option;
-    this.#prefix = new QueueLayout(name, "prefix");
-    this.#go = new QueueLayout(name, "go");
+    this.#prefix = new QueueLayout(name, "prefix", client.clock);
+    this.#go = new QueueLayout(name, "go", client.clock);
     this.#cache = caches.get(client) ?? new Map();
     caches.set(client, this.#cache);
     this.#cacheKey = `${option} ${name}`;
@@ -62,7 +61,7 @@ export class LayoutSelector {
   async #get(access: "read" | "write", deadline: WaitDeadline): Promise<Selection> {
     const isUsable = ({ isMarked }: Selection): boolean => isMarked || access === "read";
     const cached = this.#cache.get(this.#cacheKey);
-    if (cached !== undefined && isUsable(cached) && monotonicMs() < cached.expiresAtMs) return cached;
+    if (cached !== undefined && isUsable(cached) && this.#client.clock.nowMs() < cached.expiresAtMs) return cached;
     const found = await this.#select(deadline);
     const selection = isUsable(found) ? found : await this.#mark(found, deadline);
     this.#cache.delete(this.#cacheKey);
@@ -87,7 +86,7 @@ export class LayoutSelector {
       all: go === undefined ? [this.#prefix] : [this.#go, this.#prefix],
       isMarked: kind === "go" ? go?.hasMarker === true && !hasPrefixMarker : hasPrefixMarker,
       // The server logs denied requests, so they are not repeated.
-      expiresAtMs: go === undefined ? Number.POSITIVE_INFINITY : monotonicMs() + maxAgeMs,
+      expiresAtMs: go === undefined ? Number.POSITIVE_INFINITY : this.#client.clock.nowMs() + maxAgeMs,
     };
   }
 

@@ -13,8 +13,10 @@
 // A tag is `-<generated ID>` or `=<custom ID>`, and a record is `<priority>-<failures>[s]<tag>`, where `s` marks a
 // suspect. Version 0.1 cannot parse `=` or `s` and leaves such items alone, so it never breaks the rules that go with
 // them. The double slash separates the state from the keys of nested queue names.
-import { createHash, randomUUID } from "node:crypto";
+import { createHash } from "node:crypto";
 import { bytes, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
+import type { Clock } from "../../sdk/internal/clock.ts";
+import { type Random, randomUuid } from "../../sdk/internal/random.ts";
 
 /**
  * Where a queue stores everything but its ready items.
@@ -51,16 +53,17 @@ const recordForm = /^(\d{5})-(\d+)(s?)([-=])(.+)$/;
 
 const digits = (value: number | bigint, length: number): string => String(value).padStart(length, "0");
 
-let lastOrder = 0;
+const lastOrders = new WeakMap<Clock, number>();
 
 /** Returns a string that sorts after all that this process got before. It keeps items with one due time in FIFO order. */
-function nextOrder(): string {
-  lastOrder = Math.max(lastOrder + 1, Date.now() * 1000);
-  return lastOrder.toString(36).padStart(11, "0");
+function nextOrder(clock: Clock): string {
+  const order = Math.max((lastOrders.get(clock) ?? 0) + 1, Math.floor(clock.wallMs()) * 1000);
+  lastOrders.set(clock, order);
+  return order.toString(36).padStart(11, "0");
 }
 
-export function generateId(): string {
-  const uuid = randomUUID();
+export function generateId(random: Random): string {
+  const uuid = randomUuid(random);
   return `${uuid.slice(-12)}.${uuid.slice(0, 8)}`;
 }
 
@@ -84,8 +87,10 @@ export class QueueLayout {
   /** Prefix of the keys that {@link tailKey} returns. */
   readonly tails: string;
   readonly #name: string;
+  readonly #clock: Clock;
 
-  constructor(name: string, kind: QueueKeyLayout) {
+  constructor(name: string, kind: QueueKeyLayout, clock: Clock) {
+    this.#clock = clock;
     this.#name = name;
     this.kind = kind;
     // All keys that start with a digit.
@@ -127,7 +132,7 @@ export class QueueLayout {
 
   /** Returns a new key on every call. */
   delayedKey = (dueMs: number, record: ItemRecord): string =>
-    `${this.delayedStart(dueMs)}${nextOrder()}/${recordText(record)}`;
+    `${this.delayedStart(dueMs)}${nextOrder(this.#clock)}/${recordText(record)}`;
 
   deadLetterKey = (record: ItemRecord): string => this.deadLetters + recordText({ ...record, isSuspect: false });
 

@@ -9,12 +9,10 @@ import {
   type Op,
   op,
 } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import {
+  backoff,
   isFull,
-  noResponseError,
   retry,
-  retryDelayMs,
   retryRead,
   unconfirmedError,
   type WaitDeadline,
@@ -149,7 +147,7 @@ export function removeItem(
   getWrites: (item: StoredItem, signal: AbortSignal) => Promise<readonly Op<unknown>[]>,
 ): Promise<"removed" | "inFlight" | "notFound"> {
   const { client, name } = context;
-  return waitForCluster(`queue ${name}`, options, noResponseError(client), async (deadline) => {
+  return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
     const remove = async (layouts: Layouts, commit: (removal: Removal) => Promise<boolean>) => {
       for (let attempt = 1; ; attempt++) {
         const item = await retryRead(deadline, (signal) => find(client, layouts, query, signal));
@@ -158,7 +156,7 @@ export function removeItem(
         const { key, modRevision } = item.info;
         const writes = [op.delete(key), ...(await retryRead(deadline, (signal) => getWrites(item, signal)))];
         if (await commit({ conditions: [compare(key).modRevision("==", modRevision)], writes })) return "removed";
-        await sleep(retryDelayMs(attempt), deadline.signal);
+        await backoff(client, attempt, deadline.signal);
       }
     };
     try {

@@ -1,16 +1,14 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
 import { type Compare, compare, type Op, op, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import {
+  backoff,
   defaultTimeoutMs,
   maxConflictBackoffMs,
   retry,
-  retryDelayMs,
   retryRead,
   type WaitDeadline,
   type WaitOptions,
@@ -76,14 +74,14 @@ export class Producer {
   /** Resolves once all items are stored. They must have the same priority and due time. */
   async add(items: readonly NewItem[], { signal, timeout = defaultTimeoutMs }: WaitOptions): Promise<AddResult[]> {
     const timeoutMs = toMs(timeout, "timeout");
-    const startMs = monotonicMs();
+    const startMs = this.#context.client.clock.nowMs();
     const results: AddResult[] = [];
     try {
       while (results.length < items.length) {
         const fits = sizeLimit();
         let end = results.length;
         while (end < items.length && fits([items[end]!])) end += 1;
-        const elapsedMs = results.length === 0 ? 0 : Math.floor(monotonicMs() - startMs);
+        const elapsedMs = results.length === 0 ? 0 : Math.floor(this.#context.client.clock.nowMs() - startMs);
         const options = { signal, timeout: Math.max(0, timeoutMs - elapsedMs) };
         results.push(...(await this.#batcher.add(items.slice(results.length, end), options)));
       }
@@ -110,7 +108,8 @@ export class Producer {
     // After an ID conflict, no further calls join the batch: each new duplicate would fail the write again.
     let members: ReadonlySet<Chunk> | undefined;
     for (let attempt = 0; ; attempt++) {
-      if (attempt > 1) await sleep(retryDelayMs(attempt - 1, maxConflictBackoffMs), deadline.signal);
+      if (attempt > 1)
+        await backoff(this.#context.client, attempt - 1, deadline.signal, { maxMs: maxConflictBackoffMs });
       const tail = isReady
         ? (this.#tails.get(priority) ?? (await this.#readTail(layouts.own, priority, deadline)))
         : undefined;

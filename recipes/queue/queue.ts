@@ -12,14 +12,12 @@ import {
   string,
   toMs,
 } from "../../sdk/index.ts";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
-  connectionError,
-  noResponseError,
   raceAbort,
   retryRead,
   type WaitDeadline,
@@ -164,7 +162,7 @@ export class Queue<T = string> implements AsyncDisposable {
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
     const firstMs = toMs(retryDelay, "retryDelay");
     const retryMs = (failures: number): number =>
-      backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, () => 1);
+      backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
     const sessions = sessionsOf(client, options.session);
     const layouts = new LayoutSelector(client, name, options.keyLayout);
     const idLeases =
@@ -208,9 +206,9 @@ export class Queue<T = string> implements AsyncDisposable {
     }
     const delayMs = toMs(delay, "delay");
     if (delayMs > maxDelayMs) throw new RangeError(`invalid delay: expected at most ${maxDelayMs} ms, got ${delayMs}`);
-    const dueMs = delayMs === 0 ? undefined : Math.round(Date.now() + delayMs);
+    const dueMs = delayMs === 0 ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs);
     const items = [...values].map((value, index) => {
-      const id = idOf === undefined ? generateId() : checkedId(idOf(value, index));
+      const id = idOf === undefined ? generateId(this.#context.client.random) : checkedId(idOf(value, index));
       const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
       return { record, value: this.#encode(value), dueMs };
     });
@@ -251,6 +249,7 @@ export class Queue<T = string> implements AsyncDisposable {
     const fetcher = new Fetcher(this.#context, { isolatesSuspects: true });
     if (this.#isClosed) void fetcher.close();
     const source = {
+      timing: this.#context.client,
       take: () => this.#take(fetcher, {}),
       close: () => fetcher.close(),
       onStopped: () => void this.#consumers.delete(consumer),
@@ -274,7 +273,7 @@ export class Queue<T = string> implements AsyncDisposable {
       const total = (offset: number): number => all.reduce((sum, _, index) => sum + counts[3 * index + offset]!, 0);
       return { ready, delayed: total(0), claimed: total(1), deadLetters: total(2) };
     };
-    return waitForCluster(`queue ${this.name}`, options, noResponseError(client), (deadline) =>
+    return waitForCluster(client, `queue ${this.name}`, options, (deadline) =>
       layouts.run("read", deadline, (selected) => count(selected, deadline)),
     );
   }
@@ -292,7 +291,7 @@ export class Queue<T = string> implements AsyncDisposable {
       });
     };
     await Promise.all([
-      waitForCluster(`queue ${this.name}`, options, noResponseError(this.#context.client), closeFetcher),
+      waitForCluster(this.#context.client, `queue ${this.name}`, options, closeFetcher),
       ...[...this.#consumers].map((consumer) => consumer.close(options)),
     ]);
   }
@@ -310,7 +309,7 @@ export class Queue<T = string> implements AsyncDisposable {
       }
     };
     const subject = `an item in queue ${this.name}`;
-    return waitForOthers(subject, options, () => connectionError(this.#context.client), next);
+    return waitForOthers(this.#context.client, subject, options, next);
   }
 
   /** Decodes a claimed item. If decoding fails, dead-letters it and returns `undefined`. */

@@ -1,11 +1,9 @@
 // Graceful shutdown of a service: deregister, stop accepting connections, finish in-flight requests, then close the
 // remaining resources. It works without the cluster and is bounded by a grace period.
 
-import { setImmediate } from "node:timers/promises";
 import { Client, type Duration, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { nextTurn, sleep, systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { cleanupTimeoutMs } from "../internal/waiting.ts";
 import type { Registration } from "../registry/registration/registration.ts";
 import { pm2KillTimeoutMs, pm2SendsMessage, withinPm2Limit } from "./pm2.ts";
@@ -92,7 +90,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   let result: Promise<number> | undefined;
   let startMs = 0;
   const run = async (): Promise<number> => {
-    startMs = monotonicMs();
+    startMs = systemClock.nowMs();
     if (shutdowns.running++ === 0) shutdowns.exitCode = 0;
     started.abort();
     const finished = new AbortController();
@@ -102,7 +100,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     ]);
     finished.abort();
     // Node.js prints warnings on a later tick, so exiting now would discard them.
-    await setImmediate();
+    await nextTurn(systemClock);
     shutdowns.running -= 1;
     // A custom `exit` reports its own code.
     if (options.exit === undefined) shutdowns.exitCode ||= code;
@@ -113,7 +111,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   const shutdown = (): Promise<number> => (result ??= run());
   const onSignal = (): void => {
     if (result === undefined) void shutdown();
-    else if (monotonicMs() - startMs > repeatedSignalMs) exit(1);
+    else if (systemClock.nowMs() - startMs > repeatedSignalMs) exit(1);
   };
   const onMessage = (message: unknown): void => void (message === "shutdown" && shutdown());
   for (const name of signals) process.on(name, onSignal);
@@ -160,7 +158,7 @@ export async function deregister(registration: Registration, drainDelayMs: numbe
   const closing = registration.close({ timeout: withinPm2Limit(cleanupTimeoutMs) });
   const removal = await tracked(`the deregistration of ${registration.service}`, closing);
   if (!removal.removed) warnOfShutdown(removal.error.message);
-  await tracked(`the drain delay of ${drainDelayMs} ms`, sleep(drainDelayMs));
+  await tracked(`the drain delay of ${drainDelayMs} ms`, sleep(systemClock, drainDelayMs));
 }
 
 /** Resolves with exit code 1 when the grace period ends, or when `finished` aborts. */
@@ -168,11 +166,15 @@ export async function enforceGracePeriod(gracePeriodMs: number, finished: AbortS
   const waiting = (): string => `still waiting for ${pendingSteps().join(", ")}`;
   const killTimeoutMs = pm2KillTimeoutMs();
   const isKilledFirst = killTimeoutMs !== undefined && killTimeoutMs < gracePeriodMs;
-  void sleep(isKilledFirst ? Math.min(progressAfterMs, killTimeoutMs * 0.8) : progressAfterMs, finished).then(() => {
+  void sleep(
+    systemClock,
+    isKilledFirst ? Math.min(progressAfterMs, killTimeoutMs * 0.8) : progressAfterMs,
+    finished,
+  ).then(() => {
     if (!finished.aborted)
       warnOfShutdown(`shutdown is ${waiting()}${isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : ""}`);
   });
-  await sleep(gracePeriodMs, finished);
+  await sleep(systemClock, gracePeriodMs, finished);
   if (!finished.aborted)
     warnOfShutdown(`failed to shut down within the grace period of ${gracePeriodMs} ms: ${waiting()}`);
   return 1;

@@ -13,8 +13,8 @@ import {
   type Logger,
   toMs,
 } from "../../sdk/index.ts";
+import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Config } from "../config/config.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -105,7 +105,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   /** Resolves when the registration has been stored, has failed or was abandoned. */
   readonly #settled = new Promise<void>((resolve) => (this.#settle = resolve));
   #failure: unknown;
-  readonly #reminder: NodeJS.Timeout | undefined;
+  readonly #reminder: Timer | undefined;
   #hasServer = false;
   #connections: Connections | undefined;
   #registering: Promise<unknown> | undefined;
@@ -127,7 +127,9 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     const { name } = options;
     if (name === undefined) return;
     const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
-    this.#reminder = setTimeout(() => process.emitWarning(text, "QuorateServiceWarning"), reminderDelayMs).unref();
+    this.#reminder = this.client.clock.setTimer(reminderDelayMs, () =>
+      process.emitWarning(text, "QuorateServiceWarning"),
+    );
   }
 
   /**
@@ -161,7 +163,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   async waitForRegistration(options: WaitOptions = {}): Promise<Registration> {
     const { name } = this.#options;
     if (name === undefined) throw new InvalidArgumentError("failed to register: the `name` option is not set");
-    await waitForCompletion(`the registration of ${name}`, options, this.#settled);
+    await waitForCompletion(this.client, `the registration of ${name}`, options, this.#settled);
     if (this.#registration !== undefined) return this.#registration;
     throw this.#failure ?? new ClosedError(`failed to register ${name}: the service is shutting down`);
   }
@@ -251,7 +253,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     if (gracePeriod === undefined) return;
     void enforceGracePeriod(toMs(gracePeriod, "gracePeriod"), this.#finished.signal).then(() => {
       // Node.js prints the warning on a later tick.
-      if (!this.#finished.signal.aborted) setImmediate(() => process.exit(1));
+      if (!this.#finished.signal.aborted) this.client.clock.nextTurn(() => process.exit(1));
     });
   }
 
@@ -280,7 +282,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
 
   async #drain(): Promise<readonly boolean[]> {
     this.#stopping.abort();
-    clearTimeout(this.#reminder);
+    this.#reminder?.cancel();
     this.#connections?.disableKeepAlive();
     this.#connections?.closeWhenIdle();
     for (const worker of this.#workers) worker.prepare();
@@ -289,7 +291,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
     if (this.#registration !== undefined) await deregister(this.#registration, this.#drainDelayMs);
     // Callers may find an unregistered server in another way, such as through a load balancer.
     else if (this.#options.name === undefined && this.#options.drainDelay !== undefined)
-      await sleep(this.#drainDelayMs);
+      await sleep(this.client.clock, this.#drainDelayMs);
     return Promise.all(this.#workers.map((worker) => worker.run()));
   }
 
@@ -312,7 +314,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
       throw new InvalidArgumentError("failed to register a second server: pass it to addWorker() instead");
     }
     this.#hasServer = true;
-    clearTimeout(this.#reminder);
+    this.#reminder?.cancel();
     this.#connections = server && new Connections(server);
     const { name } = this.#options;
     if (name === undefined || this.signal.aborted) return;

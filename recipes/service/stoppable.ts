@@ -5,6 +5,7 @@ import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
 import { InvalidArgumentError } from "../../sdk/index.ts";
+import { repeat, systemClock } from "../../sdk/internal/clock.ts";
 import { reasonOf } from "../errors.ts";
 
 /**
@@ -121,7 +122,7 @@ export class Connections {
     const server = this.#server;
     if (!server.listening) return;
     let sweeps = 0;
-    const sweep = setInterval(() => {
+    const sweep = repeat(systemClock, idleSweepMs, () => {
       // A framework may run its own hooks first. Until then, callers could not tell a closed connection from a crash.
       if (server.listening) return;
       server.closeIdleConnections?.();
@@ -129,8 +130,8 @@ export class Connections {
       if (++sweeps * idleSweepMs < firstRequestWaitMs) return;
       // Browsers and proxies connect in advance. Node.js neither counts such a connection as idle nor times it out now.
       for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy();
-    }, idleSweepMs).unref();
-    server.once("close", () => clearInterval(sweep));
+    });
+    server.once("close", () => sweep?.cancel());
   }
 }
 

@@ -4,22 +4,15 @@
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import {
-  isRetryable,
-  noResponseError,
-  raceAbort,
-  retryDelayMs,
-  type WaitOptions,
-  waitForCluster,
-} from "../internal/waiting.ts";
+import { backoff, isRetryable, raceAbort, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
 type OnError = (error: unknown) => void;
 
 /** Provides sessions to a recipe. */
 export interface Sessions {
+  readonly client: Client;
   /**
    * Returns a live session. Retries while the cluster is unavailable, until `signal` aborts, and passes each failure to
    * `onError`.
@@ -38,7 +31,7 @@ export type SessionInit = Session | SessionOptions | SessionSource;
 
 /** Opens a session on first use and a new one after each loss. Any number of recipes can share it. */
 export class SessionSource implements Sessions {
-  readonly #client: Client;
+  readonly client: Client;
   readonly #options: SessionOptions;
   /** Error callbacks of the pending `get` calls. Opening is not retried once all of them have given up. */
   readonly #waiting = new Set<OnError>();
@@ -46,7 +39,7 @@ export class SessionSource implements Sessions {
   #opening: Promise<Session> | undefined;
 
   constructor(client: Client, options: SessionOptions) {
-    this.#client = client;
+    this.client = client;
     this.#options = options;
   }
 
@@ -76,12 +69,12 @@ export class SessionSource implements Sessions {
     try {
       for (let attempt = 1; ; attempt++) {
         try {
-          this.#current = await openSession(this.#client, this.#options);
+          this.#current = await openSession(this.client, this.#options);
           return this.#current;
         } catch (error) {
           for (const notify of this.#waiting) notify(error);
           if (!isRetryable(error) || this.#waiting.size === 0) throw error;
-          await sleep(retryDelayMs(attempt), undefined, { ref: false });
+          await backoff(this.client, attempt, undefined, { ref: false });
         }
       }
     } finally {
@@ -116,7 +109,7 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
  * session.once("lost", (cause) => console.log("all locks of this process are lost:", cause.message));
  */
 export const sharedSession = (client: Client, options: WaitOptions = {}): Promise<Session> =>
-  waitForCluster("the shared session", options, noResponseError(client), ({ signal, onError }) =>
+  waitForCluster(client, "the shared session", options, ({ signal, onError }) =>
     sharedSource(client).get(signal, onError),
   );
 
@@ -131,6 +124,7 @@ export function sessionsOf(client: Client, choice: SessionInit | undefined): Ses
   if (choice instanceof SessionSource) return choice;
   if (!(choice instanceof Session)) return sharedSource(client, choice);
   return {
+    client,
     get: async () => {
       choice.throwIfLost();
       return choice;

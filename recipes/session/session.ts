@@ -13,11 +13,10 @@ import {
   type LeaseLostReason,
   type LeaseState,
 } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
+import { backoff, isRetryable } from "../internal/waiting.ts";
 
 /**
  * State of a {@link Session}.
@@ -57,8 +56,8 @@ let lastStallWarningMs = Number.NEGATIVE_INFINITY;
 
 /** Registrations, schedules and consumers continue under a new session, so their users would never see the error. */
 function warnOfStall({ message }: SessionLostError): void {
-  if (monotonicMs() - lastStallWarningMs < stallWarningIntervalMs) return;
-  lastStallWarningMs = monotonicMs();
+  if (systemClock.nowMs() - lastStallWarningMs < stallWarningIntervalMs) return;
+  lastStallWarningMs = systemClock.nowMs();
   process.emitWarning(message, "QuorateSessionWarning");
 }
 
@@ -219,7 +218,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
       } catch (error) {
         // The lease is already gone, or we may not revoke it and it will expire.
         if (!isRetryable(error)) return;
-        await sleep(retryDelayMs(attempt, maxRevokePauseMs), undefined, { ref: false });
+        await backoff(this.client, attempt, undefined, { maxMs: maxRevokePauseMs, ref: false });
       }
     }
   }

@@ -2,6 +2,7 @@
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
 import type { CallDiagnostics } from "../../sdk/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { OwnershipDiagnostics, RequestDiagnostics } from "../diagnostics.ts";
 import { listen } from "./listen.ts";
@@ -73,7 +74,7 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
   };
 
   const onCall = (call: CallDiagnostics): void => {
-    const endMs = Date.now();
+    const endMs = systemClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);
     span?.end(endMs);
@@ -81,7 +82,7 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
 
   const onRequest = (request: RequestDiagnostics): void => {
     const { protocol, service, method, durationMs, status } = request;
-    const endMs = Date.now();
+    const endMs = systemClock.wallMs();
     const name = protocol === "grpc" ? method.slice(1) : `${method} ${service}`;
     const span = start(name, SpanKind.CLIENT, endMs - durationMs, requestAttributesOf(request));
     const isError = status === undefined || (protocol === "grpc" ? status !== 0 : status >= 400);
@@ -94,7 +95,7 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
   };
 
   const onOwnership = ({ kind, event, name, token, ms, error }: OwnershipDiagnostics): void => {
-    const nowMs = Date.now();
+    const nowMs = systemClock.wallMs();
     const attributes = { "quorate.kind": kind, "quorate.name": name, "quorate.token": String(token) };
     const id = `${kind} ${token} ${name}`;
     if (event === "held" || event === "failed") {

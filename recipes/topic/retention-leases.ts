@@ -2,7 +2,6 @@
 // period, across topics, so messages are retained up to 25% longer than requested.
 
 import { type Client, type Duration, toMs } from "../../sdk/index.ts";
-import { monotonicMs } from "../../sdk/internal/abort.ts";
 import { raceAbort, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
@@ -47,7 +46,7 @@ export class RetentionLeases {
       const latest = this.#latest;
       const known = latest === undefined ? undefined : await raceAbort(latest, deadline.signal);
       if (this.#latest !== latest) continue;
-      if (known !== undefined && monotonicMs() < known.untilMs) return known.leaseId;
+      if (known !== undefined && this.#client.clock.nowMs() < known.untilMs) return known.leaseId;
       // The first caller grants the next lease for all callers.
       const opening = this.#open(deadline);
       // Concurrent callers wait for this grant. If it fails, one of them tries next.
@@ -65,7 +64,7 @@ export class RetentionLeases {
   }
 
   async #open(deadline: WaitDeadline): Promise<Opened> {
-    const untilMs = monotonicMs() + this.#retentionMs / 4;
+    const untilMs = this.#client.clock.nowMs() + this.#retentionMs / 4;
     const seconds = Math.ceil((this.#retentionMs * 1.25) / 1000);
     try {
       const { id } = await retryRead(deadline, (signal) => this.#client.lease.grant({ ttl: `${seconds}s`, signal }));

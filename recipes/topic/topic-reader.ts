@@ -14,17 +14,15 @@ import {
   op,
   type Watch,
 } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { isChildKey, lenientText } from "../internal/ownership/contenders.ts";
 import {
+  backoff,
   connectionError,
   isRetryable,
-  keepProcessAlive,
-  noResponseError,
+  keepAliveDuring,
   raceAbort,
   retry,
-  retryDelayMs,
   retryRead,
   WaitDeadline,
   type WaitOptions,
@@ -136,15 +134,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#codec = codec;
     this.#options = options;
     const { signal } = options;
-    this.#deadline = new WaitDeadline(`topic ${name}`, { signal: this.#ending.signal });
+    this.#deadline = new WaitDeadline(this.#client, `topic ${name}`, { signal: this.#ending.signal });
     const onAbort = (): void => void this.close();
     signal?.addEventListener("abort", onAbort, { once: true });
     this.#ending.signal.addEventListener("abort", () => signal?.removeEventListener("abort", onAbort), { once: true });
     if (signal?.aborted) this.#ending.abort();
     const waitOptions = { timeout: options.timeout, signal: this.#ending.signal };
-    this.#beginning = waitForCluster(`topic ${name}`, waitOptions, noResponseError(client), (deadline) =>
-      this.#begin(deadline),
-    );
+    this.#beginning = waitForCluster(client, `topic ${name}`, waitOptions, (deadline) => this.#begin(deadline));
     // `ready` and `next` report the error.
     this.#beginning.catch(() => this.#deadline.dispose());
   }
@@ -173,9 +169,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const pending = this.#pending;
     const getError = () => connectionError(this.#client);
     const result = await (options === undefined
-      ? keepProcessAlive(pending)
-      : waitForOthers(`a message in topic ${this.#name}`, options, getError, ({ signal }) =>
-          raceAbort(pending, signal),
+      ? keepAliveDuring(pending)
+      : waitForOthers(
+          this.#client,
+          `a message in topic ${this.#name}`,
+          options,
+          ({ signal }) => raceAbort(pending, signal),
+          getError,
         ));
     this.#pending = undefined;
     return result;
@@ -193,7 +193,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    */
   async close(options: WaitOptions = {}): Promise<void> {
     const waitOptions = { ...options, timeout: options.timeout ?? defaultSaveTimeoutMs };
-    await waitForCluster(`topic ${this.#name}`, waitOptions, noResponseError(this.#client), async ({ signal }) => {
+    await waitForCluster(this.#client, `topic ${this.#name}`, waitOptions, async ({ signal }) => {
       this.#ending.abort();
       this.#deadline.dispose();
       this.#saveSoon();
@@ -316,7 +316,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       this.#ending.abort();
     } catch (error) {
       if (this.#ending.signal.aborted || !isRetryable(error)) throw error;
-      await sleep(retryDelayMs(1), this.#ending.signal);
+      await backoff(this.#client, 1, this.#ending.signal);
     }
     await this.#watch?.close();
     this.#watch = undefined;
@@ -410,7 +410,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
           this.#warnUnsaved(error);
           break;
         }
-        await sleep(retryDelayMs(attempt++), signal, { ref: false });
+        await backoff(this.#client, attempt++, signal, { ref: false });
       }
     }
     this.#saving = undefined;

@@ -18,7 +18,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
-import { noResponseError, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { countedPrefix, publishedKey, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
@@ -74,9 +74,7 @@ export class Topic<T = string> {
    */
   async publish(value: T, options: WaitOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    return waitForCluster(`topic ${this.name}`, options, noResponseError(this.#client), (deadline) =>
-      this.#publish(encoded, deadline),
-    );
+    return waitForCluster(this.#client, `topic ${this.name}`, options, (deadline) => this.#publish(encoded, deadline));
   }
 
   /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */
@@ -90,7 +88,7 @@ export class Topic<T = string> {
   async #publish(value: Uint8Array, deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
       const leaseId = await this.#leases.current(deadline);
-      const key = countedPrefix(this.name) + uniquePart(leaseId);
+      const key = countedPrefix(this.name) + uniquePart(this.#client, leaseId);
       // The key is unique to this call, so a retry cannot publish a duplicate.
       const publishing = this.#client
         .txn()

@@ -3,13 +3,12 @@
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
 
 import { bytes, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
+  backoff,
   connectionError,
   maxConflictBackoffMs,
   raceAbort,
-  retryDelayMs,
   retryRead,
   type WaitDeadline,
   type WaitOptions,
@@ -38,7 +37,7 @@ export class AtomicValue {
 
   /** Runs `work` under one deadline, which may span several reads and changes. */
   withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
-    return waitForCluster(this.name, options, () => connectionError(this.#client), work);
+    return waitForCluster(this.#client, this.name, options, work, () => connectionError(this.#client));
   }
 
   /** Reads the key. Returns `undefined` if it does not exist. */
@@ -65,7 +64,7 @@ export class AtomicValue {
       // Back off under contention, but only before every other attempt. The value seen before a backoff is outdated if
       // the other writers are still busy, so only an immediate retry can succeed.
       if (attempt > 0 && attempt % 2 === 0)
-        await sleep(retryDelayMs(attempt / 2, maxConflictBackoffMs), deadline.signal);
+        await backoff(this.#client, attempt / 2, deadline.signal, { maxMs: maxConflictBackoffMs });
       if (deadline.signal.aborted) throw deadline.error;
       const isGuess = this.#guess !== undefined;
       const { stored } = (this.#guess ??= { stored: await this.read(deadline) });

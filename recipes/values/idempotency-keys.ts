@@ -1,6 +1,8 @@
 // A pool of the keys in which idempotent writers record their transaction IDs; see idempotent-writer.ts. Each key is
 // used by one writer at a time. Writers with the same session and prefix reuse keys, and idle keys are deleted, so that
 // creating many `Counter` or `Queue` objects leaks nothing.
+
+import type { Timer } from "../../sdk/internal/clock.ts";
 import { uniquePart } from "../internal/ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 
@@ -20,7 +22,7 @@ export interface IdempotencyKey {
 
 interface Idle {
   readonly receipts: IdempotencyKey;
-  readonly timer: NodeJS.Timeout | undefined;
+  readonly timer: Timer | undefined;
 }
 
 /** How long an unused key is kept for the next writer. */
@@ -33,9 +35,15 @@ export function acquireIdempotencyKey(session: Session, place: string): Idempote
   const there = idle.get(session)?.get(place);
   const found = there?.pop();
   if (there?.length === 0) idle.get(session)?.delete(place);
-  clearTimeout(found?.timer);
+  found?.timer?.cancel();
   return (
-    found?.receipts ?? { session, place, key: `${place}/${uniquePart(session.id)}`, revision: 0n, unanswered: "none" }
+    found?.receipts ?? {
+      session,
+      place,
+      key: `${place}/${uniquePart(session.client, session.id)}`,
+      revision: 0n,
+      unanswered: "none",
+    }
   );
 }
 
@@ -46,7 +54,7 @@ export function releaseIdempotencyKey(receipts: IdempotencyKey): void {
   idle.set(session, ofSession);
   const there = ofSession.get(place) ?? [];
   ofSession.set(place, there);
-  const timer = unanswered === "none" ? setTimeout(() => remove(receipts), idleMs).unref() : undefined;
+  const timer = unanswered === "none" ? session.client.clock.setTimer(idleMs, () => remove(receipts)) : undefined;
   there.push({ receipts, timer });
 }
 

@@ -3,8 +3,8 @@
 // Each transaction writes its ID to the key, conditional on the key's previous revision. After a lost response, the
 // stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
 // fails its compare.
-import { randomUUID } from "node:crypto";
 import { type Client, ClientError, type Compare, compare, type Op, type OpResults, op } from "../../sdk/index.ts";
+import { randomUuid } from "../../sdk/internal/random.ts";
 import { SessionLostError, UnconfirmedError } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import { retryInSession } from "../internal/ownership/session-retry.ts";
@@ -68,7 +68,7 @@ export class IdempotentWriter {
     deadline: WaitDeadline,
   ): Promise<WriteResult<Else>> {
     const { session, key } = receipts;
-    const id = randomUUID();
+    const id = randomUuid(this.#client.random);
     const txn = this.#client
       .txn()
       .if(...wanted.conditions, compare(key).modRevision("==", receipts.revision))
@@ -104,7 +104,7 @@ export class IdempotentWriter {
     const bar = this.#client
       .txn()
       .if(compare(key).modRevision("==", receipts.revision))
-      .then(op.put(key, randomUUID(), { leaseId: session.id }))
+      .then(op.put(key, randomUuid(this.#client.random), { leaseId: session.id }))
       .else(op.get(key, { codec: lenientText }));
     try {
       const result = await retryInSession(session, deadline, (signal) => bar.commit({ signal }));

@@ -1,21 +1,20 @@
 // Keeps the process alive only while a caller awaits a result. All sockets and timers of the SDK are unreferenced; this
 // timer exists while the reference count is above zero.
-
-import { maxTimerMs } from "../internal/sleep.ts";
+import { keepProcessAlive, type Timer } from "../internal/clock.ts";
 
 export class ProcessRef {
   #count = 0;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
   acquire(): void {
     this.#count += 1;
-    if (this.#count === 1) this.#timer = setInterval(() => undefined, maxTimerMs);
+    if (this.#count === 1) this.#timer = keepProcessAlive();
   }
 
   release(): void {
     this.#count -= 1;
     if (this.#count > 0) return;
-    clearInterval(this.#timer);
+    this.#timer?.cancel();
     this.#timer = undefined;
   }
 

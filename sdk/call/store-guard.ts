@@ -8,8 +8,7 @@ import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { type Outcome, type StoreIdentity, StoreMismatchError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
-import { sleep } from "../internal/sleep.ts";
+import { sleep } from "../internal/clock.ts";
 import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 
@@ -150,9 +149,10 @@ export async function linearizableHeader(
   connection: Connection,
   options: UnaryOptions,
 ): Promise<ResponseHeader | undefined> {
-  const endMs = monotonicMs() + options.timeoutMs;
+  const { clock } = connection;
+  const endMs = clock.nowMs() + options.timeoutMs;
   for (let attemptTimeoutMs = firstAttemptTimeoutMs; ; attemptTimeoutMs *= 2) {
-    const timeoutMs = Math.min(attemptTimeoutMs, endMs - monotonicMs());
+    const timeoutMs = Math.min(attemptTimeoutMs, endMs - clock.nowMs());
     if (timeoutMs <= 0) return undefined;
     try {
       return TxnResponse.decode(await connection.unary(kvMethods.txn.path, emptyTxn, { ...options, timeoutMs })).header;
@@ -161,7 +161,7 @@ export async function linearizableHeader(
       // A member that has just started may drop the request during an election and serve the next one immediately.
       const mayAnswer = error.status === grpcStatus.deadlineExceeded || isTransient(error);
       if (!mayAnswer || isUnprocessed(error) || !connection.isUsable) return undefined;
-      await sleep(retryDelayMs, options.signal, { ref: false });
+      await sleep(clock, retryDelayMs, options.signal, { ref: false });
     }
   }
 }

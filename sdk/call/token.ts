@@ -2,8 +2,8 @@
 // rejects it.
 
 import { ClientError, DeadlineError } from "../errors.ts";
-import { createDeferred, monotonicMs, onAbort } from "../internal/abort.ts";
-import { sleep } from "../internal/sleep.ts";
+import { createDeferred, onAbort } from "../internal/abort.ts";
+import { type Clock, sleep } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
 import { authMethods } from "./methods.ts";
@@ -18,6 +18,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
   let token: string | undefined;
   let fetching: Promise<string> | undefined;
   const request = { name: credentials.username, password: credentials.password };
+  const { clock } = invoker;
   let timeouts = 0;
   let nextRenewalMs = 0;
 
@@ -42,8 +43,8 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
     }));
 
   const renew = async (suspect: string): Promise<void> => {
-    if (suspect === "" || suspect !== token || monotonicMs() < nextRenewalMs) return;
-    nextRenewalMs = monotonicMs() + minRenewalIntervalMs;
+    if (suspect === "" || suspect !== token || clock.nowMs() < nextRenewalMs) return;
+    nextRenewalMs = clock.nowMs() + minRenewalIntervalMs;
     try {
       await login({ isBackground: true });
     } catch (error) {
@@ -61,7 +62,7 @@ export function createTokenSource(invoker: UnaryInvoker, credentials: Credential
     isRenewable: true,
     async current(options: CallOptions): Promise<string> {
       if (token !== undefined) return token;
-      return within(login(), options);
+      return within(clock, login(), options);
     },
     renew,
     reportTimeout(used: string): void {
@@ -85,11 +86,11 @@ export const fixedToken = (token: string): TokenSource => ({
 });
 
 /** Applies one caller's signal and timeout to the shared login, which continues for the other callers. */
-async function within<T>(promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
+async function within<T>(clock: Clock, promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
   const { promise: over, reject } = createDeferred<never>();
   const stopListening = onAbort(signal, () => reject(abortError(signal!, "notApplied")));
   const done = new AbortController();
-  void sleep(timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
+  void sleep(clock, timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
     reject(new DeadlineError("timed out waiting for authentication; check that the cluster has a leader")),
   );
   try {

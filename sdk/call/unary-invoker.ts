@@ -10,10 +10,10 @@ import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
 import { ClientError, DeadlineError, InvalidArgumentError, type Outcome, StoreMismatchError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
 import { type Backoff, backoffMs } from "../internal/backoff.ts";
+import { type Clock, sleep } from "../internal/clock.ts";
 import { callOptionNames, checkOptions } from "../internal/options.ts";
-import { sleep } from "../internal/sleep.ts";
+import type { Random } from "../internal/random.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
 import type { Method, ResponseWithHeader } from "./methods.ts";
@@ -51,6 +51,8 @@ export interface TokenSource {
 }
 
 export interface InvokerOptions {
+  readonly clock: Clock;
+  readonly random: Random;
   readonly pool: EndpointPool;
   readonly guard: StoreGuard;
   readonly processRef: ProcessRef;
@@ -75,10 +77,14 @@ export interface UnaryPolicy {
 }
 
 export class UnaryInvoker {
+  readonly clock: Clock;
+  readonly random: Random;
   readonly #options: InvokerOptions;
   readonly #tokens: TokenSource | undefined;
 
   constructor(options: InvokerOptions, tokens?: TokenSource) {
+    this.clock = options.clock;
+    this.random = options.random;
     this.#options = options;
     this.#tokens = tokens;
   }
@@ -165,7 +171,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   readonly #kind: CallKind;
   readonly #tokens: TokenSource | undefined;
   readonly #generation: number;
-  readonly #startMs = monotonicMs();
+  readonly #startMs: number;
   readonly #endMs: number;
   #attempts = 0;
   #endpoint: Endpoint | undefined;
@@ -187,7 +193,13 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     this.#kind = policy.kind ?? method.kind;
     this.#generation = invoker.guard.generation;
     this.#tokens = policy.isAnonymous ? undefined : tokens;
+    this.#startMs = invoker.clock.nowMs();
     this.#endMs = this.#startMs + timeoutMsOf(options.timeout, invoker.deadlineMs);
+  }
+
+  /** Returns the timeout for the next step: the time left, but at least 1 ms. */
+  #timeoutMs(): number {
+    return Math.max(1, this.#endMs - this.#invoker.clock.nowMs());
   }
 
   async run(): Promise<Response> {
@@ -207,7 +219,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
         callChannel.publish({
           method: this.#method.path,
           endpoint: this.#endpoint?.address.url,
-          durationMs: monotonicMs() - this.#startMs,
+          durationMs: this.#invoker.clock.nowMs() - this.#startMs,
           attempts: this.#attempts,
           error,
         });
@@ -221,14 +233,14 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     const { signal } = this.#options;
     this.#throwIfEnded();
     const ready = pool.ready ?? (await this.#acquire());
-    const token = await this.#tokens?.current({ signal, timeout: Math.max(1, this.#endMs - monotonicMs()) });
+    const token = await this.#tokens?.current({ signal, timeout: this.#timeoutMs() });
     this.#throwIfEnded();
     try {
       this.#endpoint = ready.endpoint;
       this.#attempts += 1;
       // A write that is lost on a half-open connection cannot be retried, so an idle connection is probed first.
       if (this.#kind === "write" && ready.connection.needsProbe) {
-        await ready.connection.verifyAlive(Math.max(1, this.#endMs - monotonicMs()), signal);
+        await ready.connection.verifyAlive(this.#timeoutMs(), signal);
         this.#throwIfEnded();
       }
       // The write may be based on data from the replaced store. A read is still valid in the new one.
@@ -236,7 +248,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       const { generation } = guard;
       const revisionMin = this.#policy.isLinearizable ? guard.revision : 0n;
       const metadata = withToken(token);
-      const attempt = { metadata, timeoutMs: Math.max(1, this.#endMs - monotonicMs()), signal };
+      const attempt = { metadata, timeoutMs: this.#timeoutMs(), signal };
       const bytes = await (this.#policy.send?.(ready.connection, this.#message, attempt) ??
         ready.connection.unary(this.#method.path, this.#message, attempt));
       const outcome = this.#kind === "write" ? "applied" : "notApplied";
@@ -244,7 +256,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
       const response = this.#decode(bytes, outcome);
       guard.check(response.header, ready.endpoint.address.url, outcome);
       if (isBehind(response.header, revisionMin)) {
-        const timeoutMs = Math.max(1, this.#endMs - monotonicMs());
+        const timeoutMs = this.#timeoutMs();
         const mismatch = await guard.verifyRevision(ready.connection, revisionMin, outcome, {
           metadata,
           timeoutMs,
@@ -275,14 +287,17 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   /** Includes slow calls that were aborted, since many callers implement their timeout with a signal. */
   #isTimeout({ status }: CallFailure): boolean {
     if (status === grpcStatus.deadlineExceeded) return true;
-    return status === grpcStatus.canceled && monotonicMs() - this.#startMs >= slowCallMs;
+    return status === grpcStatus.canceled && this.#invoker.clock.nowMs() - this.#startMs >= slowCallMs;
   }
 
   /** Waits for a connection. The pool retries internally, so a failure here fails the call. */
   async #acquire(): Promise<Ready> {
     const { pool, connectTimeoutMs } = this.#invoker;
     try {
-      return await pool.acquire(Math.min(connectTimeoutMs, this.#endMs - monotonicMs()), this.#options.signal);
+      return await pool.acquire(
+        Math.min(connectTimeoutMs, this.#endMs - this.#invoker.clock.nowMs()),
+        this.#options.signal,
+      );
     } catch (failure) {
       throw failure instanceof CallFailure ? this.#errorOf(failure) : failure;
     }
@@ -319,9 +334,10 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     const retryAfterMs = retryAfterMsOf(failure);
     if (retryAfterMs !== undefined) {
       // The member is healthy and the request had no effect. The retry budget is left for failures of members.
-      const delayMs = retryAfterMs + backoffMs(backoff, this.#attempts);
-      if (this.#attempts >= maxAttempts || monotonicMs() + delayMs >= this.#endMs) throw this.#errorOf(failure);
-      return sleep(delayMs, this.#options.signal, { ref: false });
+      const delayMs = retryAfterMs + backoffMs(backoff, this.#attempts, this.#invoker.random);
+      if (this.#attempts >= maxAttempts || this.#invoker.clock.nowMs() + delayMs >= this.#endMs)
+        throw this.#errorOf(failure);
+      return sleep(this.#invoker.clock, delayMs, this.#options.signal, { ref: false });
     }
     const endpoint = this.#endpoint;
     const mayFailOver = isUnprocessed(failure);
@@ -334,11 +350,18 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     // A request that was never sent caused no load, so resending it on a new connection does not use the retry budget.
     const isFree = failure.progress === "unsent" && endpoint?.connection === undefined;
     if (!isAllowed || !(isFree || budget.spend())) throw this.#errorOf(failure);
-    if (!mayFailOver) await sleep(backoffMs(backoff, this.#attempts), this.#options.signal, { ref: false });
+    if (!mayFailOver)
+      await sleep(this.#invoker.clock, backoffMs(backoff, this.#attempts, this.#invoker.random), this.#options.signal, {
+        ref: false,
+      });
   }
 
   #isOver(): boolean {
-    return this.#invoker.pool.isClosed || this.#options.signal?.aborted === true || monotonicMs() >= this.#endMs;
+    return (
+      this.#invoker.pool.isClosed ||
+      this.#options.signal?.aborted === true ||
+      this.#invoker.clock.nowMs() >= this.#endMs
+    );
   }
 
   /** Called before an attempt is sent, so the outcome is always `notApplied`. */
@@ -346,7 +369,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     if (this.#invoker.pool.isClosed) throw closedError("the client");
     const { signal } = this.#options;
     if (signal?.aborted) throw abortError(signal, "notApplied");
-    if (monotonicMs() >= this.#endMs) throw new DeadlineError("request timed out before it was sent");
+    if (this.#invoker.clock.nowMs() >= this.#endMs) throw new DeadlineError("request timed out before it was sent");
   }
 
   #errorOf(failure: CallFailure): ClientError {

@@ -1,5 +1,7 @@
 // The settings of a connection, derived from the client's options.
 import type { ClientMiddleware } from "nice-grpc-common";
+import type { Clock } from "../internal/clock.ts";
+import type { Random } from "../internal/random.ts";
 import type { ChannelOptions, TlsSource } from "../options.ts";
 import type { HttpProxy } from "./address.ts";
 
@@ -17,6 +19,8 @@ export interface MessageTypes {
 }
 
 export interface ConnectionOptions {
+  readonly clock: Clock;
+  readonly random: Random;
   readonly tls: TlsSource | undefined;
   readonly connectTimeoutMs: number;
   /** Time without received data, while calls are open, after which a health check is sent. */

@@ -1,9 +1,8 @@
 // One gRPC connection to one member: call timeouts, liveness detection and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import type { Socket } from "node:net";
-import { setImmediate as nextLoopIteration } from "node:timers/promises";
-import { monotonicMs, onAbort, raceSignal } from "../internal/abort.ts";
-import { maxTimerMs } from "../internal/sleep.ts";
+import { onAbort, raceSignal } from "../internal/abort.ts";
+import { type Clock, nextTurn, repeat, type Timer } from "../internal/clock.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import type { GrpcClient } from "./grpc-client.ts";
@@ -42,20 +41,21 @@ export async function loadGrpc(): Promise<void> {
 
 export class Connection {
   readonly address: Address;
+  readonly clock: Clock;
   readonly #transport: Transport;
   readonly #options: ConnectionOptions;
   #onClose: ((cause: CallFailure) => void) | undefined;
   readonly #calls = new Set<OpenCall>();
   #closeCause: CallFailure | undefined;
-  #watchdog: NodeJS.Timeout | undefined;
+  #watchdog: Timer | undefined;
   #lastBytesRead = 0;
   /** Start of the current period without received data. Reset when the watchdog starts and after an event loop stall. */
-  #quietSinceMs = monotonicMs();
+  #quietSinceMs = 0;
   /**
    * The member is known to have been reachable at this time or later. This is never the time at which data was read,
    * because the data may have been in the socket buffer for as long as this process was paused.
    */
-  #aliveMs = monotonicMs();
+  #aliveMs: number;
   #tickMs = 0;
   /** The tick before the last one. The socket was polled between the two, so newly found data arrived after this time. */
   #previousTickMs = 0;
@@ -68,6 +68,8 @@ export class Connection {
     onClose: (cause: CallFailure) => void,
   ) {
     this.address = address;
+    this.clock = options.clock;
+    this.#aliveMs = options.clock.nowMs();
     this.#transport = transport;
     this.#options = options;
     this.#onClose = onClose;
@@ -88,7 +90,7 @@ export class Connection {
     const { dial, GrpcClient } = await import("./grpc-client.ts");
     const attempt = new AbortController();
     const onTimeout = (): void => attempt.abort(new Error(`no response within ${options.connectTimeoutMs} ms`));
-    const timer = setTimeout(onTimeout, Math.min(options.connectTimeoutMs, maxTimerMs)).unref();
+    const timer = options.clock.setTimer(options.connectTimeoutMs, onTimeout);
     const stopListening = onAbort(signal, () => attempt.abort(new Error("connection attempt canceled")));
     try {
       const tls = address.isTls ? await raceSignal(readTls(options.tls), attempt.signal) : undefined;
@@ -105,7 +107,7 @@ export class Connection {
     } catch (cause) {
       throw new CallFailure(grpcStatus.unavailable, `${address.url}: ${(cause as Error).message}`, "unsent", cause);
     } finally {
-      clearTimeout(timer);
+      timer.cancel();
       stopListening();
     }
   }
@@ -119,11 +121,11 @@ export class Connection {
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     if (!this.isUsable) return Promise.reject(this.#notSent());
     return new Promise((resolve, reject) => {
-      const sentMs = monotonicMs();
+      const sentMs = this.clock.nowMs();
       const controller = new AbortController();
       let stopListening = (): void => undefined;
       const release = (): void => {
-        clearTimeout(timer);
+        timer.cancel();
         stopListening();
         this.#remove(call);
       };
@@ -138,7 +140,7 @@ export class Connection {
         const text = `request timed out after ${Math.round(options.timeoutMs)} ms`;
         call.end(new CallFailure(grpcStatus.deadlineExceeded, text, "sent"));
       };
-      const timer = setTimeout(onTimeout, Math.min(options.timeoutMs, maxTimerMs)).unref();
+      const timer = this.clock.setTimer(options.timeoutMs, onTimeout);
       this.#add(call);
       stopListening = onAbort(options.signal, () => {
         call.end(new CallFailure(grpcStatus.canceled, "request aborted", "sent"));
@@ -175,7 +177,7 @@ export class Connection {
 
   /** True if the member has not been heard from for `probeAfterMs`, so the connection may be half-open. */
   get needsProbe(): boolean {
-    return monotonicMs() - this.#aliveMs >= this.#options.probeAfterMs;
+    return this.clock.nowMs() - this.#aliveMs >= this.#options.probeAfterMs;
   }
 
   /**
@@ -185,16 +187,16 @@ export class Connection {
    * @throws {CallFailure} With progress `unsent`.
    */
   async verifyAlive(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const endMs = monotonicMs() + timeoutMs;
+    const endMs = this.clock.nowMs() + timeoutMs;
     // Data of other calls counts only the second time. The first data may have been in the socket buffer for long.
     if ((await this.#probe(timeoutMs, signal)) === "otherData") {
-      await this.#probe(Math.max(1, endMs - monotonicMs()), signal);
+      await this.#probe(Math.max(1, endMs - this.clock.nowMs()), signal);
     }
   }
 
   /** Sends a health check and returns what arrived. Throws like {@link verifyAlive}. */
   async #probe(timeoutMs: number, signal: AbortSignal | undefined): Promise<"response" | "otherData"> {
-    const sentMs = monotonicMs();
+    const sentMs = this.clock.nowMs();
     const { socket } = this.#transport;
     const bytesBefore = socket.bytesRead;
     const probeTimeoutMs = this.#options.deadAfterMs - this.#options.probeAfterMs;
@@ -209,9 +211,9 @@ export class Connection {
         throw new CallFailure(status, message, "unsent", error);
       }
       // After an event loop stall, timers run before I/O is polled, so the response may be waiting in the socket.
-      await nextLoopIteration();
+      await nextTurn(this.clock);
       if (socket.bytesRead !== bytesBefore) return "otherData";
-      const waitedMs = Math.round(monotonicMs() - sentMs);
+      const waitedMs = Math.round(this.clock.nowMs() - sentMs);
       const text = `connection to ${this.address.url} lost: no response to a health check within ${waitedMs} ms`;
       const failure = new LivenessFailure(text);
       this.destroy(failure);
@@ -229,7 +231,7 @@ export class Connection {
       this.#closeChannel();
       for (const call of [...this.#calls]) call.end(cause);
     };
-    if (socket.destroyed) setImmediate(onClosed);
+    if (socket.destroyed) this.clock.nextTurn(onClosed);
     else socket.once("close", onClosed).destroy();
   }
 
@@ -279,22 +281,22 @@ export class Connection {
     this.#calls.add(call);
     if (this.#watchdog !== undefined) return;
     // Liveness is checked only while calls are open. Data that arrived earlier does not count.
-    this.#quietSinceMs = monotonicMs();
+    this.#quietSinceMs = this.clock.nowMs();
     this.#lastBytesRead = this.#transport.socket.bytesRead;
     this.#tickMs = this.#quietSinceMs;
-    this.#watchdog = setInterval(() => this.#checkLiveness(), Math.min(250, this.#options.probeAfterMs / 4)).unref();
+    this.#watchdog = repeat(this.clock, Math.min(250, this.#options.probeAfterMs / 4), () => this.#checkLiveness());
   }
 
   #remove(call: OpenCall): void {
     this.#calls.delete(call);
     if (this.#calls.size > 0) return;
-    clearInterval(this.#watchdog);
+    this.#watchdog?.cancel();
     this.#watchdog = undefined;
   }
 
   /** A half-open connection reports no error. It can be detected only by the absence of data. */
   #checkLiveness(): void {
-    const now = monotonicMs();
+    const now = this.clock.nowMs();
     const sinceTickMs = now - this.#tickMs;
     const { bytesRead } = this.#transport.socket;
     if (bytesRead !== this.#lastBytesRead) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);

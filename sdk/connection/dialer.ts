@@ -18,7 +18,7 @@ import {
   Metadata,
 } from "@grpc/grpc-js";
 import { onAbort } from "../internal/abort.ts";
-import { maxTimerMs } from "../internal/sleep.ts";
+import { maxTimerMs } from "../internal/clock.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";

@@ -2,8 +2,8 @@
 // an unresponsive member causes little delay. It does not retry calls.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
-import { sleep } from "../internal/sleep.ts";
+import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
+import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection } from "./connection.ts";
@@ -39,6 +39,7 @@ const staggerMs = 250;
 
 export class EndpointPool {
   readonly #options: PoolOptions;
+  readonly #clock: Clock;
   readonly #closing = new AbortController();
   #endpoints: readonly Endpoint[] = [];
   /** The configured endpoints, which remain as fallbacks for a list learned from the cluster. */
@@ -55,6 +56,7 @@ export class EndpointPool {
 
   constructor(options: PoolOptions) {
     this.#options = options;
+    this.#clock = options.connection.clock;
     this.setEndpoints(options.endpoints);
   }
 
@@ -93,7 +95,7 @@ export class EndpointPool {
     const learned = this.#endpointsAt(urls);
     const over = new AbortController();
     const stopListening = onAbort(signal, () => over.abort());
-    const timedOut = sleep(timeoutMs, over.signal, { ref: false }).then(() => undefined);
+    const timedOut = sleep(this.#clock, timeoutMs, over.signal, { ref: false }).then(() => undefined);
     const reached = await Promise.race([this.#race(learned), timedOut]);
     stopListening();
     over.abort();
@@ -130,7 +132,8 @@ export class EndpointPool {
     this.#endpoints = [...endpoints, ...fallbacks];
     this.#fallbacks = new Set(fallbacks);
     // Start at a random index, so that clients that learn the list together do not all pick its first member.
-    this.#next = this.#options.policy === "pickFirst" ? 0 : Math.floor(Math.random() * endpoints.length);
+    this.#next =
+      this.#options.policy === "pickFirst" ? 0 : Math.floor(this.#options.connection.random.next() * endpoints.length);
     for (const endpoint of previous) if (!this.#endpoints.includes(endpoint)) this.#retire(endpoint);
     this.#pause?.abort();
   }
@@ -151,7 +154,7 @@ export class EndpointPool {
   #rotate(): Ready | undefined {
     // Fallbacks are at the end of the list and are not part of the rotation.
     const count = this.#endpoints.length - this.#fallbacks.size;
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     let found: Ready | undefined;
     for (let step = 0; step < count; step++) {
       const endpoint = this.#endpoints[(this.#next + step) % count]!;
@@ -176,7 +179,7 @@ export class EndpointPool {
    * StoreMismatchError} if the store was replaced.
    */
   async acquire(timeoutMs: number, signal: AbortSignal | undefined): Promise<Ready> {
-    const endMs = monotonicMs() + timeoutMs;
+    const endMs = this.#clock.nowMs() + timeoutMs;
     for (;;) {
       if (this.#closing.signal.aborted) {
         throw new CallFailure(grpcStatus.canceled, "the client is closed", "unsent");
@@ -186,7 +189,7 @@ export class EndpointPool {
       if (signal?.aborted) throw new CallFailure(grpcStatus.canceled, "request aborted", "unsent");
       // Only the search sets this state, after deciding not to follow the new store.
       if (this.#state === "rejected" && this.mismatch !== undefined) throw this.mismatch;
-      const leftMs = endMs - monotonicMs();
+      const leftMs = endMs - this.#clock.nowMs();
       if (leftMs <= 0) throw this.#unreachable(timeoutMs);
       await this.#found(leftMs, signal);
     }
@@ -267,7 +270,7 @@ export class EndpointPool {
     const aborted = new AbortController();
     const stopListening = onAbort(signal, () => aborted.abort());
     try {
-      await Promise.race([this.#search!.promise, sleep(timeoutMs, aborted.signal, { ref: false })]);
+      await Promise.race([this.#search!.promise, sleep(this.#clock, timeoutMs, aborted.signal, { ref: false })]);
     } finally {
       stopListening();
       aborted.abort();
@@ -300,13 +303,13 @@ export class EndpointPool {
       this.#search = createDeferred<void>();
       const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
       this.#pause = new AbortController();
-      await sleep(Math.max(10, nextMs - monotonicMs()), this.#pause.signal, { ref: false });
+      await sleep(this.#clock, Math.max(10, nextMs - this.#clock.nowMs()), this.#pause.signal, { ref: false });
     }
   }
 
   /** Endpoints that are not in backoff, in order of preference. */
   #due(): readonly Endpoint[] {
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     return this.#ranked().filter((endpoint) => endpoint.retryAtMs <= now);
   }
 
@@ -328,7 +331,7 @@ export class EndpointPool {
   #dropSpare(endpoint: Endpoint): void {
     if (this.#options.policy === "roundRobin") return;
     // Deferred until the winner has become the current endpoint.
-    setImmediate(() => {
+    this.#clock.nextTurn(() => {
       if (this.#current !== endpoint && this.#search === undefined) endpoint.drop(new Error("not needed"));
     });
   }
@@ -338,9 +341,9 @@ export class EndpointPool {
     return new Promise((resolve) => {
       let started = 0;
       let failed = 0;
-      let timer: NodeJS.Timeout | undefined;
+      let timer: Timer | undefined;
       const startNext = (): void => {
-        clearTimeout(timer);
+        timer?.cancel();
         const endpoint = candidates[started];
         if (endpoint === undefined) {
           if (failed === candidates.length) resolve(undefined);
@@ -349,7 +352,7 @@ export class EndpointPool {
         started += 1;
         endpoint.open().then(
           () => {
-            clearTimeout(timer);
+            timer?.cancel();
             resolve(endpoint);
             this.#dropSpare(endpoint);
           },
@@ -358,8 +361,7 @@ export class EndpointPool {
             startNext();
           },
         );
-        timer = setTimeout(startNext, staggerMs);
-        timer.unref();
+        timer = this.#clock.setTimer(staggerMs, startNext);
       };
       startNext();
     });

@@ -2,9 +2,9 @@
 
 import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
-import { monotonicMs, onAbort } from "../internal/abort.ts";
+import { onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/sleep.ts";
+import { sleep } from "../internal/clock.ts";
 import type { Address } from "./address.ts";
 import { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
@@ -147,7 +147,11 @@ export class Endpoint {
       for (let attemptTimeoutMs = this.#options.deadAfterMs; first === undefined; attemptTimeoutMs *= 2) {
         if (over.signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client is closed", "unsent");
         attempts.push(this.#attempt(over.signal));
-        first = (await Promise.race([...attempts, sleep(attemptTimeoutMs, over.signal, { ref: false })])) ?? undefined;
+        first =
+          (await Promise.race([
+            ...attempts,
+            sleep(this.#options.clock, attemptTimeoutMs, over.signal, { ref: false }),
+          ])) ?? undefined;
       }
       return first;
     } finally {
@@ -212,8 +216,11 @@ export class Endpoint {
   fail(error: Error): void {
     this.#failures += 1;
     this.#lastFailure = error;
-    const waitMs = error instanceof StoreMismatchError ? mismatchBackoffMs : backoffMs(backoff, this.#failures);
-    this.#retryAtMs = monotonicMs() + waitMs;
+    const waitMs =
+      error instanceof StoreMismatchError
+        ? mismatchBackoffMs
+        : backoffMs(backoff, this.#failures, this.#options.random);
+    this.#retryAtMs = this.#options.clock.nowMs() + waitMs;
     if (!(error instanceof StoreMismatchError)) return;
     // A proxy can keep a connection open across a restore. Only a new handshake shows whether it is one.
     if (error.code === "CLUSTER_MISMATCH" && this.#connection !== undefined) this.#retryAtMs = 0;

@@ -1,11 +1,8 @@
-// Helpers for abort signals, deferred promises and the monotonic clock.
+// Helpers for abort signals and deferred promises.
 
 import { setMaxListeners } from "node:events";
 
 const unlimited = new WeakSet<AbortSignal>();
-
-/** The monotonic clock in milliseconds. All deadlines in the SDK use it. */
-export const monotonicMs = (): number => performance.now();
 
 /** A promise with its `resolve` and `reject` functions. */
 export interface Deferred<T> {

@@ -8,14 +8,22 @@ export interface Backoff {
   readonly maxMs: number;
 }
 
+/** Makes {@link backoffMs} return the upper bound of the delay. */
+export const noJitter = { next: (): number => 1 };
+
 /**
  * Returns the delay before retry number `attempt`, counted from 1. The bound doubles with each attempt up to `maxMs`.
  * The delay is drawn uniformly from the upper half of the bound ("equal jitter"), so that clients that failed together
  * do not retry together.
  *
- * @param random Returns a number in [0, 1]. Pass `() => 1` to disable jitter.
+ * @param random Its `next` returns a number in [0, 1]. Pass {@link noJitter} to get the bound itself. Default:
+ * `Math.random`; the SDK and the recipes pass their client's source.
  */
-export function backoffMs(backoff: Backoff, attempt: number, random: () => number = Math.random): number {
+export function backoffMs(
+  backoff: Backoff,
+  attempt: number,
+  random: { next(): number } = { next: Math.random },
+): number {
   const boundMs = Math.min(backoff.maxMs, backoff.initialMs * 2 ** Math.min(attempt - 1, 30));
-  return boundMs * (0.5 + random() / 2);
+  return boundMs * (0.5 + random.next() / 2);
 }

@@ -5,10 +5,9 @@ import { abortError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
-import { sleep } from "../internal/sleep.ts";
 import type { CallOptions } from "../options.ts";
 import { type Codec, encodeValue, string } from "./codec.ts";
 import { compare } from "./compare.ts";
@@ -259,9 +258,10 @@ export class Kv {
     const { signal, maxAttempts = updateAttempts, leaseId } = options;
     if (!(maxAttempts >= 1))
       throw new InvalidArgumentError(`invalid maxAttempts: expected at least 1, got ${maxAttempts}`);
-    const endMs = monotonicMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
+    const { clock, random } = this.#invoker;
+    const endMs = clock.nowMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
     const callOptions = (): CallOptions => {
-      const leftMs = endMs - monotonicMs();
+      const leftMs = endMs - clock.nowMs();
       if (leftMs <= 0) throw new DeadlineError("update timed out between attempts");
       return { signal, timeout: Number.isFinite(leftMs) ? leftMs : undefined };
     };
@@ -282,7 +282,9 @@ export class Kv {
       if (attempts >= maxAttempts) {
         throw new ContentionError(`failed to update the key: conflicting writes in all ${attempts} attempts`, attempts);
       }
-      await sleep(Math.min(backoffMs(updateBackoff, attempts), endMs - monotonicMs()), signal, { ref: false });
+      await sleep(clock, Math.min(backoffMs(updateBackoff, attempts, random), endMs - clock.nowMs()), signal, {
+        ref: false,
+      });
       if (signal?.aborted) throw abortError(signal, "notApplied");
     }
   }

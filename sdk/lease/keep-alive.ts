@@ -14,9 +14,8 @@ import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.
 import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { maxTimerMs, sleep } from "../internal/sleep.ts";
+import { type Clock, sleep, type Timer } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
 import { TimerQueue } from "./timer-queue.ts";
@@ -58,6 +57,7 @@ const jumpMs = 500;
 
 export class KeepAlive {
   readonly #invoker: UnaryInvoker;
+  readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #closing = new AbortController();
   readonly #entries = new Map<bigint, LeaseEntry>();
@@ -69,17 +69,19 @@ export class KeepAlive {
   #isOpening = false;
   /** Consecutive failures. The first is retried immediately, later ones with exponential backoff. */
   #failures = 0;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   /** The time that the timer is set for, and the time it should fire, which is later if that was already overdue. */
   #plannedMs = Number.POSITIVE_INFINITY;
   #expectedMs = Number.POSITIVE_INFINITY;
   /** The latest stalls, oldest first. */
   readonly #stalls: { readonly endMs: number; readonly ms: number }[] = [];
-  #wallOffsetMs = Date.now() - monotonicMs();
+  #wallOffsetMs: number;
 
   constructor(invoker: UnaryInvoker, logger: Logger) {
     this.#invoker = invoker;
+    this.#clock = invoker.clock;
     this.#logger = logger;
+    this.#wallOffsetMs = this.#clock.wallMs() - this.#clock.nowMs();
   }
 
   get leases(): readonly LeaseHandle[] {
@@ -92,7 +94,7 @@ export class KeepAlive {
     const entry: LeaseEntry = {
       lease,
       request,
-      nextMs: nextDueMs(lease, sentMs, Math.random()),
+      nextMs: nextDueMs(lease, sentMs, this.#invoker.random.next()),
       sentMs: undefined,
     };
     const before = this.#entries.get(lease.id);
@@ -121,13 +123,13 @@ export class KeepAlive {
   /** Sums the stalls since `sinceMs`. Only the part of a stall after a timer was due can be seen. */
   stalledMsSince(sinceMs: number): number {
     // Other code can find a lease lost before the overdue timer runs.
-    this.#detectStall(monotonicMs());
+    this.#detectStall(this.#clock.nowMs());
     return this.#stalls.reduce((sum, { endMs, ms }) => sum + Math.max(0, Math.min(ms, endMs - sinceMs)), 0);
   }
 
   close(): void {
     this.#closing.abort();
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#endStream();
     this.#entries.clear();
     this.#timers.clear();
@@ -162,18 +164,17 @@ export class KeepAlive {
   #arm(): void {
     const { nextMs } = this.#timers;
     if (this.#plannedMs === nextMs || this.#closing.signal.aborted) return;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#plannedMs = nextMs;
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     this.#detectStall(now);
     this.#expectedMs = Math.max(now, nextMs);
     if (nextMs === Infinity) return;
-    this.#timer = setTimeout(() => this.#onTimer(), Math.min(maxTimerMs, Math.ceil(this.#expectedMs - now)));
-    this.#timer.unref();
+    this.#timer = this.#clock.setTimer(Math.ceil(this.#expectedMs - now), () => this.#onTimer());
   }
 
   #onTimer(): void {
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     this.#detectStall(now);
     this.#plannedMs = Infinity;
     this.#expectedMs = Infinity;
@@ -208,7 +209,7 @@ export class KeepAlive {
   }
 
   #checkClocks(): void {
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     for (const { lease } of [...this.#entries.values()]) lease.check(now);
   }
 
@@ -223,7 +224,7 @@ export class KeepAlive {
 
   /** A wall clock jump may mean that the machine was suspended. Each lease compares it with its own margin. */
   #detectClockJump(now: number): void {
-    const offsetMs = Date.now() - now;
+    const offsetMs = this.#clock.wallMs() - now;
     if (Math.abs(offsetMs - this.#wallOffsetMs) < jumpMs) return;
     this.#wallOffsetMs = offsetMs;
     this.#checkClocks();
@@ -232,7 +233,7 @@ export class KeepAlive {
   /** Sends the keepalives that are due. */
   #send(batch: Iterable<LeaseEntry>, stream: OpenStream): void {
     // Taken before the write, so that any delay in sending shortens the client's view of the lease.
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     const requests: Uint8Array[] = [];
     for (const entry of batch) {
       if (entry.sentMs !== undefined || entry.nextMs > now) continue;
@@ -254,7 +255,10 @@ export class KeepAlive {
 
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
-    if (this.#failures > 1) await sleep(backoffMs(reopenBackoff, this.#failures - 1), signal, { ref: false });
+    if (this.#failures > 1)
+      await sleep(this.#clock, backoffMs(reopenBackoff, this.#failures - 1, this.#invoker.random), signal, {
+        ref: false,
+      });
     try {
       const ready = this.#invoker.pool.ready ?? (await this.#invoker.pool.acquire(reachTimeoutMs, signal));
       const { metadata, token } = await this.#invoker.metadata({ signal });
@@ -331,7 +335,7 @@ export class KeepAlive {
   #onMessage(message: Uint8Array, stream: OpenStream): void {
     const draining = this.#draining?.stream === stream ? this.#draining : undefined;
     if (this.#stream !== stream && draining === undefined) return;
-    const now = monotonicMs();
+    const now = this.#clock.nowMs();
     stream.lastResponseMs = now;
     const response = LeaseKeepAliveResponse.decode(message);
     const { endpoint } = stream.ready;
@@ -360,7 +364,7 @@ export class KeepAlive {
     }
     lease.renewed({ ttlMs: Number(response.TTL) * 1000, sentMs });
     // After a response on a draining stream, the resent keepalive is still pending and schedules the next one.
-    if (draining === undefined) entry.nextMs = nextDueMs(lease, sentMs, Math.random());
+    if (draining === undefined) entry.nextMs = nextDueMs(lease, sentMs, this.#invoker.random.next());
     this.#schedule(entry);
     this.#arm();
   }

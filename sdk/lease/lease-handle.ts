@@ -4,7 +4,7 @@
 
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
+import type { Clock } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
 
@@ -22,6 +22,7 @@ export interface LeaseTimes {
 
 /** The keepalive operations that a handle uses. */
 export interface LeaseKeeper {
+  readonly clock: Clock;
   remove(lease: LeaseHandle): void;
   /** Schedules an immediate keepalive. */
   renewSoon(lease: LeaseHandle): void;
@@ -62,7 +63,7 @@ export class LeaseHandle implements AsyncDisposable {
     this.#keeper = keeper;
     this.#marginMinMs = marginMinMs;
     this.#held = createDeadlineSignal(() => this.check());
-    this.#wallOffsetMs = Date.now() - monotonicMs();
+    this.#wallOffsetMs = this.#keeper.clock.wallMs() - this.#keeper.clock.nowMs();
   }
 
   /** The granted TTL in milliseconds, which may exceed the requested one. */
@@ -75,7 +76,7 @@ export class LeaseHandle implements AsyncDisposable {
     return Math.max(this.#times.ttlMs * marginShare, this.#marginMinMs);
   }
 
-  /** When the lease is considered lost unless it is renewed, on the monotonic clock (`performance.now()`). */
+  /** When the lease is considered lost unless it is renewed, on the client's monotonic clock (by default `performance.now()`). */
   get deadlineMs(): number {
     return this.#times.sentMs + this.#times.ttlMs - this.marginMs;
   }
@@ -104,7 +105,7 @@ export class LeaseHandle implements AsyncDisposable {
   /** Milliseconds until the deadline; 0 once the lease is lost. */
   remainingMs(): number {
     this.check();
-    return this.#lost === undefined ? Math.max(0, this.deadlineMs - monotonicMs()) : 0;
+    return this.#lost === undefined ? Math.max(0, this.deadlineMs - this.#keeper.clock.nowMs()) : 0;
   }
 
   /** Throws the {@link LeaseLostError} if the lease is lost. Call it before anything that relies on the lease. */
@@ -143,7 +144,7 @@ export class LeaseHandle implements AsyncDisposable {
   }
 
   /** @internal Marks the lease as lost if its deadline has passed. */
-  check(now: number = monotonicMs()): void {
+  check(now: number = this.#keeper.clock.nowMs()): void {
     if (this.#lost !== undefined) return;
     if (now >= this.deadlineMs) {
       this.#markOverdue(Math.round(now - this.#times.sentMs));
@@ -151,8 +152,8 @@ export class LeaseHandle implements AsyncDisposable {
     }
     // The monotonic clock stops while the machine is suspended, but the wall clock does not. A jump may also be a clock
     // adjustment, so the lease is only suspended until the server confirms it.
-    if (Date.now() - now - this.#wallOffsetMs > this.marginMs) {
-      this.#wallOffsetMs = Date.now() - now;
+    if (this.#keeper.clock.wallMs() - now - this.#wallOffsetMs > this.marginMs) {
+      this.#wallOffsetMs = this.#keeper.clock.wallMs() - now;
       this.markLate();
       this.#keeper.renewSoon(this);
     }
@@ -164,9 +165,9 @@ export class LeaseHandle implements AsyncDisposable {
     // Responses on different streams may be reordered. The deadline never moves backward.
     if (times.sentMs > this.#times.sentMs) this.#times = times;
     this.#isLate = false;
-    this.#wallOffsetMs = Date.now() - monotonicMs();
+    this.#wallOffsetMs = this.#keeper.clock.wallMs() - this.#keeper.clock.nowMs();
     if (leaseChannel.hasSubscribers) {
-      leaseChannel.publish({ event: "renew", leaseId: this.id, ms: this.deadlineMs - monotonicMs() });
+      leaseChannel.publish({ event: "renew", leaseId: this.id, ms: this.deadlineMs - this.#keeper.clock.nowMs() });
     }
     this.#report();
   }

@@ -1,16 +1,15 @@
 // The Lease service, and handles that keep leases alive.
 
-import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
 import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
-import { sleep } from "../internal/sleep.ts";
+import type { Random } from "../internal/random.ts";
 import { ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
@@ -85,6 +84,7 @@ export class Leases {
     this.#deadlineMs = options.deadlineMs;
     this.#isClosing = options.isClosing;
     this.#keeper = {
+      clock: invoker.clock,
       remove: (lease) => this.#keepAlive.remove(lease),
       stalledMsSince: (sinceMs) => this.#keepAlive.stalledMsSince(sinceMs),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
@@ -116,9 +116,9 @@ export class Leases {
     const marginMs = marginOf(options, ttlMs);
     for (;;) {
       this.#throwIfClosing();
-      const requestedMs = monotonicMs();
+      const requestedMs = this.#invoker.clock.nowMs();
       const { id, ttlMs: grantedMs } = await this.grant(grantOptions);
-      const isFresh = monotonicMs() - requestedMs < grantedMs * freshShare;
+      const isFresh = this.#invoker.clock.nowMs() - requestedMs < grantedMs * freshShare;
       if (isFresh) return this.#keep(id, { ttlMs: grantedMs, sentMs: requestedMs }, marginMs);
       // The grant may have waited for a connection. Renew the lease to get an accurate start time.
       try {
@@ -163,9 +163,12 @@ export class Leases {
    */
   async grant(options: GrantOptions): Promise<LeaseGrant> {
     checkCallOptions(options, ["ttl", "id"]);
-    const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId() };
-    const endMs = monotonicMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
-    const left = (): CallOptions => ({ signal: options.signal, timeout: Math.max(1, endMs - monotonicMs()) });
+    const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId(this.#invoker.random) };
+    const endMs = this.#invoker.clock.nowMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
+    const left = (): CallOptions => ({
+      signal: options.signal,
+      timeout: Math.max(1, endMs - this.#invoker.clock.nowMs()),
+    });
     for (let attempt = 1; ; attempt++) {
       try {
         const response = await this.#invoker.unary(leaseMethods.grant, request, left());
@@ -176,9 +179,9 @@ export class Leases {
         // After an abort or a timeout the outcome stays unknown, as the error reports.
         if (error.outcome !== "unknown" || error.code !== "INDETERMINATE") throw error;
         // A failed member rejects at once, so immediate retries would flood it and use up the user's rate limit.
-        const delayMs = backoffMs(grantBackoff, attempt);
-        if (monotonicMs() + delayMs >= endMs) throw error;
-        await this.#invoker.processRef.during(sleep(delayMs, options.signal, { ref: false }));
+        const delayMs = backoffMs(grantBackoff, attempt, this.#invoker.random);
+        if (this.#invoker.clock.nowMs() + delayMs >= endMs) throw error;
+        await this.#invoker.processRef.during(sleep(this.#invoker.clock, delayMs, options.signal, { ref: false }));
         if (options.signal?.aborted) throw abortError(options.signal, "unknown");
       }
     }
@@ -278,7 +281,7 @@ function marginOf(options: { readonly margin?: Duration }, ttlMs: number): numbe
 }
 
 /** Returns a positive 63-bit ID. */
-function randomLeaseId(): bigint {
+function randomLeaseId(random: Random): bigint {
   // Always 16 hexadecimal digits, so that the recipes can recognize a lock key by its name.
-  return (randomBytes(8).readBigUInt64BE() >> 1n) | (1n << 62n);
+  return (random.bytes(8).readBigUInt64BE() >> 1n) | (1n << 62n);
 }

@@ -6,8 +6,8 @@ import type { UnaryInvoker, UnaryPolicy } from "../call/unary-invoker.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
-import { monotonicMs, onAbort } from "../internal/abort.ts";
-import { sleep } from "../internal/sleep.ts";
+import { onAbort } from "../internal/abort.ts";
+import { sleep } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 
 /** Returns the response (TTL 0 if the lease does not exist) and the time at which the last attempt was sent. */
@@ -18,7 +18,7 @@ export async function renewOnce(
 ): Promise<{ readonly response: LeaseKeepAliveResponse; readonly sentMs: number }> {
   let sentMs = 0;
   const send: UnaryPolicy["send"] = (connection, message, attempt) => {
-    sentMs = monotonicMs();
+    sentMs = invoker.clock.nowMs();
     return firstResponse(connection, message, attempt);
   };
   const { signal, timeout } = options;
@@ -42,7 +42,7 @@ async function firstResponse(
         onEnd: (failure) => reject(failure ?? streamEnded()),
       });
       call.write(message);
-      void sleep(timeoutMs, waiting.signal, { ref: false }).then(() => {
+      void sleep(connection.clock, timeoutMs, waiting.signal, { ref: false }).then(() => {
         const status = signal?.aborted ? grpcStatus.canceled : grpcStatus.deadlineExceeded;
         reject(new CallFailure(status, "keepalive timed out or was aborted", "sent"));
       });

@@ -15,9 +15,8 @@ import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
-import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/sleep.ts";
+import { sleep, type Timer } from "../internal/clock.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { Logger } from "../logger.ts";
 
@@ -67,7 +66,7 @@ export class WatchMux {
   readonly #logger: Logger;
   readonly #connectTimeoutMs: number;
   readonly #confirmMs: number;
-  #confirmTimer: NodeJS.Timeout | undefined;
+  #confirmTimer: Timer | undefined;
   readonly #closing = new AbortController();
   readonly #attached = new Map<bigint, Attached>();
   readonly #ids = new Map<MuxWatcher, bigint>();
@@ -121,7 +120,7 @@ export class WatchMux {
 
   close(): void {
     this.#closing.abort();
-    clearTimeout(this.#confirmTimer);
+    this.#confirmTimer?.cancel();
     this.#endStream();
     this.#attached.clear();
     this.#ids.clear();
@@ -143,7 +142,7 @@ export class WatchMux {
 
   #sendCreate(watchId: bigint, attached: Attached): void {
     attached.isCreated = false;
-    attached.requestedMs = monotonicMs();
+    attached.requestedMs = this.#invoker.clock.nowMs();
     attached.fragments = [];
     // Fragmentation keeps a very large revision within the message size limit.
     const value = { ...attached.watcher.createRequest(), watchId, fragment: true };
@@ -156,17 +155,16 @@ export class WatchMux {
   #expectCreated(): void {
     if (this.#confirmTimer !== undefined) return;
     const stream = this.#stream;
-    this.#confirmTimer = setTimeout(() => {
+    this.#confirmTimer = this.#invoker.clock.setTimer(this.#confirmMs, () => {
       this.#confirmTimer = undefined;
       const waiting = [...this.#attached.values()].filter((attached) => !attached.isCreated);
       if (waiting.length === 0 || this.#stream === undefined) return;
-      const oldestMs = monotonicMs() - Math.min(...waiting.map((attached) => attached.requestedMs));
+      const oldestMs = this.#invoker.clock.nowMs() - Math.min(...waiting.map((attached) => attached.requestedMs));
       if (this.#stream !== stream || oldestMs < this.#confirmMs) return this.#expectCreated();
       const text = `a watch was not confirmed within ${Math.round(oldestMs)} ms`;
       this.#tokenRenewal = this.#invoker.renewToken(this.#stream.token);
       this.#restart(this.#stream, new CallFailure(grpcStatus.unavailable, text, "answered"));
-    }, this.#confirmMs);
-    this.#confirmTimer.unref();
+    });
   }
 
   /** Opens the stream unless it is already being opened. */
@@ -182,7 +180,9 @@ export class WatchMux {
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
     if (this.#tokenRenewal !== undefined) await this.#tokenRenewal;
-    if (this.#failures > 0) await sleep(backoffMs(restartBackoff, this.#failures), signal, { ref: false });
+    const { clock, random } = this.#invoker;
+    if (this.#failures > 0)
+      await sleep(clock, backoffMs(restartBackoff, this.#failures, random), signal, { ref: false });
     if (this.#attached.size === 0 || signal.aborted) return;
     try {
       const ready = this.#invoker.pool.ready ?? (await this.#invoker.pool.acquire(this.#connectTimeoutMs, signal));

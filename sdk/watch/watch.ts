@@ -12,7 +12,7 @@ import { watchChannel } from "../diagnostics.ts";
 import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/sleep.ts";
+import { sleep } from "../internal/clock.ts";
 import { type Codec, string } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
@@ -67,7 +67,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   /** The range is being listed. The watch is detached meanwhile. */
   #isListing = false;
   #isPaused = false;
-  readonly #staleness = new Staleness();
+  readonly #staleness: Staleness;
   #isRef: boolean;
   #failure: ClientError | undefined;
   #isEnded = false;
@@ -82,6 +82,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   constructor(host: WatchHost<Watch<unknown>>, keys: KeyOrRange, options: WatchOptions<T>) {
     checkWatchOptions(options);
     this.#host = host;
+    this.#staleness = new Staleness(host.invoker.clock);
     this.#keys = copyOfKeys(keys);
     this.#options = options;
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T, never>);
@@ -371,6 +372,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   /** Lists the range, retrying transient errors until the watch ends, and calls `onListed`. */
   #list(options: { keysOnly: boolean }, onListed: (kvs: Page["kvs"], revision: bigint) => void): void {
     this.#isListing = true;
+    const { clock, random } = this.#host.invoker;
     const listing = ++this.#listing;
     const isOver = (): boolean => this.#isEnded || listing !== this.#listing;
     void (async () => {
@@ -387,7 +389,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
           // After a compaction during a long listing, the next attempt reads a newer revision.
           const mayWork = retryable || code === "COMPACTED";
           if (!mayWork) this.#end(error as ClientError);
-          else await sleep(backoffMs(listBackoff, attempt), this.#ending.signal, { ref: false });
+          else await sleep(clock, backoffMs(listBackoff, attempt, random), this.#ending.signal, { ref: false });
         }
       }
     })();

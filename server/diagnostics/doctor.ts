@@ -1,7 +1,7 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
 
 import { type Client, readTls } from "../../sdk/index.ts";
-import { sleep } from "../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../sdk/internal/clock.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkCertificates } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
@@ -68,7 +68,7 @@ export async function runDoctor(client: Client, options: ReportOptions = {}): Pr
   };
   const findings = await sample();
   if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;
-  await sleep(confirmAfterMs, options.signal);
+  await sleep(systemClock, confirmAfterMs, options.signal);
   options.signal?.throwIfAborted();
   return sample();
 }

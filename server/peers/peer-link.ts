@@ -407,7 +407,7 @@ export class PeerLink {
     }
     this.#urlIndex++;
     // The jitter keeps members that lost the same peer from reconnecting in lockstep.
-    const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, () => random.next());
+    const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, random);
     this.#timer = clock.setTimer(delayMs, () => this.#connect());
   }
 

@@ -11,6 +11,7 @@ import {
   weighted,
 } from "../../recipes/index.ts";
 import { OutlierDetector, type Verdict } from "../../recipes/registry/resolver/outlier-detection.ts";
+import { systemRandom } from "../../sdk/internal/random.ts";
 
 const candidate = (key: string, weight = 1, pending = 0): Candidate => ({ key, weight, pending });
 
@@ -79,7 +80,7 @@ test("sticky is stable per affinity, remaps minimally and honors weights", () =>
 });
 
 function createDetector(names: string) {
-  const detector = new OutlierDetector({ initialMs: 100, maxMs: 1000 });
+  const detector = new OutlierDetector({ initialMs: 100, maxMs: 1000 }, systemRandom);
   const list = [...names].map((incarnation) => ({ incarnation }));
   const usable = (nowMs: number): string =>
     detector

@@ -4,15 +4,17 @@ import { test } from "node:test";
 import { Queue } from "../../recipes/index.ts";
 import { generateId, QueueLayout } from "../../recipes/queue/layout.ts";
 import { type Client, op } from "../../sdk/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
+import { systemRandom } from "../../sdk/internal/random.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
 /** Stores items that are long due, in the given order. The value of each is `priority/index`. */
 async function storeDue(client: Client, name: string, priorities: readonly number[]) {
-  const layout = new QueueLayout(name, "prefix");
+  const layout = new QueueLayout(name, "prefix", systemClock);
   const values = priorities.map((priority, index) => `${priority}/${index}`);
   const puts = priorities.map((priority, index) => {
-    const record = { id: generateId(), hasCustomId: false, priority, failures: 0, isSuspect: false };
+    const record = { id: generateId(systemRandom), hasCustomId: false, priority, failures: 0, isSuspect: false };
     return op.put(layout.delayedKey(1000 + index, record), values[index]!);
   });
   for (let at = 0; at < puts.length; at += 100)
@@ -40,7 +42,7 @@ eachTarget((world) => {
     const seen: string[] = [];
     while (seen.length < 20) seen.push(await takeValue(seen.length % 3 === 0 ? second : first));
     // Other consumers have taken most of what was scanned.
-    const { delayedStart } = new QueueLayout(name, "prefix");
+    const { delayedStart } = new QueueLayout(name, "prefix", systemClock);
     await client.kv.delete({ from: delayedStart(1020), to: delayedStart(1740) });
     const left = values.filter((value, index) => index < 20 || index >= 740 || seen.includes(value));
     await using _consumer = first.consume(({ value }) => seen.push(value), { concurrency: 16 });
@@ -80,8 +82,8 @@ eachTarget((world) => {
     // The first searches can precede the start of the watch.
     for (let index = 0; index < 5; index++) assert.equal(await takeValue(queue), `100/${index}`);
     // As from a producer whose clock is behind.
-    const record = { id: generateId(), hasCustomId: false, priority: 1, failures: 0, isSuspect: false };
-    await client.kv.put(new QueueLayout(name, "prefix").delayedKey(1900, record), "urgent");
+    const record = { id: generateId(systemRandom), hasCustomId: false, priority: 1, failures: 0, isSuspect: false };
+    await client.kv.put(new QueueLayout(name, "prefix", systemClock).delayedKey(1900, record), "urgent");
     let taken = 0;
     while ((await takeValue(queue)) !== "urgent") assert(++taken < 200, "the urgent item waits for its turn");
   });

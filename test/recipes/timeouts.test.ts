@@ -20,7 +20,7 @@ import {
   Topic,
   type WaitOptions,
 } from "../../recipes/index.ts";
-import { WaitDeadline } from "../../recipes/internal/waiting.ts";
+import { systemTiming, WaitDeadline } from "../../recipes/internal/waiting.ts";
 import { type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -152,6 +152,6 @@ eachTarget((world) => {
 test("a call with an aborted signal leaves no timer that keeps the process alive", () => {
   const timers = (): number => process.getActiveResourcesInfo().filter((type) => type === "Timeout").length;
   const before = timers();
-  new WaitDeadline("nothing", { signal: AbortSignal.abort(), timeout: "30s" }).dispose();
+  new WaitDeadline(systemTiming, "nothing", { signal: AbortSignal.abort(), timeout: "30s" }).dispose();
   assert.equal(timers(), before);
 });

@@ -5,6 +5,8 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { type TestContext, test } from "node:test";
 import { parseAddress } from "../../sdk/connection/address.ts";
 import { Connection } from "../../sdk/connection/connection.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
+import { systemRandom } from "../../sdk/internal/random.ts";
 import { stall } from "../recipes/support.ts";
 import { sleep } from "../support/wait.ts";
 import { ScriptedServer } from "./scripted-server.ts";
@@ -34,7 +36,15 @@ async function relayed(t: TestContext) {
   await new Promise<void>((resolve) => relay.listen(0, "127.0.0.1", resolve));
   const connection = await Connection.open(
     parseAddress(`http://127.0.0.1:${(relay.address() as AddressInfo).port}`),
-    { tls: undefined, connectTimeoutMs: timeoutMs, probeAfterMs, deadAfterMs, maxReceiveBytes: 1024 },
+    {
+      clock: systemClock,
+      random: systemRandom,
+      tls: undefined,
+      connectTimeoutMs: timeoutMs,
+      probeAfterMs,
+      deadAfterMs,
+      maxReceiveBytes: 1024,
+    },
     () => undefined,
   );
   t.after(async () => {

@@ -116,11 +116,11 @@ test("ranges on the wire", () => {
 test("backoff grows exponentially up to its bound, with jitter", () => {
   const backoff = { initialMs: 10, maxMs: 100 };
   assert.deepEqual(
-    [1, 2, 3, 4, 5, 50].map((attempt) => backoffMs(backoff, attempt, () => 1)),
+    [1, 2, 3, 4, 5, 50].map((attempt) => backoffMs(backoff, attempt, { next: () => 1 })),
     [10, 20, 40, 80, 100, 100],
   );
   assert.deepEqual(
-    [1, 5].map((attempt) => backoffMs(backoff, attempt, () => 0)),
+    [1, 5].map((attempt) => backoffMs(backoff, attempt, { next: () => 0 })),
     [5, 50],
   );
 });

@@ -13,14 +13,13 @@ import {
   op,
   type Watch,
 } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
 import { RecipeError, SessionLostError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { Condition } from "../condition.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../ownership/local-queue.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
-import { anySignal, isFull, isRetryable, raceAbort, retryDelayMs } from "../waiting.ts";
+import { anySignal, backoff, isFull, isRetryable, raceAbort } from "../waiting.ts";
 import { DesiredValue, isPermanent } from "./desired-value.ts";
 
 /** Whether a stored value is our current write, an earlier write of ours, or another process's. */
@@ -250,7 +249,7 @@ export class LeasedKeyReconciler<C> {
         }
         if (this.#failure !== undefined) return;
         this.#options.onError(error);
-        await this.#pause(retryDelayMs(attempt++));
+        await this.#pause(attempt++);
       }
     }
   }
@@ -429,7 +428,7 @@ export class LeasedKeyReconciler<C> {
         session.throwIfLost();
         if (!isRetryable(error)) throw error;
         this.#options.onError(error);
-        await sleep(retryDelayMs(attempt), session.signal, { ref: false });
+        await backoff(session.client, attempt, session.signal, { ref: false });
       }
     }
   }
@@ -469,7 +468,7 @@ export class LeasedKeyReconciler<C> {
       if (this.#ending.signal.aborted) return;
       // Restart the watch after a delay; without it, external deletes go unnoticed.
       this.#options.onError(error);
-      void sleep(retryDelayMs(10), this.#ending.signal, { ref: false }).then(() => this.#notify());
+      void backoff(session.client, 10, this.#ending.signal, { ref: false }).then(() => this.#notify());
     } finally {
       this.#watch = undefined;
     }
@@ -510,11 +509,11 @@ export class LeasedKeyReconciler<C> {
     }
   }
 
-  async #pause(ms: number): Promise<void> {
+  async #pause(attempt: number): Promise<void> {
     const woken = new AbortController();
     this.#wake = () => woken.abort();
     const scope = anySignal(woken.signal, this.#ending.signal);
-    await sleep(ms, scope.signal, { ref: false });
+    await backoff(this.#options.sessions.client, attempt, scope.signal, { ref: false });
     scope.stop();
     this.#wake = undefined;
   }

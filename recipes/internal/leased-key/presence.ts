@@ -3,7 +3,7 @@
 import { type Client, toMs } from "../../../sdk/index.ts";
 import { reasonOf, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
-import { anySignal, cleanupTimeoutMs, connectionError, timeoutSignal, type WaitOptions } from "../waiting.ts";
+import { anySignal, cleanupTimeoutMs, connectionError, timeLimit, type WaitOptions } from "../waiting.ts";
 import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
 
 /** Result of deregistering an instance or leaving a group. */
@@ -114,7 +114,7 @@ export class Presence<C> {
     { signal: given, timeout = cleanupTimeoutMs }: WaitOptions,
     work: (signal: AbortSignal) => Promise<void>,
   ): Promise<RemovalResult> {
-    const limit = timeoutSignal(toMs(timeout, "timeout"));
+    const limit = timeLimit(this.#options.client.clock, toMs(timeout, "timeout"));
     const deadline = anySignal(limit.signal, given);
     try {
       await work(deadline.signal);

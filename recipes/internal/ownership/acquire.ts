@@ -1,12 +1,11 @@
 // The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
 // the queue on the server.
 
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import type { OwnershipKind } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
-import { anySignal, keepProcessAlive, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
+import { anySignal, keepAliveDuring, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
 import { explainSelfWait } from "./local-holders.ts";
 import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";
@@ -38,13 +37,13 @@ export interface Acquired {
 
 /** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
 export function acquire(claim: Claim, options: WaitOptions): Promise<Acquired> {
-  return keepProcessAlive(waitFor(claim, options));
+  return keepAliveDuring(waitFor(claim, options));
 }
 
 async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
-  const startMs = monotonicMs();
+  const startMs = claim.sessions.client.clock.nowMs();
   let explain: (() => Error | undefined) | undefined;
-  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options, () => explain?.());
+  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, () => explain?.());
   let entry: QueueEntry | undefined;
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
@@ -90,12 +89,12 @@ async function completed(
 
 /** Acquires ownership only if there is no blocking holder or waiter. Returns `undefined` otherwise. */
 export function tryAcquire(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
-  return keepProcessAlive(takeIfFree(claim, options));
+  return keepAliveDuring(takeIfFree(claim, options));
 }
 
 async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
-  const startMs = monotonicMs();
-  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, withDefaultTimeout(options));
+  const startMs = claim.sessions.client.clock.nowMs();
+  const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, withDefaultTimeout(options));
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
@@ -116,5 +115,5 @@ async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired 
 function publish(claim: Claim, event: "held" | "failed", token: bigint, startMs: number, error: unknown): void {
   if (!ownershipChannel.hasSubscribers) return;
   const { kind, name } = claim;
-  ownershipChannel.publish({ kind, event, name, token, ms: monotonicMs() - startMs, error });
+  ownershipChannel.publish({ kind, event, name, token, ms: claim.sessions.client.clock.nowMs() - startMs, error });
 }

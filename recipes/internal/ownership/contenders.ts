@@ -1,6 +1,5 @@
 // Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
 // with the lowest create revision is the owner.
-import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { type Client, type Codec, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
 import { RecipeError } from "../../errors.ts";
@@ -46,7 +45,8 @@ export const waiterSpecOf = (name: string, leaseId: bigint): WaiterSpec => ({
 });
 
 /** Returns a key suffix that is unique to one acquisition. */
-export const uniquePart = (leaseId: bigint): string => `${formatLeaseId(leaseId)}-${randomBytes(8).toString("hex")}`;
+export const uniquePart = (client: Client, leaseId: bigint): string =>
+  `${formatLeaseId(leaseId)}-${client.random.bytes(8).toString("hex")}`;
 
 /** Rejects the empty name, whose keys would not have a prefix of their own. */
 export function checkedName(name: string): string {
@@ -64,11 +64,11 @@ export interface HolderInfo {
 }
 
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. */
-export const describeHolder = (label: string | undefined): string =>
+export const describeHolder = (client: Client, label: string | undefined): string =>
   JSON.stringify({
     host: hostname(),
     pid: process.pid,
-    since: new Date().toISOString(),
+    since: new Date(client.clock.wallMs()).toISOString(),
     ...(label === undefined ? {} : { label }),
   } satisfies HolderInfo);
 

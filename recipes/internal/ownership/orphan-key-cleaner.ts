@@ -2,9 +2,8 @@
 // attached to a live session, so nothing else would ever delete it.
 
 import { compare, op, type Watch } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
 import type { Session } from "../../session/session.ts";
-import { isRetryable, retryDelayMs } from "../waiting.ts";
+import { backoff, isRetryable } from "../waiting.ts";
 
 /** Watches a key until the session ends and deletes it whenever it appears under this session's lease. */
 export class OrphanKeyCleaner {
@@ -53,7 +52,7 @@ export class OrphanKeyCleaner {
       } catch (error) {
         // The delete is conditional on the create revision, so it is safe to retry.
         if (!isRetryable(error)) throw error;
-        await sleep(retryDelayMs(attempt), signal, { ref: false });
+        await backoff(this.#session.client, attempt, signal, { ref: false });
       }
     }
   }

@@ -13,8 +13,7 @@ import {
   type Txn,
   type TxnResult,
 } from "../../../sdk/index.ts";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import type { Timer } from "../../../sdk/internal/clock.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import {
   LeadershipLostError,
@@ -24,7 +23,7 @@ import {
   type OwnershipLostReason,
 } from "../../errors.ts";
 import type { Session, SessionState } from "../../session/session.ts";
-import { cleanupTimeoutMs, retryDelayMs, timeoutSignal, type WaitOptions, waitForCompletion } from "../waiting.ts";
+import { backoff, cleanupTimeoutMs, timeLimit, type WaitOptions, waitForCompletion } from "../waiting.ts";
 import { addLocalHolder } from "./local-holders.ts";
 import type { QueueEntry } from "./queue-entry.ts";
 import { waitDelete } from "./wait-delete.ts";
@@ -63,11 +62,11 @@ export abstract class Ownership implements AsyncDisposable {
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
-  readonly #sinceMs = monotonicMs();
+  readonly #sinceMs: number;
   readonly #onSessionLost = (): void => this.#check();
   #watching: AbortController | undefined;
   readonly #removeLocalHolder: () => void;
-  readonly #watchTimer: NodeJS.Timeout;
+  readonly #watchTimer: Timer;
   #lost: OwnershipLostError | undefined;
   #releasing: Promise<ReleaseResult> | undefined;
 
@@ -79,9 +78,9 @@ export abstract class Ownership implements AsyncDisposable {
     this.key = entry.key;
     this.token = entry.token;
     this.session = entry.session;
+    this.#sinceMs = this.client.clock.nowMs();
     this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
-    this.#watchTimer = setTimeout(() => void this.#watchKey(revision), watchDelayMs);
-    this.#watchTimer.unref();
+    this.#watchTimer = this.client.clock.setTimer(watchDelayMs, () => void this.#watchKey(revision));
     this.session.signal.addEventListener("abort", this.#onSessionLost, { once: true });
     this.#check();
   }
@@ -158,7 +157,12 @@ export abstract class Ownership implements AsyncDisposable {
    * @throws {WaitTimeoutError} A shorter `timeout` elapsed. `AbortError` if `signal` aborted. The release continues.
    */
   release(options: WaitOptions = {}): Promise<ReleaseResult> {
-    return waitForCompletion(`the release of ${this.name}`, options, (this.#releasing ??= this.#release()));
+    return waitForCompletion(
+      this.session.client,
+      `the release of ${this.name}`,
+      options,
+      (this.#releasing ??= this.#release()),
+    );
   }
 
   /** Calls `release()` at the end of an `await using` block. */
@@ -183,7 +187,7 @@ export abstract class Ownership implements AsyncDisposable {
     this.#removeLocalHolder();
     this.session.signal.removeEventListener("abort", this.#onSessionLost);
     this.#deadlineSignal.abort(lost);
-    clearTimeout(this.#watchTimer);
+    this.#watchTimer?.cancel();
     this.#watching?.abort(lost);
     if (reason === "deleted") void this.session.doubt();
     if (reason !== "released") void this.#leaveBehind();
@@ -195,7 +199,7 @@ export abstract class Ownership implements AsyncDisposable {
     const before = this.lost;
     if (before !== undefined) return { released: false, lost: before };
     this.markLost("released");
-    const limit = timeoutSignal(cleanupTimeoutMs);
+    const limit = timeLimit(this.client.clock, cleanupTimeoutMs);
     const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
     if (departure === "deleted") return { released: true };
     const reason = this.session.lost === undefined ? "deleted" : "session";
@@ -241,7 +245,7 @@ export abstract class Ownership implements AsyncDisposable {
         attempt = 1;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
-        await sleep(retryDelayMs(attempt, maxWatchBackoffMs), signal, { ref: false });
+        await backoff(this.session.client, attempt, signal, { maxMs: maxWatchBackoffMs, ref: false });
       }
     }
   }
@@ -254,7 +258,7 @@ export abstract class Ownership implements AsyncDisposable {
 
   #publish(event: "released" | "lost"): void {
     if (!ownershipChannel.hasSubscribers) return;
-    const ms = monotonicMs() - this.#sinceMs;
+    const ms = this.client.clock.nowMs() - this.#sinceMs;
     ownershipChannel.publish({ kind: this.#kind, event, name: this.name, token: this.token, ms, error: this.#lost });
   }
 }

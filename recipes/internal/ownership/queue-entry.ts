@@ -7,10 +7,9 @@
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
 import { compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
 import { RecipeError, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
-import { anySignal, awaitWatch, isRetryable, raceAbort, retryDelayMs, type WaitDeadline } from "../waiting.ts";
+import { anySignal, awaitWatch, backoff, isRetryable, raceAbort, type WaitDeadline } from "../waiting.ts";
 import type { LocalLock } from "./local-queue.ts";
 import { retryInSession } from "./session-retry.ts";
 import { waitDelete } from "./wait-delete.ts";
@@ -289,7 +288,7 @@ export class QueueEntry {
         if (this.session.lost !== undefined) break;
         if (!isRetryable(error)) throw error;
         isUnanswered ||= error.outcome === "unknown";
-        await sleep(retryDelayMs(attempt), signal, { ref: false });
+        await backoff(this.session.client, attempt, signal, { ref: false });
       }
     }
     return "session";

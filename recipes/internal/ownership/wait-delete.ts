@@ -33,6 +33,6 @@ export async function waitDelete(
     throw error;
   } finally {
     // Close later, so that the caller's next request is sent first.
-    setImmediate(() => void watch.close());
+    client.clock.nextTurn(() => void watch.close());
   }
 }

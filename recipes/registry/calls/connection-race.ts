@@ -1,7 +1,8 @@
 // One attempt of a call. While its instance does not accept the connection, connections to other instances are started
 // in parallel, as in Happy Eyeballs (RFC 8305). The request is sent only on the first one that is established, so this
 // is safe for any method. A short connect timeout would instead make a slow link unusable.
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
+
+import { repeat, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import type { Verdict } from "../resolver/outlier-detection.ts";
@@ -97,7 +98,7 @@ export class ConnectionRace<A extends Attempt> {
   readonly #running = new Set<Entrant>();
   #started = 0;
   #winner: Entrant | undefined;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   #settle!: (result: Promise<A>) => void;
 
   constructor(call: Call<A>, first: ActivePick, options: RaceOptions) {
@@ -110,7 +111,7 @@ export class ConnectionRace<A extends Attempt> {
   }
 
   async #run(pick: ActivePick): Promise<void> {
-    const entrant: Entrant = { pick, startMs: monotonicMs(), cancel: undefined };
+    const entrant: Entrant = { pick, startMs: systemClock.nowMs(), cancel: undefined };
     this.#started += 1;
     this.#running.add(entrant);
     const attempting = this.#call.attempt(pick.endpoint, {
@@ -126,7 +127,7 @@ export class ConnectionRace<A extends Attempt> {
       return this.#startNext();
     }
     if (!this.#decide(entrant)) return;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#settle(attempting);
   }
 
@@ -141,36 +142,43 @@ export class ConnectionRace<A extends Attempt> {
       return;
     }
     entrant.cancel = cancel;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     let steps = 0;
-    this.#timer = setInterval(() => {
-      if (++steps < delaySteps) return;
-      clearTimeout(this.#timer);
-      this.#startNext();
-    }, this.#options.delayMs / delaySteps);
+    this.#timer = repeat(
+      systemClock,
+      this.#options.delayMs / delaySteps,
+      () => {
+        if (++steps < delaySteps) return;
+        this.#timer?.cancel();
+        this.#startNext();
+      },
+      { ref: true },
+    );
   }
 
   #onConnected(entrant: Entrant, abandon: () => void): boolean {
     if (!this.#decide(entrant)) return false;
-    if (entrant.cancel !== undefined) this.#options.onConnected(monotonicMs() - entrant.startMs);
+    if (entrant.cancel !== undefined) this.#options.onConnected(systemClock.nowMs() - entrant.startMs);
     entrant.cancel = undefined;
     const { suspectAfterMs } = this.#call;
     if (suspectAfterMs !== undefined)
-      this.#timer = setTimeout(() => this.#onSilent(entrant.pick, abandon), suspectAfterMs);
+      this.#timer = systemClock.setTimer(suspectAfterMs, () => this.#onSilent(entrant.pick, abandon), { ref: true });
     return true;
   }
 
   /** A slow instance keeps its registration. A frozen one loses it, and its call is then better repeated elsewhere. */
   #onSilent(pick: ActivePick, abandon: () => void): void {
     pick.suspect();
-    this.#timer = setInterval(() => pick.isExpired() && this.#options.mayRetry() && abandon(), expiryCheckMs);
+    this.#timer = repeat(systemClock, expiryCheckMs, () => pick.isExpired() && this.#options.mayRetry() && abandon(), {
+      ref: true,
+    });
   }
 
   /** Makes `entrant` the winner unless there is one, and returns whether it is. */
   #decide(entrant: Entrant): boolean {
     if (this.#winner !== undefined) return this.#winner === entrant;
     this.#winner = entrant;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     for (const other of this.#running) {
       if (other === entrant) continue;
       // Losing says something about an instance only if it had a head start.

@@ -1,11 +1,11 @@
 // One call of a balanced gRPC channel. It implements the call interface of grpc-js, and makes each attempt on the
 // ordinary channel of one instance.
 import { AsyncResource } from "node:async_hooks";
-import { monotonicMs, raceSignal } from "../../../sdk/internal/abort.ts";
-import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
+import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { maxTimerMs, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
-import { retryDelayMs } from "../../internal/waiting.ts";
+import { backoff, systemTiming } from "../../internal/waiting.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 import { grpcStatus, grpcVerdict } from "../resolver/outlier-detection.ts";
 import { type Attempt, type AttemptEnd, type ConnectionGate, isUnconnected } from "./connection-race.ts";
@@ -40,7 +40,7 @@ export class BalancedCall implements GrpcCall {
   readonly #context: CallContext;
   readonly #target: CallTarget;
   readonly #canceled = new AbortController();
-  readonly #startMs = monotonicMs();
+  readonly #startMs = systemClock.nowMs();
   /** Diagnostics are published in the caller's async context, which holds the parent span. */
   readonly #scope = requestChannel.hasSubscribers ? new AsyncResource("QuorateGrpcCall") : undefined;
   /** The single request, kept for retries, or the messages of a request stream that wait for a connection. */
@@ -54,7 +54,7 @@ export class BalancedCall implements GrpcCall {
   #isHalfClosed = false;
   #isReading = false;
   #isEnded = false;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
   constructor(context: CallContext, target: CallTarget) {
     this.#context = context;
@@ -63,10 +63,10 @@ export class BalancedCall implements GrpcCall {
 
   start(metadata: GrpcMetadata, listener: CallListener): void {
     this.#listener = listener;
-    const leftMs = this.#target.deadlineMs - Date.now();
+    const leftMs = this.#target.deadlineMs - systemClock.wallMs();
     const expire = (): void => this.cancelWithStatus(grpcStatus.deadlineExceeded, "Deadline exceeded");
     if (leftMs <= 0) expire();
-    else if (leftMs < maxTimerMs) this.#timer = setTimeout(expire, leftMs);
+    else if (leftMs < maxTimerMs) this.#timer = systemClock.setTimer(leftMs, expire, { ref: true });
     void this.#run(metadata.clone());
   }
 
@@ -130,7 +130,7 @@ export class BalancedCall implements GrpcCall {
         // Leave the promise chain, so that an exception in the application's callback is an uncaught exception.
         return process.nextTick(() => this.#deliver(last));
       }
-      await sleep(retryDelayMs(round), signal);
+      await backoff(systemTiming, round, signal);
     }
   }
 
@@ -139,7 +139,7 @@ export class BalancedCall implements GrpcCall {
     if (signal.aborted) return { end: "canceled", status: signal.reason };
     const { attemptTimeoutMs, connectTimeoutMs } = this.#context.policy;
     const instance = this.#context.acquire(endpoint);
-    const startMs = Date.now();
+    const startMs = systemClock.wallMs();
     this.#attempts += 1;
     this.#address = instance.address;
     const fail = (reason: string, end?: AttemptEnd): GrpcAttempt => {
@@ -254,7 +254,7 @@ export class BalancedCall implements GrpcCall {
   #finish(status: GrpcStatus): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#scope?.runInAsyncScope(() =>
       requestChannel.publish({
         protocol: "grpc",
@@ -262,7 +262,7 @@ export class BalancedCall implements GrpcCall {
         method: this.#target.path,
         address: this.#address,
         attempts: this.#attempts,
-        durationMs: monotonicMs() - this.#startMs,
+        durationMs: systemClock.nowMs() - this.#startMs,
         status: status.code,
         error: undefined,
       }),

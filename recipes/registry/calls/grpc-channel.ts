@@ -1,7 +1,8 @@
 // A grpc-js channel that balances, times out and retries calls itself. A name resolver cannot: it never sees a call,
 // and the retry policy of grpc-js has no timeout per attempt and cannot tell whether a call was sent.
+
+import { maxTimerMs, systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { maxTimerMs } from "../../../sdk/internal/sleep.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
@@ -179,14 +180,15 @@ class BalancedChannel implements GrpcChannel {
   watchConnectivityState(state: number, deadline: Date | number, callback: (error?: Error) => void): void {
     this.#checkOpen();
     const finish = (error?: Error): void => {
-      clearTimeout(timer);
+      timer?.cancel();
       this.#watchers.delete(check);
       process.nextTick(callback, error);
     };
     const check = (): void => (this.#state === state ? undefined : finish());
-    const timer = setTimeout(
+    const timer = systemClock.setTimer(
+      Math.max(0, Math.min(Number(deadline) - systemClock.wallMs(), maxTimerMs)),
       () => finish(new Error("Deadline passed without connectivity state change")),
-      Math.max(0, Math.min(Number(deadline) - Date.now(), maxTimerMs)),
+      { ref: true },
     );
     this.#watchers.add(check);
     check();

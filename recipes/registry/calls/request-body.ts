@@ -1,6 +1,7 @@
 // A request body, read ahead so that a small one can be sent again and has a Content-Length. A `Request` exposes every
 // body as a stream, whatever it was made from.
 import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 
 /** The size of gRPC's retry buffer per call. A body that arrives as one chunk is in memory anyway and has no limit. */
 const maxReplayBytes = 1024 * 1024;
@@ -49,8 +50,10 @@ export async function readAhead(
 ): Promise<RequestBody> {
   const reader = stream.getReader();
   const chunks: Uint8Array[] = [];
-  let timer: NodeJS.Timeout | undefined;
-  const late = isStatic ? [] : [new Promise<void>((resolve) => (timer = setTimeout(resolve, maxReadAheadMs)))];
+  let timer: Timer | undefined;
+  const late = isStatic
+    ? []
+    : [new Promise<void>((resolve) => (timer = systemClock.setTimer(maxReadAheadMs, resolve, { ref: true })))];
   try {
     for (let size = 0; ; ) {
       const next = reader.read();
@@ -67,6 +70,6 @@ export async function readAhead(
     reader.cancel(error).catch(() => undefined);
     throw error;
   } finally {
-    clearTimeout(timer);
+    timer?.cancel();
   }
 }

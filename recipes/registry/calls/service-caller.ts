@@ -2,9 +2,10 @@
 // the protocol only reports how each attempt ended.
 import { ClosedError, type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
 import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { maxTimerMs } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
-import { retryDelayMs } from "../../internal/waiting.ts";
+import { systemRandom } from "../../../sdk/internal/random.ts";
+import { backoff } from "../../internal/waiting.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import { OutlierDetector } from "../resolver/outlier-detection.ts";
 import type { PickStrategy } from "../resolver/pick.ts";
@@ -103,7 +104,7 @@ export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
     throw new InvalidArgumentError("invalid strategy: expected a function, such as `leastPending` without parentheses");
   }
   for (const name of ["resolveTimeout", "maxStale"] as const) toMs(options[name] ?? 0, name);
-  new OutlierDetector(options.backoff);
+  new OutlierDetector(options.backoff, systemRandom);
   return {
     attemptTimeoutMs: toTimeoutMs(attemptTimeout, "attemptTimeout"),
     connectTimeoutMs: toTimeoutMs(connectTimeout, "connectTimeout"),
@@ -202,7 +203,7 @@ export class ServiceCaller {
           next.end();
           return attempt;
         }
-        await sleep(retryDelayMs(attempts + 1), signal);
+        await backoff(resolver.client, attempts + 1, signal);
       }
       attempt.discard?.();
       pick = next;

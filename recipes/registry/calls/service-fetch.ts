@@ -3,7 +3,7 @@ import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { RecipeError, reasonOf } from "../../errors.ts";
@@ -219,13 +219,13 @@ class FetchClient {
     const timeoutMs = isCallerLimited
       ? callerLimitedTimeoutMs
       : toTimeoutMs(chosen ?? attemptTimeoutMs, "attemptTimeout");
-    const startMs = monotonicMs();
+    const startMs = systemClock.nowMs();
     let attempts = 0;
     let address: string | undefined;
     let isSent = isRedirected;
     const publish = (result: Pick<RequestDiagnostics, "status" | "error">): void => {
       if (!requestChannel.hasSubscribers) return;
-      const durationMs = monotonicMs() - startMs;
+      const durationMs = systemClock.nowMs() - startMs;
       requestChannel.publish({ protocol: "http", service, method, address, attempts, durationMs, ...result });
     };
     try {

@@ -5,6 +5,7 @@ import https from "node:https";
 import { pipeline } from "node:stream/promises";
 import type { ConnectionOptions } from "node:tls";
 import { onAbort } from "../../../sdk/internal/abort.ts";
+import { systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { type RequestBody, StreamedBody } from "./request-body.ts";
 
 /** Shorter than the 5 s after which Node.js servers close an idle connection, so that no request races with that. */
@@ -72,11 +73,12 @@ export class Transport {
       let response: IncomingMessage | undefined;
       // Fails closed: a request counts as sent unless its socket is known to be still connecting.
       let isConnecting = false;
-      let connectTimer: NodeJS.Timeout | undefined;
+      let timer: Timer | undefined;
+      let connectTimer: Timer | undefined;
       let endBody: ((failed: FailedExchange | undefined) => void) | undefined;
       const fail = (failure: FailedExchange["failure"], error: unknown): void => {
-        clearTimeout(timer);
-        clearTimeout(connectTimer);
+        timer?.cancel();
+        connectTimer?.cancel();
         const isRefused = failure === "connection" && (error as NodeJS.ErrnoException).syscall === "connect";
         resolve({ failure, error, isSent: !isConnecting && !isRefused });
         const isStarved = response?.complete === false && !response.isPaused();
@@ -86,13 +88,21 @@ export class Transport {
         (response ?? request).destroy(error instanceof Error ? error : new Error(String(error)));
       };
       // After an event loop stall, a response that has already arrived is read before the immediate runs.
-      const timer = setTimeout(() => {
-        setImmediate(() => response === undefined && fail("timeout", new Error(`no response within ${timeoutMs} ms`)));
-      }, timeoutMs);
+      const onTimeout = (): void => {
+        systemClock.nextTurn(
+          () => response === undefined && fail("timeout", new Error(`no response within ${timeoutMs} ms`)),
+        );
+      };
+      const restartTimer = (): void => {
+        timer?.cancel();
+        if (response === undefined && !request.destroyed)
+          timer = systemClock.setTimer(timeoutMs, onTimeout, { ref: true });
+      };
+      restartTimer();
       request.on("error", (error) => fail("connection", error));
       request.once("response", (message) => {
         response = message;
-        clearTimeout(timer);
+        timer?.cancel();
         const bodyFailure = new Promise<FailedExchange | undefined>((resolveBody) => {
           endBody = resolveBody;
           // Until the body is read, its error is also kept in `message.errored`.
@@ -118,10 +128,10 @@ export class Transport {
           cancel();
           return;
         }
-        clearTimeout(connectTimer);
+        connectTimer?.cancel();
         isConnecting = false;
         // A stream is consumed only now, so that it can still go to another instance if there is no connection.
-        if (body instanceof StreamedBody) upload(body, request, timer, (error) => fail("caller", error));
+        if (body instanceof StreamedBody) upload(body, request, restartTimer, (error) => fail("caller", error));
       };
       request.once("socket", (socket) => {
         if (request.destroyed) return;
@@ -129,9 +139,15 @@ export class Transport {
         if (!isConnecting) return socket.destroyed ? undefined : onConnected();
         // Runs before the listeners that flush the request.
         socket.prependOnceListener(isSecure ? "secureConnect" : "connect", onConnected);
-        connectTimer = setTimeout(() => {
-          setImmediate(() => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`)));
-        }, connectTimeoutMs);
+        connectTimer = systemClock.setTimer(
+          connectTimeoutMs,
+          () => {
+            systemClock.nextTurn(
+              () => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`)),
+            );
+          },
+          { ref: true },
+        );
         gate.connecting(cancel);
       });
       if (!(body instanceof StreamedBody)) request.end(body);
@@ -168,7 +184,7 @@ export class Transport {
 }
 
 /** Sends a stream. Each chunk restarts the attempt timeout, so that it limits stalls and not the size of an upload. */
-function upload(body: StreamedBody, request: ClientRequest, timer: NodeJS.Timeout, onError: (error: unknown) => void) {
+function upload(body: StreamedBody, request: ClientRequest, onProgress: () => void, onError: (error: unknown) => void) {
   const declared = request.getHeader("content-length");
   async function* checked(): AsyncGenerator<Uint8Array> {
     try {
@@ -177,7 +193,7 @@ function upload(body: StreamedBody, request: ClientRequest, timer: NodeJS.Timeou
         size += Buffer.byteLength(chunk);
         // Surplus bytes would be read as the next request on the connection.
         if (size > Number(declared)) break;
-        timer.refresh();
+        onProgress();
         yield chunk;
       }
       if (declared !== undefined && size !== Number(declared)) {

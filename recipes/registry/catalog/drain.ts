@@ -4,7 +4,8 @@
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
 import { bytes, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { cleanupTimeoutMs, noResponseError, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import type { Timer } from "../../../sdk/internal/clock.ts";
+import { cleanupTimeoutMs, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
 import {
   checkedService,
   type EndpointRecord,
@@ -49,11 +50,11 @@ export async function sendRequest(
 ): Promise<DrainResult> {
   checkedService(instance.service);
   const subject = `the instance ${instance.address} of ${instance.service}`;
-  return waitForCluster(subject, { signal, timeout }, noResponseError(client), async (deadline) => {
+  return waitForCluster(client, subject, { signal, timeout }, async (deadline) => {
     // Without a timeout, the cluster gets the default time, but a process that does not respond gets less.
-    let timer: NodeJS.Timeout | undefined;
+    let timer: Timer | undefined;
     const exchange = new Exchange(client, instance, request, deadline.signal, () => {
-      if (timeout === undefined) timer ??= setTimeout(() => deadline.end(), cleanupTimeoutMs);
+      if (timeout === undefined) timer ??= client.clock.setTimer(cleanupTimeoutMs, () => deadline.end(), { ref: true });
     });
     try {
       return await retry(deadline, () => exchange.run(), { limit: deadline.signal });
@@ -61,7 +62,7 @@ export async function sendRequest(
       if (exchange.isWaiting && deadline.signal.aborted && !deadline.isCanceled) return "unconfirmed";
       throw error;
     } finally {
-      clearTimeout(timer);
+      timer?.cancel();
       await exchange.withdraw();
     }
   });

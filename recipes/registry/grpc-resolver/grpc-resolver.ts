@@ -3,6 +3,8 @@
 //
 // The resolver API of grpc-js is experimental and changed in 1.14: the listener used to be an object with two methods
 // and is now a function that takes a result or an error. Both forms are supported.
+
+import type { Timer } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
@@ -202,7 +204,7 @@ class ChannelResolution {
   #resolver: Resolver | undefined;
   /** The last list passed to the channel, as JSON. */
   #lastSent: string | undefined;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
   constructor(
     binding: () => Binding | undefined,
@@ -240,7 +242,7 @@ class ChannelResolution {
     this.#resolver = resolver;
     const show = (): void => {
       if (this.#resolver !== resolver) return;
-      clearTimeout(this.#timer);
+      this.#timer?.cancel();
       this.#show(resolver, serviceConfig, options);
     };
     // Report the initial list, even if it is empty, and then every change.
@@ -253,19 +255,18 @@ class ChannelResolution {
         if (this.#resolver === resolver) this.#listener.fail(`${this.#service}: ${error.message}`, serviceConfig);
       },
     );
-    this.#timer = setTimeout(async () => {
+    // When the timer fires, calls fail with UNAVAILABLE instead of waiting, and can be retried.
+    this.#timer = registry.client.clock.setTimer(savedAfterMs, async () => {
       // If a cached list exists, it reaches the channel through `whenReady`.
       if ((await resolver.useSaved()) || this.#resolver !== resolver) return;
       const reason = connectionError(registry.client)?.message ?? "no response from the cluster";
       this.#listener.fail(`failed to resolve ${this.#service}: ${reason}`, serviceConfig);
-    }, savedAfterMs);
-    // When the timer fires, calls fail with UNAVAILABLE instead of waiting, and can be retried.
-    this.#timer.unref();
+    });
   }
 
   /** Stops watching. `start` may be called again, which happens when an idle channel is reused. */
   stop(): void {
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     const resolver = this.#resolver;
     this.#resolver = undefined;
     this.#lastSent = undefined;

@@ -1,5 +1,6 @@
 // Runs one probe of a persistent instance periodically, and applies its thresholds to the outcomes.
 
+import type { Client } from "../../../sdk/index.ts";
 import { type Check, type CheckStatus, maxProbeTimeoutMs } from "../records/check-options.ts";
 import { type CheckResult, failureOutput, type PersistentRecord, truncateOutput } from "../records/state-record.ts";
 import { HealthProbe } from "../registration/health-probe.ts";
@@ -10,6 +11,7 @@ import { createProbe } from "./probes.ts";
 export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
 
 export interface RunnerContext {
+  readonly client: Client;
   readonly allowList: ProbeAllowList;
   readonly minIntervalMs: number;
   readonly limitProbes: Limiter;
@@ -48,7 +50,7 @@ export class CheckRunner {
       this.#result = (failure === undefined ? this.#onSuccess(warning) : this.#onFailure(failure)) ?? this.#result;
       onProbed();
     };
-    this.#probe = new HealthProbe(options, onResult, { limit: context.limitProbes });
+    this.#probe = new HealthProbe(context.client.clock, options, onResult, { limit: context.limitProbes });
     this.#probe.start();
   }
 

@@ -4,11 +4,11 @@ import { EventEmitter } from "node:events";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
 import { type Client, type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep } from "../../../sdk/internal/clock.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { reasonOf } from "../../errors.ts";
 import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
-import { keepProcessAlive, raceAbort, retryDelayMs, type WaitOptions } from "../../internal/waiting.ts";
+import { backoff, keepAliveDuring, raceAbort, type WaitOptions } from "../../internal/waiting.ts";
 import type { SessionInit } from "../../session/session-source.ts";
 import { Catalog } from "../catalog/catalog.ts";
 import type { CheckState } from "../catalog/service-instance.ts";
@@ -109,7 +109,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
       for (const service of services.keys()) this.#onChange(service);
     });
     this.#catalog.on("close", () => void this.close());
-    void keepProcessAlive(new Promise<void>((resolve) => this.#catalog.once("close", resolve)));
+    void keepAliveDuring(new Promise<void>((resolve) => this.#catalog.once("close", resolve)));
   }
 
   /** Names of the services for which this checker is currently elected, sorted. */
@@ -169,7 +169,7 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
       } catch (error) {
         if (signal.aborted || client.isClosing) return;
         onError(error);
-        await sleep(retryDelayMs(failures + 3, 30_000), signal, { ref: false });
+        await backoff(this.#context.client, failures + 3, signal, { maxMs: 30_000, ref: false });
       }
     }
   }
@@ -202,7 +202,10 @@ export class HealthChecker extends EventEmitter<HealthCheckerEvents> implements 
     };
     try {
       campaign.refresh();
-      await raceAbort(sleep(Number.POSITIVE_INFINITY, leadership.signal, { ref: false }), campaign.stop.signal);
+      await raceAbort(
+        sleep(this.#context.client.clock, Number.POSITIVE_INFINITY, leadership.signal, { ref: false }),
+        campaign.stop.signal,
+      );
     } finally {
       campaign.refresh = undefined;
       for (const { monitor } of monitors.values()) monitor.close();

@@ -1,7 +1,7 @@
 // Runs the probes whose `runOn` names this host. No other host can take them over, so there is no election, and a result
 // is a heartbeat: if this host fails, the result expires and its instances turn critical.
 import { isIPv6, SocketAddress } from "node:net";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { repeat, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import { listInterfaces } from "../records/address.ts";
 import { type Check, hostProbeTtlMs, ttlOf } from "../records/check-options.ts";
@@ -77,7 +77,7 @@ class HostProbe {
   readonly #ttlMs: number;
   readonly #runner: Pick<CheckRunner, "result" | "close">;
   readonly #closing = new AbortController();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Timer;
   /** The status of the last successful write. */
   #sentStatus: CheckResult["status"] | undefined;
   #outputChangedAtMs = Number.NEGATIVE_INFINITY;
@@ -99,12 +99,12 @@ class HostProbe {
     };
     this.#runner = check.ttl === undefined ? new CheckRunner(context, check, stored, onProbed) : hostIsAlive;
     if (check.ttl !== undefined) onProbed();
-    this.#timer = setInterval(() => void this.#send(), renewalIntervalMs).unref();
+    this.#timer = repeat(this.#context.client.clock, renewalIntervalMs, () => void this.#send());
   }
 
   close(): void {
     this.#closing.abort();
-    clearInterval(this.#timer);
+    this.#timer?.cancel();
     this.#runner.close();
   }
 
@@ -137,10 +137,10 @@ class HostProbe {
     const id = record?.checks.find(({ check }) => definitionOf(record, check) === this.#definition)?.check.id;
     if (id === undefined) return stored;
     const previous = heartbeats.get(id);
-    const isOutputDue = monotonicMs() - this.#outputChangedAtMs >= outputIntervalMs;
+    const isOutputDue = this.#context.client.clock.nowMs() - this.#outputChangedAtMs >= outputIntervalMs;
     const result = probed !== undefined && (probed.status !== previous?.status || isOutputDue) ? probed : previous;
     if (result === undefined) return stored;
-    if (result.output !== previous?.output) this.#outputChangedAtMs = monotonicMs();
+    if (result.output !== previous?.output) this.#outputChangedAtMs = this.#context.client.clock.nowMs();
     const heartbeat = await renewHeartbeat(this.#context.client, this.#ttlMs, previous, result, this.#closing.signal);
     return { record, heartbeats: new Map(heartbeats).set(id, heartbeat) };
   }

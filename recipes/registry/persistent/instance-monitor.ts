@@ -1,10 +1,9 @@
 // The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
 // key, and removes it after `deregisterAfter`.
 import type { Client } from "../../../sdk/index.ts";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
-import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
+import { maxTimerMs, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Leadership } from "../../election/election.ts";
-import { retryDelayMs } from "../../internal/waiting.ts";
+import { backoff } from "../../internal/waiting.ts";
 import type { CheckState, ServiceInstance } from "../catalog/service-instance.ts";
 import { type Check, ttlOf } from "../records/check-options.ts";
 import {
@@ -48,7 +47,7 @@ export class InstanceMonitor {
   /** Whether the catalog shows an endpoint key that contradicts the checks. */
   #needsRepair = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   #isSyncing = false;
   #isDirty = false;
 
@@ -66,7 +65,7 @@ export class InstanceMonitor {
     this.#checks = checks;
     for (const { id, status } of checks) {
       if (status !== "critical") this.#criticalSinceMs.delete(id);
-      else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, monotonicMs());
+      else if (!this.#criticalSinceMs.has(id)) this.#criticalSinceMs.set(id, this.#context.client.clock.nowMs());
     }
     const isRoutable = !record.isDrained && checks.every(({ status }) => status !== "critical");
     this.#needsRepair = isRoutable !== (state === "listed");
@@ -86,7 +85,7 @@ export class InstanceMonitor {
 
   close(): void {
     this.#closing.abort();
-    clearTimeout(this.#timer);
+    this.#timer?.cancel();
     for (const probe of this.#probes.values()) probe.close();
   }
 
@@ -109,7 +108,7 @@ export class InstanceMonitor {
         if (signal.aborted || leadership.lost !== undefined) break;
         onError(error);
         this.#isDirty = true;
-        await sleep(retryDelayMs(++failures + 4, 10_000), signal, { ref: false });
+        await backoff(this.#context.client, ++failures + 4, signal, { maxMs: 10_000, ref: false });
       }
     }
     this.#isSyncing = false;
@@ -122,16 +121,16 @@ export class InstanceMonitor {
     const isExpired =
       generationOf(record) === generationOf(this.#record) &&
       resultsOf(record, (id) => heartbeats.get(id)).some(
-        ({ check, status }) => status === "critical" && this.#removalAtMs(check) <= monotonicMs(),
+        ({ check, status }) => status === "critical" && this.#removalAtMs(check) <= this.#context.client.clock.nowMs(),
       );
     if (isExpired) return { record: undefined, heartbeats: new Map() };
-    if (record !== stored) this.#writtenAtMs = monotonicMs();
+    if (record !== stored) this.#writtenAtMs = this.#context.client.clock.nowMs();
     return { record, heartbeats };
   }
 
   /** Returns `record` itself unless a probe has a result that is worth a write. */
   #withResults(record: PersistentRecord): PersistentRecord {
-    const mayWriteOutput = monotonicMs() - this.#writtenAtMs >= outputIntervalMs;
+    const mayWriteOutput = this.#context.client.clock.nowMs() - this.#writtenAtMs >= outputIntervalMs;
     const checks = record.checks.map((entry) => {
       const result = this.#probes.get(definitionOf(record, entry.check))?.result;
       if (result === undefined) return entry;
@@ -154,13 +153,15 @@ export class InstanceMonitor {
 
   /** Sets the timer for the next repair or for `deregisterAfter`. Returns `true` if the latter has elapsed. */
   #scheduleNext(): boolean {
-    clearTimeout(this.#timer);
-    const leftMs = Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) - monotonicMs();
+    this.#timer?.cancel();
+    const leftMs =
+      Math.min(...this.#record.checks.map(({ check }) => this.#removalAtMs(check))) -
+      this.#context.client.clock.nowMs();
     const delayMs = Math.min(
       leftMs > 0 ? Math.ceil(leftMs) : maxTimerMs,
       this.#needsRepair ? repairIntervalMs : maxTimerMs,
     );
-    this.#timer = setTimeout(() => void this.#sync(), delayMs).unref();
+    this.#timer = this.#context.client.clock.setTimer(delayMs, () => void this.#sync());
     return leftMs <= 0;
   }
 }

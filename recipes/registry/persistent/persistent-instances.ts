@@ -1,9 +1,9 @@
 // Instances that stay registered without a process of their own, such as a database.
-import { randomUUID } from "node:crypto";
 import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { randomUuid } from "../../../sdk/internal/random.ts";
 import { RecipeError } from "../../errors.ts";
-import { noResponseError, readFromCluster, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
+import { readFromCluster, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
 import { advertisedAddress } from "../records/address.ts";
 import {
   type Check,
@@ -124,9 +124,12 @@ export class PersistentInstances {
         if (heartbeat !== undefined) heartbeats.set(check.id, heartbeat);
       }
       const record = {
-        ...{ instanceId: before?.instanceId ?? randomUUID(), generation: (before?.generation ?? 0) + 1 },
+        ...{
+          instanceId: before?.instanceId ?? randomUuid(this.#client.random),
+          generation: (before?.generation ?? 0) + 1,
+        },
         ...{ address, metadata, weight: weight ?? before?.weight ?? 1, annotations, checks: entries },
-        since: before?.since ?? new Date().toISOString(),
+        since: before?.since ?? new Date(this.#client.clock.wallMs()).toISOString(),
         ...{ isDrained: before?.isDrained ?? false, drainReason: before?.drainReason },
       };
       return { record, heartbeats };
@@ -266,7 +269,7 @@ export class PersistentInstances {
     change: (stored: StoredState, signal: AbortSignal) => PersistentState | Promise<PersistentState>,
   ): Promise<void> {
     const client = this.#client;
-    return waitForCluster(subjectOf(ref), { signal, timeout }, noResponseError(client), (deadline) =>
+    return waitForCluster(client, subjectOf(ref), { signal, timeout }, (deadline) =>
       retry(deadline, (signal) => changeState(client, ref, (stored) => change(stored, signal), { signal }), {
         limit: deadline.signal,
       }),

@@ -2,9 +2,8 @@
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
 import { bytes, type Client, ClientError, compare, type KeyValue, type Op, op } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
 import type { Leadership } from "../../election/election.ts";
-import { retryDelayMs } from "../../internal/waiting.ts";
+import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
 import { encodeEndpoint, type Instance, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 import {
@@ -112,7 +111,7 @@ export async function changeState(
       .then(...writes);
     const committing = leadership === undefined ? txn.commit({ signal }) : leadership.commit(txn, { signal });
     if ((await unlessLeaseExpired(committing))?.succeeded) isApplied = true;
-    else await sleep(retryDelayMs(++conflicts, 200), signal);
+    else await backoff(client, ++conflicts, signal, { maxMs: 200 });
   }
 }
 

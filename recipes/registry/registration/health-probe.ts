@@ -1,8 +1,8 @@
 // Runs an instance's health check periodically and decides whether the instance is healthy.
 
 import { type Duration, toMs } from "../../../sdk/index.ts";
+import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { maxTimerMs, sleep } from "../../../sdk/internal/sleep.ts";
 import { anySignal } from "../../internal/waiting.ts";
 import { checkFailureThreshold } from "../records/check-options.ts";
 
@@ -25,6 +25,7 @@ export interface HealthProbeOptions {
 
 /** Runs a check until closed. `onResult` is called after each run. */
 export class HealthProbe {
+  readonly #clock: Clock;
   readonly #check: HealthCheck;
   readonly #onResult: (isHealthy: boolean) => void;
   readonly #limit: NonNullable<HealthProbeOptions["limit"]>;
@@ -35,8 +36,14 @@ export class HealthProbe {
   #isHealthy = false;
   #failure: unknown;
 
-  constructor(check: HealthCheck, onResult: (isHealthy: boolean) => void, options: HealthProbeOptions = {}) {
+  constructor(
+    clock: Clock,
+    check: HealthCheck,
+    onResult: (isHealthy: boolean) => void,
+    options: HealthProbeOptions = {},
+  ) {
     checkOptions(check, ["run", "interval", "timeout", "failureThreshold"], "check");
+    this.#clock = clock;
     this.#check = check;
     checkFailureThreshold(check.failureThreshold);
     this.#onResult = onResult;
@@ -70,18 +77,16 @@ export class HealthProbe {
       failures = isPassed ? 0 : failures + 1;
       this.#isHealthy = isPassed || (this.#isHealthy && failures < this.#failureThreshold);
       this.#onResult(this.#isHealthy);
-      await sleep(this.#intervalMs, signal, { ref: false });
+      await sleep(this.#clock, this.#intervalMs, signal, { ref: false });
     }
   }
 
   /** Runs the check once. Returns its error, or `undefined` if it passed. */
   async #runOnce(): Promise<unknown> {
     const late = new AbortController();
-    const timer = setTimeout(
-      () => late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
-      Math.min(this.#timeoutMs, maxTimerMs),
+    const timer = this.#clock.setTimer(this.#timeoutMs, () =>
+      late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
     );
-    timer.unref();
     const scope = anySignal(late.signal, this.#ending.signal);
     const aborted = new Promise<unknown>((resolve) =>
       scope.signal.addEventListener("abort", () => resolve(scope.signal.reason), { once: true }),
@@ -95,7 +100,7 @@ export class HealthProbe {
       return error ?? new Error("health check failed without an error");
     } finally {
       running.catch(() => undefined);
-      clearTimeout(timer);
+      timer?.cancel();
       scope.stop();
     }
   }

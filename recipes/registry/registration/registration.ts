@@ -1,11 +1,10 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
-import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { type Client, type Duration, toMs } from "../../../sdk/index.ts";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { randomUuid } from "../../../sdk/internal/random.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { WaitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
@@ -124,7 +123,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   /** The key in the store. */
   readonly key: string;
   /** A random UUID that identifies this registration. Stored in its record. */
-  readonly instanceId: string = randomUUID();
+  readonly instanceId: string;
+  readonly #client: Client;
   /** The part of the key after the service name, without the per-process suffix. */
   readonly #place: string;
   readonly #presence: Presence<Content>;
@@ -145,6 +145,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   /** @internal Use {@link Registry.register}. */
   constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
     super();
+    this.#client = client;
+    this.instanceId = randomUuid(client.random);
     this.service = checkedService(options.service);
     this.address = advertisedAddress(options.address, options.port);
     this.#place = options.id === undefined ? this.address : checkedId(options.id);
@@ -177,7 +179,10 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       onRequest: (request) => this.#onRequest(request),
       onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
-    this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
+    this.#probe =
+      options.check === undefined
+        ? undefined
+        : new HealthProbe(client.clock, options.check, (ok) => this.#onHealth(ok));
   }
 
   /** The current state. */
@@ -264,7 +269,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     this.#statusKey.hide();
     this.#report(undefined);
     const result = await this.#presence.remove(options, (signal) => this.#reconciler.unpublish(signal));
-    await sleep(delayMs, options.signal);
+    await sleep(this.#client.clock, delayMs, options.signal);
     return result;
   }
 
@@ -321,10 +326,11 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     const subject = `the registration of ${this.service} at ${this.address}`;
     try {
       await waitForOthers(
+        this.#client,
         subject,
         { ...options, timeout },
-        () => this.#obstacle(),
         ({ signal }) => work(signal),
+        () => this.#obstacle(),
       );
     } catch (error) {
       if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
@@ -343,7 +349,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   #encode({ metadata, weight }: Content, epoch: number, version: number, state: Instance["state"]): string {
-    this.#since ??= new Date();
+    this.#since ??= new Date(this.#client.clock.wallMs());
     const [id, place, since] = [this.instanceId, this.#place, this.#since];
     const instance = { id, epoch, version, weight, place, since, state };
     return encodeEndpoint(this.address, metadata, instance);
@@ -370,7 +376,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   #onHealth(isHealthy: boolean): void {
     const failure = isHealthy ? undefined : failureOutput(this.#probe?.failure);
     const isTransition = isHealthy !== this.#isHealthy || (failure === undefined) !== (this.#failure === undefined);
-    const isNewReason = failure !== this.#failure && monotonicMs() - this.#statusAtMs >= outputIntervalMs;
+    const isNewReason = failure !== this.#failure && this.#client.clock.nowMs() - this.#statusAtMs >= outputIntervalMs;
     if (!isTransition && !isNewReason) return;
     this.#isHealthy = isHealthy;
     this.#failure = failure;
@@ -402,15 +408,15 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   /** Writes the status key if the instance needs one. */
   async #showStatus(): Promise<void> {
     if (this.#isRoutable || this.#drainedBy === "self" || this.#presence.end !== undefined) return;
-    this.#since ??= new Date();
-    this.#statusAtMs = monotonicMs();
+    this.#since ??= new Date(this.#client.clock.wallMs());
+    this.#statusAtMs = this.#client.clock.nowMs();
     const { instanceId, address, metadata, weight } = this;
     const status: Status = {
       ...{ instanceId, address, metadata, weight, since: this.#since.toISOString() },
       ...{ name: this.key.slice(servicePrefix(this.service).length), place: this.#place },
       ...{ isDrained: this.#drainedBy === "operator", failure: this.#failure },
     };
-    await this.#statusKey.show(status, AbortSignal.timeout(statusWaitMs));
+    await this.#statusKey.show(status, timeoutSignal(this.#client.clock, statusWaitMs));
   }
 
   #report(error: unknown): void {

@@ -1,5 +1,6 @@
 // Chooses the endpoint of each call from weights, zones, ejections and a strategy.
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
+
+import type { Timing } from "../../internal/waiting.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 import { type Locality, nearest } from "./locality.ts";
 import { type FailureBackoff, OutlierDetector, type Verdict } from "./outlier-detection.ts";
@@ -51,6 +52,7 @@ class Tracked<M> implements Candidate {
 }
 
 export class Balancer<M> {
+  readonly #timing: Timing;
   readonly #strategy: PickStrategy;
   readonly #near: Locality | undefined;
   readonly #outliers: OutlierDetector;
@@ -58,10 +60,11 @@ export class Balancer<M> {
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #candidates: readonly Tracked<M>[] = [];
 
-  constructor(options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
+  constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
+    this.#timing = timing;
     this.#strategy = options.strategy ?? weighted();
     this.#near = options.near;
-    this.#outliers = new OutlierDetector(options.backoff);
+    this.#outliers = new OutlierDetector(options.backoff, timing.random);
     this.#onEvent = onEvent;
   }
 
@@ -82,12 +85,16 @@ export class Balancer<M> {
   /** Starts a call. The endpoint keys in `tried` are used only if there is no other. */
   pick(affinity: string | undefined, tried: readonly string[]): ActivePick<M> | undefined {
     if (this.#candidates.length === 0) return undefined;
-    const startMs = monotonicMs();
-    const { endpoint, incarnation, calls } = this.#strategy.pick(this.#eligible(tried, startMs), affinity);
+    const startMs = this.#timing.clock.nowMs();
+    const { endpoint, incarnation, calls } = this.#strategy.pick(
+      this.#eligible(tried, startMs),
+      affinity,
+      this.#timing.random,
+    );
     calls.pending += 1;
     this.#outliers.begin(incarnation, startMs);
     const report = (verdict: Verdict | undefined): void => {
-      const nowMs = monotonicMs();
+      const nowMs = this.#timing.clock.nowMs();
       if (verdict === "success") calls.lastSuccessMs = nowMs;
       const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
       if (verdict !== undefined && verdict !== "success") this.#onEvent("failure");

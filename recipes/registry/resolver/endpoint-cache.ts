@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { readdir, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Codec } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { repeat, sleep, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { reasonOf } from "../../errors.ts";
 import { readFileIfExists, writeFileAtomic } from "../../internal/atomic-file.ts";
 import { addressesOf } from "../catalog/endpoint.ts";
@@ -35,7 +35,7 @@ export class EndpointCache<M> {
   #text: string | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
-  readonly #toucher: NodeJS.Timeout;
+  readonly #toucher: Timer;
 
   /** `isFresh` returns whether the list is currently up to date. */
   constructor(
@@ -52,8 +52,7 @@ export class EndpointCache<M> {
     this.#service = service;
     this.#codec = codec;
     this.#isFresh = isFresh;
-    this.#toucher = setInterval(() => void this.#touch(), touchEveryMs);
-    this.#toucher.unref();
+    this.#toucher = repeat(systemClock, touchEveryMs, () => void this.#touch());
   }
 
   /** Schedules a write of the list, after any write in progress. */
@@ -99,7 +98,7 @@ export class EndpointCache<M> {
   async close(): Promise<void> {
     const isFirst = !this.#ending.signal.aborted;
     this.#ending.abort();
-    clearInterval(this.#toucher);
+    this.#toucher?.cancel();
     await this.#writing;
     if (isFirst) await this.#touch();
   }
@@ -124,14 +123,14 @@ export class EndpointCache<M> {
       } catch (error) {
         this.#onFailure(error);
       }
-      await sleep(writePauseMs, this.#ending.signal, { ref: false });
+      await sleep(systemClock, writePauseMs, this.#ending.signal, { ref: false });
     }
     this.#writing = undefined;
   }
 
   async #touch(): Promise<void> {
     if (!this.#isFresh() || this.#isFailing) return;
-    const now = new Date();
+    const now = new Date(systemClock.wallMs());
     // Ignore a missing file; the next change recreates it.
     await utimes(this.path, now, now).catch(() => undefined);
   }

@@ -2,8 +2,8 @@
 // and about to register again. If a process has died instead, another service can take its address, so the other
 // services are watched meanwhile.
 import type { Client } from "../../../sdk/index.ts";
-import { monotonicMs, onAbort } from "../../../sdk/internal/abort.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { onAbort } from "../../../sdk/internal/abort.ts";
+import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 
@@ -17,7 +17,8 @@ const maxWatchedBytes = 4 * 1024 * 1024;
 const unwatchedKeepMs = 5000;
 
 export class KeptEndpoints<M> {
-  readonly sinceMs = monotonicMs();
+  readonly sinceMs: number;
+  readonly #clock: Clock;
   #endpoints: readonly Endpoint<M>[];
   readonly #onChange: (endpoints: readonly Endpoint<M>[]) => void;
   readonly #ending = new AbortController();
@@ -29,6 +30,8 @@ export class KeptEndpoints<M> {
     keepMs: number,
     onChange: (endpoints: readonly Endpoint<M>[]) => void,
   ) {
+    this.#clock = client.clock;
+    this.sinceMs = client.clock.nowMs();
     this.#endpoints = endpoints;
     this.#onChange = onChange;
     void this.#sleep(keepMs).then(() => this.drop(() => true));
@@ -48,7 +51,7 @@ export class KeptEndpoints<M> {
   }
 
   #sleep(ms: number): Promise<unknown> {
-    return sleep(ms, this.#ending.signal, { ref: false });
+    return sleep(this.#clock, ms, this.#ending.signal, { ref: false });
   }
 
   async #watchAddresses(client: Client): Promise<void> {

@@ -1,7 +1,8 @@
 // Passive outlier detection: instances whose calls fail are ejected for a time, and return after one successful probe.
 import { InvalidArgumentError } from "../../../sdk/index.ts";
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import type { Random } from "../../../sdk/internal/random.ts";
 
 /** How long, and how many, instances are ejected after failed calls. */
 export interface FailureBackoff {
@@ -47,11 +48,13 @@ interface Identified {
 /** Tracks ejections by incarnation, so that a restarted instance has no failure history. */
 export class OutlierDetector {
   readonly #backoff: { readonly initialMs: number; readonly maxMs: number };
+  readonly #random: Random;
   readonly #maxShare: number;
   readonly #ejections = new Map<string, Ejection>();
   readonly #errors = new Map<string, number>();
 
-  constructor(options: FailureBackoff = {}) {
+  constructor(options: FailureBackoff = {}, random: Random) {
+    this.#random = random;
     checkOptions(options, ["initialMs", "maxMs", "maxEjectionPercent"], "backoff");
     const { initialMs = 500, maxMs = 30_000, maxEjectionPercent = 50 } = options;
     if (!(initialMs >= 0 && maxMs >= 0 && maxEjectionPercent >= 0 && maxEjectionPercent <= 100)) {
@@ -93,7 +96,7 @@ export class OutlierDetector {
       return false;
     }
     const incidents = (ejection?.incidents ?? 0) + 1;
-    const untilMs = nowMs + backoffMs(this.#backoff, incidents, () => 1) * (0.8 + Math.random() * 0.4);
+    const untilMs = nowMs + backoffMs(this.#backoff, incidents, noJitter) * (0.8 + this.#random.next() * 0.4);
     this.#ejections.set(incarnation, { incidents, sinceMs: nowMs, untilMs, probeUntilMs: 0, isUnreachable });
     return true;
   }

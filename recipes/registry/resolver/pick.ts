@@ -1,6 +1,7 @@
 // Client-side load-balancing strategies. Strategies do not handle failures: they only see endpoints that are usable.
 
 import { createHash } from "node:crypto";
+import { systemRandom } from "../../../sdk/internal/random.ts";
 
 /** The properties of an endpoint that a {@link PickStrategy} can use. */
 export interface Candidate {
@@ -14,20 +15,27 @@ export interface Candidate {
 
 /** A load-balancing strategy. It may keep state, so create one per resolver. */
 export interface PickStrategy {
-  /** Returns one of `candidates`, which is never empty. */
-  pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined): C;
+  /** Returns one of `candidates`, which is never empty. A resolver passes its client's source of numbers in [0, 1) as `random`. */
+  pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined, random?: { next(): number }): C;
 }
+
+const drawOffset = (random: { next(): number }): number => Math.floor(random.next() * 2 ** 20);
 
 /** Picks the endpoints in turn, ignoring differences between positive weights. */
 export function roundRobin(): PickStrategy {
   // Start at a random offset, so that clients that start together do not all pick the same instance.
-  let turn = Math.floor(Math.random() * 2 ** 20);
-  return { pick: (candidates) => candidates[turn++ % candidates.length]! };
+  let turn: number | undefined;
+  return {
+    pick: (candidates, _, random = systemRandom) => {
+      turn ??= drawOffset(random);
+      return candidates[turn++ % candidates.length]!;
+    },
+  };
 }
 
 /** Picks an endpoint uniformly at random, ignoring differences between positive weights. */
 export function random(): PickStrategy {
-  return { pick: (candidates) => candidates[Math.floor(Math.random() * candidates.length)]! };
+  return { pick: (candidates, _, source = systemRandom) => candidates[Math.floor(source.next() * candidates.length)]! };
 }
 
 /** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties are broken by round robin. */
@@ -35,11 +43,12 @@ export function leastPending(): PickStrategy {
   const turns = roundRobin();
   const load = ({ pending, weight }: Candidate): number => (pending + 1) / Math.max(weight, Number.MIN_VALUE);
   return {
-    pick: (candidates, affinity) => {
+    pick: (candidates, affinity, random) => {
       const least = Math.min(...candidates.map(load));
       return turns.pick(
         candidates.filter((candidate) => load(candidate) === least),
         affinity,
+        random,
       );
     },
   };
@@ -53,9 +62,10 @@ export function weighted(): PickStrategy {
   // On each pick, every candidate's credit grows by its weight. The highest wins and is reduced by the total weight.
   const credits = new Map<string, number>();
   // Ties are broken from a random offset, so that clients that start together do not all pick the same instance.
-  const offset = Math.floor(Math.random() * 2 ** 20);
+  let offset: number | undefined;
   return {
-    pick: (candidates) => {
+    pick: (candidates, _, random = systemRandom) => {
+      offset ??= drawOffset(random);
       const total = candidates.reduce((sum, { weight }) => sum + weight, 0);
       const weightOf = ({ weight }: Candidate): number => (total === 0 ? 1 : weight);
       let best = candidates[0]!;
@@ -86,7 +96,7 @@ function forgetOthers(credits: Map<string, number>, candidates: readonly Candida
  * affinities. Calls without an affinity all go to one endpoint, chosen per strategy instance.
  */
 export function sticky(): PickStrategy {
-  const own = String(Math.random());
+  let own: string | undefined;
   // Weighted rendezvous hashing: each (affinity, endpoint) pair has a score, and the highest wins.
   const draw = (affinity: string, { key, weight }: Candidate): number => {
     const digest = createHash("sha1").update(affinity).update("\0").update(key).digest();
@@ -94,7 +104,9 @@ export function sticky(): PickStrategy {
     return -Math.max(weight, Number.MIN_VALUE) / Math.log(uniform);
   };
   return {
-    pick: (candidates, affinity = own) => {
+    pick: (candidates, given, random = systemRandom) => {
+      own ??= String(random.next());
+      const affinity = given ?? own;
       let best = candidates[0]!;
       let bestDraw = Number.NEGATIVE_INFINITY;
       for (const candidate of candidates) {

@@ -12,19 +12,12 @@ import {
   type StandardSchema,
   toMs,
 } from "../../../sdk/index.ts";
-import { monotonicMs } from "../../../sdk/internal/abort.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import {
-  connectionError,
-  keepProcessAlive,
-  raceAbort,
-  WaitDeadline,
-  type WaitOptions,
-} from "../../internal/waiting.ts";
+import { connectionError, keepAliveDuring, raceAbort, WaitDeadline, type WaitOptions } from "../../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
@@ -162,7 +155,8 @@ const keepLastDefault: WhenEmpty = { keepLast: "60s" };
 export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> implements AsyncDisposable {
   /** The service name. */
   readonly service: string;
-  readonly #client: Client;
+  /** @internal */
+  readonly client: Client;
   readonly #instances: InstanceList<M>;
   readonly #keepLastMs: number;
   readonly #isEmptyAnError: boolean;
@@ -185,12 +179,12 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   constructor(client: Client, service: string, options: ResolveOptions = {}, cacheDir?: string) {
     super();
     this.service = checkedService(service);
-    this.#client = client;
+    this.client = client;
     const whenEmpty = options.whenEmpty ?? keepLastDefault;
     this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
     this.#isEmptyAnError = whenEmpty === "error";
     this.#maxStaleMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
-    this.#balancer = new Balancer(options, (event) => this.#publish(event));
+    this.#balancer = new Balancer(client, options, (event) => this.#publish(event));
     const isFailure = options.isFailure?.bind(options);
     this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
     this.#filter = options.filter?.bind(options);
@@ -238,7 +232,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   async useSaved(): Promise<boolean> {
     if (this.#file === undefined) return false;
     const { path } = this.#file;
-    const reason = connectionError(this.#client)?.message ?? "no response from the cluster";
+    const reason = connectionError(this.client)?.message ?? "no response from the cluster";
     try {
       const saved = await this.#file.load();
       if (saved === undefined || saved.instances.length === 0) return false;
@@ -289,8 +283,8 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * while `keepLast` retains expired instances, and while the list comes from `cacheDir`.
    */
   staleForMs(): number {
-    if (this.#saved !== undefined) return monotonicMs() - this.#saved.sinceMs;
-    const keptMs = this.#kept === undefined ? 0 : monotonicMs() - this.#kept.sinceMs;
+    if (this.#saved !== undefined) return this.client.clock.nowMs() - this.#saved.sinceMs;
+    const keptMs = this.#kept === undefined ? 0 : this.client.clock.nowMs() - this.#kept.sinceMs;
     return Math.max(keptMs, this.#instances.range.staleForMs());
   }
 
@@ -315,7 +309,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   begin(affinity: string | undefined, tried: readonly string[]): ActivePick<M> {
     const staleMs = Number.isFinite(this.#maxStaleMs) ? this.staleForMs() : 0;
     if (staleMs > this.#maxStaleMs) {
-      const cause = connectionError(this.#client);
+      const cause = connectionError(this.client);
       const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
       throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
@@ -346,7 +340,9 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     checkOptions(options, ["affinity", "signal", "timeout"], "run");
     const { affinity, signal, timeout } = options;
     const isLimited = signal !== undefined || timeout !== undefined;
-    const deadline = isLimited ? new WaitDeadline(`a call of ${this.service}`, { signal, timeout }) : undefined;
+    const deadline = isLimited
+      ? new WaitDeadline(this.client, `a call of ${this.service}`, { signal, timeout })
+      : undefined;
     let pick: ActivePick<M> | undefined;
     try {
       deadline?.signal.throwIfAborted();
@@ -371,11 +367,13 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * @throws {ClosedError} The resolver was closed.
    */
   async waitForEndpoints(options: WaitOptions = {}): Promise<readonly Endpoint<M>[]> {
-    const deadline = new WaitDeadline(`an instance of ${this.service}`, options, () => connectionError(this.#client));
+    const deadline = new WaitDeadline(this.client, `an instance of ${this.service}`, options, () =>
+      connectionError(this.client),
+    );
     const lists = this.changes();
     try {
       for (;;) {
-        const { done, value } = await keepProcessAlive(raceAbort(lists.next(), deadline.signal));
+        const { done, value } = await keepAliveDuring(raceAbort(lists.next(), deadline.signal));
         if (done) throw new ClosedError("resolver is closed");
         if (value.length > 0) return value;
       }
@@ -417,7 +415,11 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       this.#hasAnswer = true;
       this.#file?.save(instances, revision);
       this.#saved = undefined;
-    } else this.#saved = { at: savedAt, sinceMs: monotonicMs() - Math.max(0, Date.now() - savedAt.getTime()) };
+    } else
+      this.#saved = {
+        at: savedAt,
+        sinceMs: this.client.clock.nowMs() - Math.max(0, this.client.clock.wallMs() - savedAt.getTime()),
+      };
     const all = toEndpoints(this.service, instances);
     const endpoints = this.#filter === undefined ? all : all.filter((endpoint) => this.#passesFilter(endpoint));
     this.#excluded = all.length - endpoints.length;
@@ -448,7 +450,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   #keep(expired: readonly Endpoint<M>[], keepMs: number): void {
-    this.#kept = new KeptEndpoints(this.#client, expired, keepMs, (remaining) => {
+    this.#kept = new KeptEndpoints(this.client, expired, keepMs, (remaining) => {
       if (remaining.length === 0) this.#kept = undefined;
       this.#show(remaining);
     });

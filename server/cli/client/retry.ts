@@ -2,7 +2,7 @@
 
 import { ClientError } from "../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
 export interface RetryOptions {
   /** The cluster's name in log messages, such as `source`. */
@@ -32,7 +32,7 @@ export async function retry<Result>(call: () => Promise<Result>, options: RetryO
     } catch (error) {
       if (signal.aborted || !isRetryable(error)) throw error;
       if (attempt === 0) log(`${name} is unavailable, retrying: ${(error as Error).message}`);
-      await sleep(backoffMs(backoff, attempt + 1), signal);
+      await sleep(systemClock, backoffMs(backoff, attempt + 1), signal);
       signal.throwIfAborted();
     }
   }

@@ -1,7 +1,7 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
 import { methods } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -82,7 +82,7 @@ const keepAlive: Command = {
       await context.print({ kind: "lease-keep-alive", response });
       if (context.flags.boolean("once") || context.out.isGone) return;
       // Renew after a third of the TTL, as etcd's client does.
-      await sleep((Number(response.TTL) * 1000) / 3);
+      await sleep(systemClock, (Number(response.TTL) * 1000) / 3);
     }
     await context.out.write(`lease ${leaseId(id)} expired or revoked.\n`);
   },

@@ -1,7 +1,7 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
 import { ClientError } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -108,7 +108,7 @@ function reportProgress(context: CommandContext, { written, revision }: Mirror):
 
 async function printCounts(context: CommandContext, mirror: Mirror, done: AbortSignal): Promise<void> {
   for (;;) {
-    await sleep(countIntervalMs, done);
+    await sleep(systemClock, countIntervalMs, done);
     if (done.aborted) return;
     await context.out.write(`${mirror.written}\n`);
   }

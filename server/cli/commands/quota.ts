@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { text } from "node:stream/consumers";
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { size } from "../../diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -76,7 +76,7 @@ async function waitForCount(context: CommandContext, prefixes: readonly string[]
     const counting = quotas.find(({ isCounting }) => isCounting);
     if (counting === undefined) return quotas;
     if (polls % 10 === 1) context.warn(`Counting the keys under ${JSON.stringify(counting.prefix)}: ${counting.keys}`);
-    await sleep(countPollMs);
+    await sleep(systemClock, countPollMs);
   }
 }
 

@@ -3,7 +3,8 @@ import { existsSync } from "node:fs";
 import { chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { readFileIfExists, writeFileAtomic } from "../../../recipes/internal/atomic-file.ts";
-import { timeoutSignal } from "../../../recipes/internal/waiting.ts";
+import { timeLimit } from "../../../recipes/internal/waiting.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { startShellCommand } from "../process/program.ts";
@@ -70,7 +71,7 @@ async function replaceAndReload(text: string, options: RenderedFileOptions): Pro
  */
 async function reload(options: RenderedFileOptions): Promise<string | undefined> {
   const { reloadCommand, reloadTimeoutMs, environment, warn } = options;
-  const timeout = timeoutSignal(reloadTimeoutMs);
+  const timeout = timeLimit(systemClock, reloadTimeoutMs);
   try {
     const { child, ended } = await startShellCommand(reloadCommand, timeout.signal, {
       environment,

@@ -1,6 +1,6 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
 
@@ -124,7 +124,7 @@ export class Supervisor {
 /** Resolves with the program's exit status, or with `undefined` if it is still running after `timeoutMs`. */
 async function exitWithin(program: Program, timeoutMs: number): Promise<number | undefined> {
   const timer = new AbortController();
-  const status = await Promise.race([program.exited, sleep(timeoutMs, timer.signal)]);
+  const status = await Promise.race([program.exited, sleep(systemClock, timeoutMs, timer.signal)]);
   timer.abort();
   return status ?? undefined;
 }

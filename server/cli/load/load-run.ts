@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { bytes, type Client } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
 export interface LoadOptions {
   readonly client: Client;
@@ -68,7 +68,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
       if (isDue()) {
         begun += 1;
         await write();
-      } else await sleep(paceIntervalMs);
+      } else await sleep(systemClock, paceIntervalMs);
     }
   };
   await Promise.all(Array.from({ length: callers }, call));

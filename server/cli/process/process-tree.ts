@@ -1,7 +1,7 @@
 // Finds and signals all processes of a program: the one that was started, and those that it started.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { constants } from "node:os";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
 /** Identifies a tree, also in another process. */
 export interface TreeId {
@@ -148,7 +148,7 @@ export class ProcessTree {
   async waitUntilEmpty(kill: AbortSignal): Promise<void> {
     while (!this.isEmpty()) {
       if (kill.aborted) this.signal("SIGKILL");
-      await sleep(pollMs);
+      await sleep(systemClock, pollMs);
     }
   }
 

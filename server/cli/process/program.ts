@@ -4,7 +4,7 @@ import { type ChildProcess, type StdioOptions, spawn } from "node:child_process"
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { constants } from "node:os";
-import { sleep } from "../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
@@ -210,7 +210,7 @@ export async function startShellCommand(
   const done = new AbortController();
   const killed = aborted(signal, done.signal).then(() => {
     program.stop();
-    return sleep(killWaitMs, done.signal);
+    return sleep(systemClock, killWaitMs, done.signal);
   });
   return { child: program.child, ended: Promise.race([program.ended, killed]).finally(() => done.abort()) };
 }

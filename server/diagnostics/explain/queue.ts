@@ -1,6 +1,6 @@
 // Explains a work queue: item counts, active consumers and dead letters.
 import { Queue } from "../../../recipes/index.ts";
-import { noResponseError, waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { waitForCluster } from "../../../recipes/internal/waiting.ts";
 import { readDeadLetters } from "../../../recipes/queue/dead-letter-queue.ts";
 import { LayoutSelector } from "../../../recipes/queue/layout-selector.ts";
 import { bytes, type KeyValue } from "../../../sdk/index.ts";
@@ -46,7 +46,7 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
 
 /** Reads the claims, the dead letters and the first due time of each key layout. */
 function readState({ client, name, signal }: ExplainContext) {
-  return waitForCluster(`queue ${name}`, { signal, timeout: waitMs }, noResponseError(client), (deadline) =>
+  return waitForCluster(client, `queue ${name}`, { signal, timeout: waitMs }, (deadline) =>
     new LayoutSelector(client, name).run("read", deadline, async (layouts) => {
       const call = { signal: deadline.signal };
       const claims: KeyValue<Uint8Array>[] = [];

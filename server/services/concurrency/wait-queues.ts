@@ -19,7 +19,7 @@ import {
   WatchCreateRequest_FilterType,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -197,11 +197,7 @@ export class WaitQueues {
         const isRetryable = error instanceof ServerError && error.code === Status.UNAVAILABLE;
         if (!isRetryable || attempt === maxReadAttempts) throw error;
       }
-      await sleep(
-        this.#options.clock,
-        backoffMs(backoff, attempt, () => 1),
-        caller.signal,
-      );
+      await sleep(this.#options.clock, backoffMs(backoff, attempt, noJitter), caller.signal);
       caller.signal.throwIfAborted();
     }
   }

@@ -104,8 +104,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/late-write-finds-no-receipt",
     description: "An idempotency key is deleted too early, so a delayed request is applied again.",
     file: "recipes/values/idempotency-keys.ts",
-    line: 'unanswered === "none" ? setTimeout',
-    broken: 'unanswered !== "unknown" ? setTimeout',
+    line: 'unanswered === "none" ? session',
+    broken: 'unanswered !== "unknown" ? session',
     killedBy: ["made-per-use", "an idempotency key is kept"],
   },
   {

@@ -7,7 +7,7 @@
 import { readFileSync } from "node:fs";
 import { AuthError, type Client, ClientError, type ClientOptions, connect } from "../../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
-import { sleep } from "../../../../sdk/internal/sleep.ts";
+import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../config.ts";
 import { StartError } from "../../../datadir/identity.ts";
 import type { Logger } from "../../../lib/logger.ts";
@@ -49,7 +49,7 @@ export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own,
           backoff: `${delayMs}ms`,
         });
       }
-      await sleep(delayMs);
+      await sleep(systemClock, delayMs);
     }
   } finally {
     await client.close();

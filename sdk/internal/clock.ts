@@ -1,0 +1,84 @@
+// Time for the SDK and the recipes. They read it and set timers only through their client's clock, so that a test or the
+// simulator can replace it.
+
+/** A pending timer. */
+export interface Timer {
+  /** Stops the timer. Does nothing if it has fired or was canceled. */
+  cancel(): void;
+}
+
+/** A source of time. See {@link ClientOptions.clock}. */
+export interface Clock {
+  /** Returns monotonic time in milliseconds, like `performance.now()`. */
+  nowMs(): number;
+  /** Returns Unix time in milliseconds, like `Date.now()`. It may jump in either direction. */
+  wallMs(): number;
+  /**
+   * Calls `callback` once, after `delayMs`, which may be as long as `Infinity`.
+   *
+   * @param options `ref`: whether the timer keeps the process alive. Default `false`.
+   */
+  setTimer(delayMs: number, callback: () => void, options?: { readonly ref?: boolean }): Timer;
+  /** Calls `callback` after pending I/O has been handled, like `setImmediate`. */
+  nextTurn(callback: () => void): void;
+}
+
+/** Longest delay that `setTimeout` accepts. A longer one would fire immediately. */
+export const maxTimerMs = 2 ** 31 - 1;
+
+/** The real clock. It looks up the global functions on each use, so the fake timers of a test runner apply to it. */
+export const systemClock: Clock = {
+  nowMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  setTimer(delayMs, callback, options) {
+    let timer: NodeJS.Timeout;
+    const start = (leftMs: number): void => {
+      timer = leftMs > maxTimerMs ? setTimeout(start, maxTimerMs, leftMs - maxTimerMs) : setTimeout(callback, leftMs);
+      if (!options?.ref) timer.unref();
+    };
+    start(delayMs);
+    return { cancel: () => clearTimeout(timer) };
+  },
+  nextTurn: (callback) => void setImmediate(callback),
+};
+
+/** Keeps the process alive until the returned timer is canceled. No time is measured, so it needs no client's clock. */
+export const keepProcessAlive = (): Timer => systemClock.setTimer(Infinity, () => undefined, { ref: true });
+
+/**
+ * Resolves after `ms`, or as soon as `signal` aborts. It never rejects: check the signal to tell the two apart.
+ *
+ * @param options.ref Whether the timer keeps the process alive. Default `true`, as in `node:timers/promises`.
+ */
+export function sleep(clock: Clock, ms: number, signal?: AbortSignal, { ref = true } = {}): Promise<void> {
+  return new Promise((resolve) => {
+    if (signal?.aborted) return resolve();
+    const done = (): void => {
+      timer.cancel();
+      signal?.removeEventListener("abort", done);
+      resolve();
+    };
+    const timer = clock.setTimer(ms, done, { ref });
+    signal?.addEventListener("abort", done, { once: true });
+  });
+}
+
+/** Resolves after pending I/O has been handled. */
+export const nextTurn = (clock: Clock): Promise<void> => new Promise((resolve) => clock.nextTurn(resolve));
+
+/** Calls `callback` every `intervalMs` until the timer is canceled, like `setInterval`. */
+export function repeat(clock: Clock, intervalMs: number, callback: () => void, { ref = false } = {}): Timer {
+  const tick = (): void => {
+    timer = clock.setTimer(intervalMs, tick, { ref });
+    callback();
+  };
+  let timer = clock.setTimer(intervalMs, tick, { ref });
+  return { cancel: () => timer.cancel() };
+}
+
+/** Like `AbortSignal.timeout`, on the given clock. */
+export function timeoutSignal(clock: Clock, ms: number): AbortSignal {
+  const controller = new AbortController();
+  clock.setTimer(ms, () => controller.abort(new DOMException(`timed out after ${ms} ms`, "TimeoutError")));
+  return controller.signal;
+}
