@@ -1,48 +1,20 @@
 // Describes the machine that the benchmark runs on.
-import { closeSync, fdatasyncSync, mkdirSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
-import { arch, cpus, loadavg, platform, release, totalmem } from "node:os";
+import { closeSync, fdatasyncSync, mkdirSync, openSync, rmSync, writeSync } from "node:fs";
+import { cpus, totalmem } from "node:os";
 import { join } from "node:path";
-import { performance } from "node:perf_hooks";
+import { formatCount } from "./text-table.ts";
 
-export interface MachineFacts {
-  readonly cpu: string;
-  readonly cores: number;
-  readonly memoryGib: number;
-  readonly system: string;
-  readonly node: string;
-  readonly v8: string;
-  /** The Quorate version. */
-  readonly quorate: string;
-  readonly dataRoot: string;
-  /** Single-threaded 300-byte appends per second, each followed by fdatasync. */
-  readonly syncsPerSecond: number;
-  /** The one-minute load average before the start. Above 0.5, other work may affect the results. */
-  readonly loadBefore: number;
-}
-
-/**
- * @param packageFile The path of package.json.
- * @param dataRoot The parent of the servers' data directories. Created if missing.
- */
-export function readMachineFacts(packageFile: string, dataRoot: string): MachineFacts {
-  const { version } = JSON.parse(readFileSync(packageFile, "utf8")) as { version: string };
+/** @param dataRoot The parent of the servers' data directories. Created if missing. */
+export function describeMachine(dataRoot: string): string {
   const processors = cpus();
-  return {
-    cpu: processors[0]?.model.trim() ?? "unknown",
-    cores: processors.length,
-    memoryGib: Math.round(totalmem() / 2 ** 30),
-    system: `${platform()} ${release()} ${arch()}`,
-    node: process.version,
-    v8: process.versions.v8,
-    quorate: version,
-    dataRoot,
-    syncsPerSecond: measureSyncRate(dataRoot),
-    loadBefore: loadavg()[0] ?? Number.NaN,
-  };
+  const cpu = `${processors[0]?.model.trim() ?? "unknown"}, ${processors.length} cores`;
+  const disk = `${formatCount(measureSyncRate(dataRoot))} fdatasync calls per second`;
+  return `${cpu}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${disk}, Node ${process.version}`;
 }
 
 const syncMeasureMs = 500;
 
+/** Returns the number of 300-byte appends per second, each followed by fdatasync. */
 function measureSyncRate(folder: string): number {
   mkdirSync(folder, { recursive: true });
   const path = join(folder, `sync-rate-${process.pid}`);
@@ -61,12 +33,4 @@ function measureSyncRate(folder: string): number {
     closeSync(descriptor);
     rmSync(path);
   }
-}
-
-export function formatMachineFacts(facts: MachineFacts): string {
-  return [
-    `${facts.cpu}, ${facts.cores} cores, ${facts.memoryGib} GiB, ${facts.system}; load before the start ${facts.loadBefore.toFixed(2)}`,
-    `Node ${facts.node} (V8 ${facts.v8}), quorate ${facts.quorate}`,
-    `data in ${facts.dataRoot}: ${Math.round(facts.syncsPerSecond).toLocaleString("en-US")} fdatasync appends/s`,
-  ].join("\n");
 }

@@ -1,5 +1,5 @@
 // Reads CPU time and peak RSS from /proc. On other systems all values are NaN, which tables print as `-`.
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 
 /** USER_HZ, the unit of CPU times in /proc. */
 const ticksPerSecond = 100;
@@ -8,12 +8,6 @@ const ticksPerSecond = 100;
 export interface CpuTime {
   readonly user: number;
   readonly system: number;
-}
-
-export interface ThreadUsage {
-  readonly threadId: number;
-  readonly name: string;
-  readonly cpuSeconds: number;
 }
 
 /** CPU time of all threads, including exited ones. NaN if the process does not exist. */
@@ -39,21 +33,6 @@ function readCpuTime(path: string): CpuTime {
   } catch {
     // The process or /proc does not exist.
     return { user: Number.NaN, system: Number.NaN };
-  }
-}
-
-/** CPU time of each live thread. */
-export function threadUsageOf(pid: number): readonly ThreadUsage[] {
-  const folder = `/proc/${pid}/task`;
-  try {
-    return readdirSync(folder).map((id) => {
-      const { user, system } = readCpuTime(`${folder}/${id}/stat`);
-      const name = readFileSync(`${folder}/${id}/comm`, "utf8").trim();
-      return { threadId: Number(id), name, cpuSeconds: user + system };
-    });
-  } catch {
-    // The process or /proc does not exist.
-    return [];
   }
 }
 

@@ -1,4 +1,4 @@
-// The servers of one run. Unlike `RunningTarget`, they can use TLS and start from a copy of a loaded data directory.
+// The servers of one run. They can use TLS and start from a copy of a loaded data directory.
 import { closeSync, cpSync, fsyncSync, mkdtempSync, openSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createAuthority, dayMs, generateKeys, keyPem, signLeaf } from "../../../server/pki/x509.ts";

@@ -7,7 +7,7 @@ import { rows } from "./rows.ts";
 
 const defaultDataRoot = join(tmpdir(), "quorate-bench");
 
-export const realisticUsage = `Usage: npm run bench -- realistic [options]
+export const realisticUsage = `Usage: npm run bench -- [realistic] [options]
 
 Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Requires Linux and Go.
   --etcd DIR                 compare with the etcd and etcdctl in DIR
@@ -26,6 +26,8 @@ Measures through etcd's Go client, on 200,000 keys with 1 KiB random values. Req
   --publish FILE             instead of measuring, merge such a file into test/bench/realistic/results.recorded.json
                              and regenerate the tables and the chart of docs/benchmarks.md
   --help
+
+Other benchmarks, each with its own --help: discovery, fetch, growth, leases, locks, releases.
 
 Rows:
 ${rows.map(({ name, title }) => `  ${name.padEnd(17)}${title}`).join("\n")}

@@ -2,11 +2,9 @@
 
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { repositoryRoot } from "../../support/paths.ts";
-import { readMachineFacts } from "../lib/machine.ts";
+import { describeMachine } from "../lib/machine.ts";
 import { untilQuiet } from "../lib/quiet.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
-import { formatCount } from "../lib/text-table.ts";
 import { UsageError } from "../options.ts";
 import { type BenchTarget, etcdTarget, quorateTarget } from "../target.ts";
 import { type Setup, writeCertificates } from "./cluster.ts";
@@ -52,12 +50,6 @@ function targetsOf({ etcd, baselines, only }: RealisticOptions): readonly BenchT
   ].filter(({ name }) => name === (only ?? name));
   if (targets.length === 0) throw new UsageError(`--only ${only}: no such server. Add --etcd or --baseline`);
   return targets;
-}
-
-function describeMachine(dataRoot: string): string {
-  const facts = readMachineFacts(join(repositoryRoot, "package.json"), dataRoot);
-  const disk = `${formatCount(facts.syncsPerSecond)} fdatasync calls per second`;
-  return `${facts.cpu}, ${facts.cores} cores, ${facts.memoryGib} GiB, ${disk}, Node ${facts.node}`;
 }
 
 class Benchmark {

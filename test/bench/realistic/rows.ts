@@ -44,6 +44,9 @@ export const rows: readonly Row[] = [
     target: { minRatio: 1.2, minP99Ratio: 1 },
   },
   { name: "put-lone-3-warm", title: "the same after 6 more seconds of warm-up", ...replicated },
+  { name: "keep-alive", title: "lease keepalive, 100 streams", ...small },
+  { name: "watch-fan-out", title: "100 puts, one at a time, to 1,000 watchers", scenario: "loaded", unit: "ms" },
+  { name: "watch-events", title: "10,000 puts to 10 watchers", scenario: "loaded", unit: "ms" },
   { name: "list-prefix", title: "list each prefix of 1,000 keys once", ...large, target: { minRatio: 1.5 } },
   { name: "list-cached", title: "list one prefix 200 times (cached)", scenario: "loaded", unit: "ms" },
   { name: "list-all", title: "list all", ...large, target: { minRatio: 1.5 } },
@@ -53,6 +56,8 @@ export const rows: readonly Row[] = [
   { name: "hash", title: "HashKV", ...large, target: { minRatio: 0.5 } },
   { name: "delete-prefix", title: "delete 50 prefixes of 1,000 keys", ...large, target: { minRatio: 1.2 } },
   { name: "delete-wide", title: "delete one prefix of 100,000 keys", ...large, target: { minRatio: 1.2 } },
+  { name: "revoke", title: "revoke a lease with 25,000 keys", ...large },
+  { name: "compact", title: "compact after deleting the data", ...large },
   { name: "join", title: "a member joins, 1,000,000 keys", ...large, scenario: "join", target: { minRatio: 1 } },
   {
     name: "size",

@@ -36,6 +36,7 @@ export const scenarios: { readonly [name in Scenario]: { run(run: Run): Promise<
 const loadedSteps = [
   ...["get", "hash", "snapshot", "list-keys", "list-prefix", "list-cached", "list-all", "list-paged"],
   ...["cas", "delete-prefix", "delete-wide", "put-lone", "put"],
+  ...["keep-alive", "watch-fan-out", "watch-events", "revoke", "compact"],
 ];
 
 /** CPU time and peak memory since the member started. */

@@ -6,13 +6,13 @@ import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createHistogram, type Histogram } from "node:perf_hooks";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
 import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { Histogram } from "../../bench/lib/histogram.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
@@ -85,7 +85,7 @@ async function fill(client: Client, keys: number, progress: ProgressBar): Promis
 
 /** Runs an open-loop load of 1,000 puts per second until `work` settles. */
 async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{ latencies: Histogram; result: T }> {
-  const latencies = new Histogram();
+  const latencies = createHistogram();
   const startMs = performance.now();
   const inFlight = new Set<Promise<void>>();
   let sent = 0;
@@ -93,7 +93,7 @@ async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{
     for (; sent < performance.now() - startMs; sent++) {
       const dueMs = startMs + sent;
       const put = client.kv.put(`busy/${sent % 1000}`, "x".repeat(valueBytes), longTimeout).then(() => {
-        latencies.add((performance.now() - dueMs) * 1000);
+        latencies.record(Math.ceil((performance.now() - dueMs) * 1000));
         inFlight.delete(put);
       });
       inFlight.add(put);
@@ -106,7 +106,7 @@ async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{
 }
 
 const describe = (latencies: Histogram): string =>
-  [0.5, 0.99, 1].map((part) => `${(latencies.quantile(part) / 1000).toFixed(1)} ms`).join(", ");
+  [50, 99, 100].map((part) => `${(latencies.percentile(part) / 1000).toFixed(1)} ms`).join(", ");
 
 /** Checks that every single-bit flip in a small snapshot is detected. Returns the number of bits. */
 async function flipEveryBit(): Promise<number> {

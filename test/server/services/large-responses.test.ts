@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errorCode, settingId } from "../../../server/transport/http2-constants.ts";
-import * as bench from "../../bench/micro/large-responses.ts";
 import { mutate } from "../../robustness/mutation/mutate.ts";
 import { settings } from "../transport/support/wire.ts";
+import * as bench from "./range-server.ts";
 
 type Bench = typeof bench;
 
@@ -22,7 +22,7 @@ for (const [kind, count] of [
 
 test("lists are rejected if the send quota is not checked first", async () => {
   const broken: Bench = await import(
-    new URL("test/bench/micro/large-responses.js", mutate(["services/reads-without-room"])).href
+    new URL("test/server/services/range-server.js", mutate(["services/reads-without-room"])).href
   );
   await assert.rejects(takeSlowly(broken, "large", 6), /too many responses wait/);
 });

@@ -7,7 +7,7 @@ import { ReplicaError } from "../../../server/replica/errors.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { keyRangeOf } from "../../../server/state/key-range.ts";
 import { RangeRead } from "../../../server/state/range-read.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
+import { StoreBench } from "../state/store-bench.ts";
 
 const keys = 9000;
 const caller = { peer: "a", signal: new AbortController().signal };

@@ -8,7 +8,7 @@ import type { RowCursor } from "../../../server/storage/backend.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { Memtable } from "../../../server/storage/memtable.ts";
-import { putOf, StoreBench } from "../../bench/micro/store.ts";
+import { putOf, StoreBench } from "./store-bench.ts";
 
 class CountingBackend extends BufferedBackend {
   scans = 0;

@@ -9,11 +9,11 @@ import { StateMachine } from "../../../server/state/state-machine.ts";
 import { WorkBudget } from "../../../server/state/work-budget.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
-import { putOf } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { EtcdBucket, plainCrc32c } from "./etcd-bucket.ts";
 import { NaiveStore } from "./naive-store.ts";
 import { RandomCommands } from "./random-commands.ts";
+import { putOf } from "./store-bench.ts";
 
 test("CRC-32C matches the standard for any length and when computed in chunks", () => {
   assert.equal(crc32c(Buffer.from("123456789")), 0xe3069283);

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { escapedKeyEnd, escapeKey, unescapeKey } from "../../../server/state/mvcc/key-escape.ts";
-import { putOf, StoreBench } from "../../bench/micro/store.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { finish } from "./finish.ts";
+import { putOf, StoreBench } from "./store-bench.ts";
 
 const bytesOfInterest = ["\0", "\x01", "\x02", "a", "\xfe", "\xff"];
 

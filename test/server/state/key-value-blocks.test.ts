@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { keyRangeOf } from "../../../server/state/key-range.ts";
 import { KeyValueBlocks } from "../../../server/state/mvcc/key-value-blocks.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { StoreBench } from "./store-bench.ts";
 
 test("KeyValues of any size round-trip through blocks as protobuf fields", () => {
   const random = createRandom(seedFromEnvironment()).fork("blocks");

@@ -2,7 +2,7 @@
 // through a newer leader.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StoreBench } from "../../bench/micro/store.ts";
+import { StoreBench } from "./store-bench.ts";
 
 test("a lease expiry from a deposed leader is ignored", () => {
   const bench = new StoreBench();

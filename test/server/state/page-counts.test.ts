@@ -5,9 +5,9 @@ import { createRandom } from "../../../server/lib/random.ts";
 import type { RangeOperation } from "../../../server/state/command.ts";
 import { PageCounts } from "../../../server/state/mvcc/page-counts.ts";
 import { keyOfKeyValue } from "../../../server/state/mvcc/record.ts";
-import { putOf, StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { readAll } from "./finish.ts";
+import { putOf, StoreBench } from "./store-bench.ts";
 
 const keyOf = (number: number): string => `key ${String(number).padStart(4, "0")}`;
 

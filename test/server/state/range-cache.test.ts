@@ -7,9 +7,9 @@ import { keyRangeOf } from "../../../server/state/key-range.ts";
 import { initialMvccPosition } from "../../../server/state/mvcc/position.ts";
 import { RangeCache } from "../../../server/state/mvcc/range-cache.ts";
 import type { RangeResult } from "../../../server/state/range-read.ts";
-import { putOf, StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { readAll } from "./finish.ts";
+import { putOf, StoreBench } from "./store-bench.ts";
 
 const plain: RangeOperation = {
   kind: "range",

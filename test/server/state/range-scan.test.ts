@@ -6,10 +6,10 @@ import type { RangeOperation } from "../../../server/state/command.ts";
 import { KeySpace } from "../../../server/state/mvcc/key-space.ts";
 import { RangeScan } from "../../../server/state/mvcc/range-scan.ts";
 import type { Row, TableReader } from "../../../server/storage/backend.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { counted } from "../storage/counted-cursor.ts";
 import { readAll } from "./finish.ts";
+import { StoreBench } from "./store-bench.ts";
 
 const keyOf = (number: number): string => `key ${String(number).padStart(6, "0")}`;
 

@@ -6,8 +6,8 @@ import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../../../server/storage/memory-store.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
 import { eventsOf, finish } from "./finish.ts";
+import { StoreBench } from "./store-bench.ts";
 
 const longKey = "long".repeat(300);
 const everything = { kind: "interval", from: "\0", to: undefined } as const;

@@ -8,9 +8,9 @@ import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-va
 import { KeyValueBlocks } from "../../../server/state/mvcc/key-value-blocks.ts";
 import { orderInSteps } from "../../../server/state/sort-in-steps.ts";
 import { WorkBudget } from "../../../server/state/work-budget.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { finish, readAll } from "./finish.ts";
+import { StoreBench } from "./store-bench.ts";
 
 const all: RangeOperation = {
   kind: "range",

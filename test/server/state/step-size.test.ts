@@ -5,7 +5,7 @@ import { StateMachine } from "../../../server/state/state-machine.ts";
 import { StepSize } from "../../../server/state/work-budget.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
-import { putOf } from "../../bench/micro/store.ts";
+import { putOf } from "./store-bench.ts";
 
 /** Returns successive step sizes when each row takes `msPerRow`. */
 function sizesAt(size: StepSize, msPerRow: number, steps: number): readonly number[] {

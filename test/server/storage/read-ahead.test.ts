@@ -18,10 +18,10 @@ import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { ReadAhead, type ReadAheadRequest } from "../../../server/storage/read-ahead.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
-import { putOf } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { readAll } from "../state/finish.ts";
+import { putOf } from "../state/store-bench.ts";
 
 const keyOf = (number: number): string => String(number).padStart(6, "0");
 const spanOf = (bytes: Buffer): RowSpan => ({ bytes, at: 0, length: bytes.length });

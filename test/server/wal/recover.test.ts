@@ -8,18 +8,9 @@ import type { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import { frameAt } from "../../../server/wal/frame-codec.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/wal/segment.ts";
 import { WalError } from "../../../server/wal/wal-error.ts";
-import {
-  contentOf,
-  diskWithWalDir,
-  entryOf,
-  openLog,
-  SlowDisk,
-  saveNow,
-  saveOf,
-  walDir,
-} from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { microtasks } from "../../support/virtual-clock.ts";
+import { contentOf, diskWithWalDir, entryOf, openLog, SlowDisk, saveNow, saveOf, walDir } from "./memory-wal.ts";
 
 const random = createRandom(seedFromEnvironment());
 

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { mutate } from "../../robustness/mutation/mutate.ts";
 
-type Bench = typeof import("../../bench/micro/wal.ts");
+type Bench = typeof import("./memory-wal.ts");
 
-const benchOf = (build: URL): Promise<Bench> => import(new URL("test/bench/micro/wal.js", build).href);
+const benchOf = (build: URL): Promise<Bench> => import(new URL("test/server/wal/memory-wal.js", build).href);
 
 /** Runs two concurrent releases, crashes after `steps` disk operations, and reopens the WAL. */
 async function releaseTwice(bench: Bench, steps: number): Promise<void> {

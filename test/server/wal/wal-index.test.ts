@@ -5,8 +5,8 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { type Entry, entrySizeBytes } from "../../../server/raft/types.ts";
 import { EntryCache } from "../../../server/wal/entry-cache.ts";
 import { WalIndex } from "../../../server/wal/wal-index.ts";
-import { entryOf } from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { entryOf } from "./memory-wal.ts";
 
 test("the index returns the term and frame of every entry after truncations and releases", (t) => {
   const seed = seedFromEnvironment();

@@ -5,6 +5,8 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import { type Entry, type EntryId, type HardState, noEntryId } from "../../../server/raft/types.ts";
 import type { Wal } from "../../../server/wal/wal.ts";
+import { seedFromEnvironment } from "../../support/seed.ts";
+import { microtasks } from "../../support/virtual-clock.ts";
 import {
   contentOf,
   diskWithWalDir,
@@ -16,9 +18,7 @@ import {
   saveOf,
   textOfEntry,
   walDir,
-} from "../../bench/micro/wal.ts";
-import { seedFromEnvironment } from "../../support/seed.ts";
-import { microtasks } from "../../support/virtual-clock.ts";
+} from "./memory-wal.ts";
 
 /** The expected contents of the WAL after a save. */
 interface LogModel {

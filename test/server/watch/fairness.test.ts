@@ -7,7 +7,7 @@ import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import { type WatchStream, watchLimitsDefault } from "../../../server/watch/watch-stream.ts";
-import { putOf } from "../../bench/micro/store.ts";
+import { putOf } from "../state/store-bench.ts";
 
 /** A revision with more events is replayed in chunks. */
 const maxEventsKept = 20;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../server/watch/watch-stream.ts";
-import { StoreBench } from "../../bench/micro/store.ts";
+import { StoreBench } from "../state/store-bench.ts";
 
 class Scene {
   readonly bench = new StoreBench();

@@ -187,3 +187,10 @@ func deleteWide() result {
 	defer expectEmpty(client, prefixOf(100), prefixOf(prefixCount))
 	return timeOnce(func() { deletePrefix(client, dataPrefix+"p1", *keyCount/2) })
 }
+
+// compactDeleted deletes the data set, and then times a compaction that responds when its work is done.
+func compactDeleted() result {
+	client := clientOf(rootUser)
+	revision := must(client.Delete(ctx, dataPrefix, clientv3.WithPrefix())).Header.Revision
+	return timeOnce(func() { must(client.Compact(ctx, revision, clientv3.WithCompactPhysical())) })
+}

@@ -14,9 +14,9 @@ import { streamSnapshot } from "../../../../server/services/grpc/maintenance-ser
 import { WatchAuthorizer } from "../../../../server/services/grpc/watch-authorizer.ts";
 import { applyAuth } from "../../../../server/state/auth/apply-auth.ts";
 import { WatchHub } from "../../../../server/watch/watch-hub.ts";
-import { StoreBench } from "../../../bench/micro/store.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
+import { StoreBench } from "../../state/store-bench.ts";
 import { callAuth, connectTo, key, logIn, openWatch, startWithUsers } from "./open-streams.ts";
 
 const denied = "canceled: permission denied";

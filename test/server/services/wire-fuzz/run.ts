@@ -1,8 +1,7 @@
 // Sends random gRPC requests to an in-process member while monitoring it.
 import assert from "node:assert/strict";
+import { Client, credentials, type StatusObject, status } from "@grpc/grpc-js";
 import { createRandom } from "../../../../server/lib/random.ts";
-import { H2Client } from "../../../bench/load/h2-client.ts";
-import { targetOf } from "../../../bench/load/load-spec.ts";
 import { withWatchedMember } from "../watched-member.ts";
 import { createCall, type WireCall } from "./messages.ts";
 
@@ -58,38 +57,31 @@ export async function runWireFuzz(
 
 /** Sends calls on one connection and resolves when all non-blocking ones have finished. */
 async function sendAll(url: string, calls: readonly WireCall[], onEnding: (said: string) => void): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
-  let client: H2Client | undefined;
+  const options = { "grpc.use_local_subchannel_pool": 1, "grpc.max_receive_message_length": -1 };
+  const client = new Client(new URL(url).host, credentials.createInsecure(), options);
+  const asIs = (bytes: Buffer): Buffer => bytes;
+  const deadline = Date.now() + limitMs;
+  const blocked: { cancel(): void }[] = [];
+  const unsent = calls.values();
+  const worker = async (): Promise<void> => {
+    for (const { path, message } of unsent) {
+      // The status event reports errors too.
+      const call = client.makeServerStreamRequest(path, asIs, asIs, message, { deadline }).on("error", () => undefined);
+      call.resume();
+      if (endless.test(path)) {
+        blocked.push(call);
+        continue;
+      }
+      const { code, details } = await new Promise<StatusObject>((resolve) => call.on("status", resolve));
+      assert(Date.now() < deadline, `${path} was not answered`);
+      assert.doesNotMatch(details, /^(Connection dropped|No connection established)/, path);
+      onEnding(code === status.OK ? "" : `${code}: ${details}`);
+    }
+  };
   try {
-    await new Promise<void>((resolve, reject) => {
-      timer = setTimeout(() => reject(new Error("calls were not answered")), limitMs);
-      H2Client.open(targetOf(url), reject).then((opened) => {
-        client = opened;
-        let sent = 0;
-        let underWay = 0;
-        const go = (): void => {
-          while (sent < calls.length && underWay < underWayMax) {
-            const { path, message } = calls[sent++]!;
-            const hasEnd = !endless.test(path);
-            if (hasEnd) underWay++;
-            opened.call(path, message, {
-              onData: () => undefined,
-              onEnd: (problem) => {
-                if (!hasEnd) return;
-                underWay--;
-                onEnding(problem ?? "");
-                go();
-              },
-            });
-          }
-          opened.flush();
-          if (sent === calls.length && underWay === 0) resolve();
-        };
-        go();
-      }, reject);
-    });
+    await Promise.all(Array.from({ length: underWayMax }, worker));
   } finally {
-    clearTimeout(timer);
-    client?.close();
+    for (const call of blocked) call.cancel();
+    client.close();
   }
 }

@@ -9,7 +9,8 @@ import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { frameType } from "../../../server/transport/http2-constants.ts";
 import { completeLimits } from "../../../server/transport/limits.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { ManualClock, MemoryLink } from "../../server/transport/support/memory-link.ts";
+import { StoreBench } from "../state/store-bench.ts";
+import { ManualClock, MemoryLink } from "../transport/support/memory-link.ts";
 import {
   dataFrame,
   frame,
@@ -18,8 +19,7 @@ import {
   headersFrame,
   preface,
   uint32,
-} from "../../server/transport/support/wire.ts";
-import { StoreBench } from "./store.ts";
+} from "../transport/support/wire.ts";
 
 export const mebibyte = 1024 * 1024;
 const valueBytes = 10 * 1024;
