@@ -1,9 +1,6 @@
 // Helpers for worker threads.
-import { availableParallelism, constants, getPriority, setPriority } from "node:os";
+import { constants, getPriority, setPriority } from "node:os";
 import { Worker, type WorkerOptions } from "node:worker_threads";
-
-/** Whether a worker thread can run at the same time as the event loop. */
-export const hasSpareCore = availableParallelism() > 1;
 
 /**
  * Starts a worker thread.

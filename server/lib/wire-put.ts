@@ -91,14 +91,6 @@ export function putRange(target: Uint8Array, at: number, source: Uint8Array, sta
   return at + length;
 }
 
-/** Like {@link putRange}, if either buffer may be shared between threads. V8 copies those byte by byte; `fill` does not. */
-export function putSharedRange(target: Buffer, at: number, source: Buffer, start: number, end: number): number {
-  const length = end - start;
-  if (length <= maxShortBytes) return putRange(target, at, source, start, end);
-  target.fill(source.subarray(start, end), at, at + length);
-  return at + length;
-}
-
 /** Copies bytes and returns the end offset. */
 export function putBytes(target: Uint8Array, at: number, bytes: Uint8Array): number {
   if (bytes.length <= maxShortBytes) return putShort(target, at, bytes);

@@ -30,7 +30,6 @@ import { WatchDriver } from "../services/watch-driver.ts";
 import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts";
 import type { Backend, TableStore } from "../storage/backend.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
-import { readAheadBytes } from "../storage/read-ahead.ts";
 import { SnapshotStore } from "../wal/snapshot-store.ts";
 import { Wal, type WalOptions } from "../wal/wal.ts";
 import { WatchHub } from "../watch/watch-hub.ts";
@@ -181,7 +180,6 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
   memory?.track("wal_cache", () => memory.walCacheBytes);
   memory?.track("write_buffer", () => backend.memoryBytes + machine.deletionBytes);
-  memory?.track("read_ahead", () => readAheadBytes);
   memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes + machine.mvcc.pageCounts.bytes);
   memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);

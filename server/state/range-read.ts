@@ -10,7 +10,6 @@ import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { RangeScan } from "./mvcc/range-scan.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
-import { VersionBatch } from "./mvcc/version-batch.ts";
 import { SortedRange } from "./sorted-range.ts";
 import { TopN } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
@@ -156,47 +155,41 @@ export class RangeRead {
 
   /** Appends the scanned versions to the result, up to the limits. */
   *#copyAll(scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    let batch = yield* this.#nextBatch(scan, budget);
-    while (batch !== undefined && (this.#isCounted || !this.#hasMore)) {
-      // Scan one batch ahead, so that its values are looked up while this one is copied.
-      const following = yield* this.#nextBatch(scan, budget);
-      for (let next = 0; next < batch.versions.length && !this.#hasMore; ) {
-        next = this.#copyStep(batch, next, keyValues, budget);
-        if (budget.spend(0) && (next < batch.versions.length || following !== undefined)) yield;
+    for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
+      const versions = this.#filter(part);
+      for (let next = 0; next < versions.length && !this.#hasMore; ) {
+        next = this.#copyStep(versions, next, keyValues, budget);
+        if (next < versions.length && !this.#hasMore) yield;
       }
-      batch = following;
+      if (this.#hasMore && !this.#isCounted) return;
     }
-  }
-
-  *#nextBatch(scan: RangeScan, budget: WorkBudget): Steps<VersionBatch | undefined> {
-    const part = yield* scan.part(budget);
-    return part && new VersionBatch(this.#store, this.#filter(part), !this.#operation.isKeysOnly && !this.#hasMore);
   }
 
   /**
    * Appends versions from index `from` on until the budget is exhausted, and returns the next index. This loop is kept
    * out of the generator, where V8 optimizes it later and less well.
    */
-  #copyStep(batch: VersionBatch, from: number, keyValues: KeyValueBlocks, budget: WorkBudget): number {
+  #copyStep(versions: readonly KeyVersion[], from: number, keyValues: KeyValueBlocks, budget: WorkBudget): number {
     const { limit } = this.#operation;
     let next = from;
-    while (next < batch.versions.length) {
+    while (next < versions.length) {
       const bytesBefore = keyValues.sizeBytes;
-      this.#hasMore = (limit > 0 && keyValues.length >= limit) || !this.#append(batch, next++, keyValues);
+      this.#hasMore =
+        (limit > 0 && keyValues.length >= limit) || !this.#append(versions[next++] as KeyVersion, keyValues);
       if (this.#hasMore || budget.spend(1, keyValues.sizeBytes - bytesBefore)) break;
     }
     return next;
   }
 
   /** Returns false, and appends nothing, if the result would exceed `maxBytes`. */
-  #append(batch: VersionBatch, index: number, keyValues: KeyValueBlocks): boolean {
+  #append(version: KeyVersion, keyValues: KeyValueBlocks): boolean {
     if (this.#operation.isKeysOnly) {
-      const keyValue = withoutValue(batch.versions[index] as KeyVersion);
+      const keyValue = withoutValue(version);
       const length = keyValueLength(keyValue);
       if (!keyValues.fits(length, this.#maxBytes)) return false;
       keyValues.encode(keyValue, length);
     } else {
-      const keyValue = batch.locateKeyValue(index);
+      const keyValue = this.#store.locateKeyValue(version);
       if (!keyValues.fits(keyValue.length, this.#maxBytes)) return false;
       keyValues.add(keyValue);
     }

@@ -66,17 +66,6 @@ export interface RowCursor extends RowSpan {
   close(): void;
 }
 
-/** A row that was read ahead. */
-export interface RowAhead extends RowSpan {
-  /** The CRC-32 of its key followed by its value. */
-  readonly checksum: number;
-}
-
-export interface RowsAhead {
-  /** Returns the row for the key at `index`, or undefined if it has not been read. Call it in ascending order. */
-  take(index: number): RowAhead | undefined;
-}
-
 /**
  * Returns undefined if no command is partially applied. Otherwise returns a promise to await before calling it again.
  */
@@ -91,8 +80,6 @@ export type WaitForCommandBoundary = () => Promise<void> | undefined;
 export interface Backend extends TableReader {
   /** Zero-copy variant of {@link TableReader.get}. */
   locate(table: TableName, key: ByteString): RowSpan | undefined;
-  /** See {@link TableStore.readAhead}. Buffered changes are ignored. */
-  readAhead(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined;
   /** Inserts a row. `key` must not exist. */
   insert(table: TableName, key: ByteString, value: Uint8Array): void;
   /** Replaces a row. `key` must exist. */
@@ -194,12 +181,6 @@ export interface StagedRows {
 export interface TableStore extends TableReader {
   /** Zero-copy variant of {@link TableReader.get}. */
   locate(table: TableName, key: ByteString): RowSpan | undefined;
-  /**
-   * Starts looking up rows in the background, if the engine can. They may come from an older or newer commit than other
-   * reads, so use this only for rows that never change.
-   * @param keys They must all have the same length.
-   */
-  readAhead?(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined;
   /**
    * Applies a batch atomically and resolves when it is durable. Calls must not overlap.
    * @param batch The changes in batch format (batch-codec.ts). A change must not span chunks, and a row must not be

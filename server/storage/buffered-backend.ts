@@ -18,7 +18,6 @@ import {
   type RowCursor,
   type RowSpace,
   type RowSpan,
-  type RowsAhead,
   StorageError,
   type TableStore,
   type WaitForCommandBoundary,
@@ -126,10 +125,6 @@ export class BufferedBackend implements Backend {
       row = rows.find(key);
     }
     return row === -1 ? this.#store.locate(table, key) : rows.locate(row);
-  }
-
-  readAhead(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined {
-    return this.#store.readAhead?.(table, keys);
   }
 
   insert(table: TableName, key: ByteString, value: Uint8Array): void {

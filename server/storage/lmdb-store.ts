@@ -15,7 +15,6 @@ import {
   type RowCount,
   type RowCursor,
   type RowSpan,
-  type RowsAhead,
   type StagedRows,
   StorageError,
   type TableDump,
@@ -112,10 +111,6 @@ export class LmdbStore implements TableStore {
   locate(table: TableName, key: ByteString): RowSpan | undefined {
     const given = this.#environment.tables[table].getBinaryFast(key, this.#view);
     return given === undefined ? undefined : spanOf(given);
-  }
-
-  readAhead(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined {
-    return this.#writer.readAhead(table, keys);
   }
 
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {

@@ -9,9 +9,8 @@ import { assert } from "../lib/assert.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { systemDisk } from "../lib/system-disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
-import type { DumpPages, RowSpan, StorageErrorCode } from "./backend.ts";
+import type { DumpPages, StorageErrorCode } from "./backend.ts";
 import { applyChanges } from "./lmdb-apply.ts";
-import { spanOf } from "./lmdb-cursor.ts";
 import { LmdbDump } from "./lmdb-dump.ts";
 import {
   type LmdbView,
@@ -21,12 +20,10 @@ import {
   synchronousCommit,
   toStorageError,
 } from "./lmdb-environment.ts";
-import { ReadAhead, type ReadAheadRequest } from "./read-ahead.ts";
 import type { TableName } from "./tables.ts";
 
 export interface WriterWorkerData {
   readonly dir: string;
-  readonly readAheadMemory: SharedArrayBuffer;
 }
 
 /** Each request gets one response, in request order. */
@@ -38,8 +35,7 @@ export type WriterRequest =
   | { readonly kind: "dump-open"; readonly dumpId: number; readonly tables: readonly TableName[] }
   /** Reads the next chunk into `buffer`, or into a larger one if it does not fit. */
   | { readonly kind: "dump-next"; readonly dumpId: number; readonly isFirst: boolean; readonly buffer: ArrayBuffer }
-  | { readonly kind: "dump-close"; readonly dumpId: number }
-  | { readonly kind: "ping" };
+  | { readonly kind: "dump-close"; readonly dumpId: number };
 
 export type WriterResponse =
   /** `spare` returns the request's buffer for reuse. */
@@ -65,7 +61,7 @@ class Aborted extends Error {}
 const port = parentPort;
 if (port !== null) {
   lowerThreadPriority();
-  const { dir, readAheadMemory } = workerData as WriterWorkerData;
+  const { dir } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(dir);
   const freeBytes = (): number => systemDisk.freeBytes(dir);
   const dumps = new Map<number, Dump>();
@@ -145,8 +141,6 @@ if (port !== null) {
         dumps.get(request.dumpId)?.reader.close();
         dumps.delete(request.dumpId);
         return undefined;
-      case "ping":
-        return undefined;
     }
   };
 
@@ -168,16 +162,5 @@ if (port !== null) {
     }
   };
 
-  const readAhead = new ReadAhead(readAheadMemory);
-  const locate = (table: TableName, key: string): RowSpan | undefined => {
-    const value = tables[table].getBinaryFast(key);
-    return value && spanOf(value);
-  };
-
-  port.on("message", (request: WriterRequest | ReadAheadRequest) => {
-    if (request.kind !== "read-ahead") return void respond(request);
-    readAhead.serve(request, locate);
-    // An open read transaction would keep the next batch from reusing pages.
-    root.resetReadTxn();
-  });
+  port.on("message", (request: WriterRequest) => void respond(request));
 }

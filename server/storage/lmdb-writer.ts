@@ -2,13 +2,10 @@
 // request.
 import type { Worker } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
-import type { ByteString } from "../lib/byte-string.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
-import { hasSpareCore, startThread } from "../lib/system-thread.ts";
-import { type RowsAhead, StorageError } from "./backend.ts";
+import { startThread } from "../lib/system-thread.ts";
+import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
-import { ReadAhead } from "./read-ahead.ts";
-import type { TableName } from "./tables.ts";
 
 /** A part of a batch, in a transferable buffer. */
 export interface Chunk {
@@ -22,7 +19,6 @@ type Success = Exclude<WriterResponse, { kind: "failed" }>;
 export class LmdbWriter {
   readonly #dir: string;
   readonly #waiting: Deferred<Success>[] = [];
-  readonly #readAhead = new ReadAhead();
   #isBatchOpen = false;
   #worker: Worker | undefined;
   /** Set when the worker has exited. It is not replaced, because the read transactions of open dumps ended with it. */
@@ -87,12 +83,6 @@ export class LmdbWriter {
     return this.#request(request);
   }
 
-  /** See {@link TableStore.readAhead}. The worker serves these requests between batches, and sends no response. */
-  readAhead(table: TableName, keys: readonly ByteString[]): RowsAhead | undefined {
-    if (this.#isClosed || this.#isBatchOpen || !hasSpareCore) return undefined;
-    return this.#readAhead.request(table, keys, (request) => this.#startedWorker().postMessage(request));
-  }
-
   /** Sends a request. Its buffer, if any, is transferred to the worker. */
   async #request(request: WriterRequest): Promise<Success> {
     if (this.#isClosed) throw new StorageError("io", "the store is closed");
@@ -107,7 +97,7 @@ export class LmdbWriter {
   #startedWorker(): Worker {
     if (this.#worker !== undefined) return this.#worker;
     const worker = startThread(import.meta.url, "lmdb-writer-worker", {
-      workerData: { dir: this.#dir, readAheadMemory: this.#readAhead.memory } satisfies WriterWorkerData,
+      workerData: { dir: this.#dir } satisfies WriterWorkerData,
       // The worker handles one chunk at a time and retains nothing, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
@@ -129,8 +119,6 @@ export class LmdbWriter {
 
   /** Waits for pending requests and terminates the worker. Idempotent. */
   async close(): Promise<void> {
-    // Read-ahead requests have no response. Do not terminate the worker while it opens or reads the store for one.
-    if (this.#worker !== undefined) this.#request({ kind: "ping" }).catch(() => undefined);
     this.#isClosed = true;
     while (this.#waiting.length > 0) await this.#waiting[0]?.promise.catch(() => undefined);
     await this.#worker?.terminate();

@@ -2,7 +2,7 @@
 // survive several young-generation collections, and for 100,000 keys the resulting GC pause would exceed the time to
 // read them.
 import { type ByteString, writeByteString } from "../../lib/byte-string.ts";
-import { putSharedRange, putVarint, varintLength } from "../../lib/wire-put.ts";
+import { putRange, putVarint, varintLength } from "../../lib/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
 import type { WorkBudget } from "../work-budget.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
@@ -66,7 +66,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   /** Appends a copy of an encoded KeyValue. */
   add({ bytes, at, length }: RowSpan): void {
     const target = this.#reserve(length);
-    putSharedRange(this.#block, target, bytes, at, at + length);
+    putRange(this.#block, target, bytes, at, at + length);
   }
 
   /** Appends a bare key, for responses with a repeated bytes field. */

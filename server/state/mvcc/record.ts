@@ -143,13 +143,8 @@ export function keyValueInEventRow(eventKey: ByteString, row: Uint8Array): Uint8
 }
 
 /** Like {@link keyValueInEventRow}, for a row inside a larger buffer. */
-export function locateKeyValue(eventKey: ByteString, row: RowSpan): RowSpan {
-  checkEventRow(eventKey, row.bytes, row.at, row.at + row.length);
-  return keyValueSpanOf(row);
-}
-
-/** Locates the KeyValue in an event row, without verifying the checksum. */
-export function keyValueSpanOf({ bytes, at, length }: RowSpan): RowSpan {
+export function locateKeyValue(eventKey: ByteString, { bytes, at, length }: RowSpan): RowSpan {
+  checkEventRow(eventKey, bytes, at, at + length);
   return { bytes, at: at + eventHeaderBytes, length: length - eventHeaderBytes - eventCrcBytes };
 }
 

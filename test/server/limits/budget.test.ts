@@ -178,7 +178,6 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
     assert.equal(await metric(member, "quorate_memory_budget_bytes"), budgetBytes);
     assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="large_responses"}'), 0);
     assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="write_responses"}'), 0);
-    assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="read_ahead"}'), 2 * 2 ** 20);
     assert((await metric(member, "quorate_memory_pool_used_bytes")) > 0);
   });
 });
