@@ -1,5 +1,4 @@
-// CRC-32C (Castagnoli), which etcd uses for its hashes. Node has no native implementation. Short inputs use
-// slicing-by-8. Long ones are first reduced to a short input with the same checksum, which is about five times faster.
+// CRC-32C (Castagnoli), which etcd uses for its hashes. Node has no native implementation, so this uses slicing-by-8.
 import { crcTableFor } from "./crc32.ts";
 
 const polynomial = 0x82f63b78;
@@ -10,59 +9,6 @@ const [table4, table5, table6, table7] = [table(4), table(5), table(6), table(7)
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
-  let checksum = seed;
-  let at = start;
-  while (end - at >= minFoldBytes) {
-    const length = Math.min(end - at, maxFoldBytes) & ~7;
-    checksum = crcByFolding(bytes.subarray(at, at + length), checksum);
-    at += length;
-  }
-  return crcByTable(bytes, at, end, checksum);
-}
-
-// With X = x^64, the CRC polynomial divides X^209 + X^144 + X^54 + X^39 + X^14 + 1. So the checksum stays the same if a
-// 64-bit word is cleared and XORed into the words at these distances after it. Doing that from the start leaves only
-// the last 209 words.
-const distances = [65, 155, 170, 195, 209];
-const tailWords = 209;
-const minFoldBytes = 8 * 1024;
-const maxFoldBytes = 128 * 1024;
-const crcByFolding = createFolder();
-
-/**
- * Returns a function for inputs whose length is a multiple of 8, between `minFoldBytes` and `maxFoldBytes`. Its buffer is
- * a local constant, because the bundler turns those of a module into variables, which makes the loop three times slower.
- */
-function createFolder(): (bytes: Uint8Array, seed: number) => number {
-  // The input follows `tailWords` zero words. V8 compiles XORs of these elements to machine words, without allocating.
-  const words = new BigInt64Array(tailWords + maxFoldBytes / 8);
-  const wordBytes = Buffer.from(words.buffer);
-  const foldUpTo = (end: number): void => {
-    for (let i = tailWords; i < end; i++) {
-      words[i] =
-        (words[i] as bigint) ^
-        (words[i - 65] as bigint) ^
-        (words[i - 155] as bigint) ^
-        (words[i - 170] as bigint) ^
-        (words[i - 195] as bigint) ^
-        (words[i - 209] as bigint);
-    }
-  };
-  return (bytes, seed) => {
-    const startAt = tailWords * 8;
-    wordBytes.set(bytes, startAt);
-    // A seed is equivalent to a change of the first four bytes.
-    wordBytes.writeInt32LE(wordBytes.readInt32LE(startAt) ^ ~seed, startAt);
-    const tail = bytes.length / 8;
-    foldUpTo(tail);
-    for (const distance of distances) {
-      for (let i = tail; i < tail + distance; i++) words[i] = (words[i] as bigint) ^ (words[i - distance] as bigint);
-    }
-    return crcByTable(wordBytes, tail * 8, (tail + tailWords) * 8, ~0);
-  };
-}
-
-function crcByTable(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let c = ~seed;
   let at = start;
   for (; at + 8 <= end; at += 8) {

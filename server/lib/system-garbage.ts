@@ -6,44 +6,14 @@ import { systemClock } from "./system-clock.ts";
 
 const checkIntervalMs = 25;
 
-/** V8's largest growth factor. `limitGarbage` still enforces the memory budget. */
-const busyGrowthPercent = 300;
-/** The process is busy if it allocates this much within a period of about a second. */
-const busyBytes = 32 * 1024 * 1024;
-const checksPerPeriod = 40;
-
 /**
- * Lets the heap grow further between full collections while the process is busy. V8 collects when the heap and new
- * buffers have grown by a factor of 1.1 to 4, and picks a small one for a heap of a member's size. Requests and buffered
- * rows are buffers, so that means a collection every 3,000 puts of 1 KiB, and a fifth of the CPU time.
- *
- * The flag is not set permanently, because V8 rejects code caches while a flag is changed. That slows down the start of
- * the program and of every thread.
+ * V8 collects when the heap and new buffers have grown by a factor of 1.1 to 4, and picks a small one for a heap of a
+ * member's size. That means a collection every 3,000 puts of 1 KiB, and a fifth of the CPU time. This flag selects the
+ * largest factor; `limitGarbage` still enforces the memory budget.
  */
-export class HeapGrowth {
-  readonly #setPercent: (percent: number) => void;
-  #percent = 0;
-  #usedBytes = Number.POSITIVE_INFINITY;
-  #allocatedBytes = 0;
-  #checks = 0;
-
-  /** @param setPercent Sets V8's `--heap-growing-percent`, whose default is 0. */
-  constructor(setPercent: (percent: number) => void) {
-    this.#setPercent = setPercent;
-  }
-
-  /** Call at every check, with the size of the heap and buffers. */
-  observe(usedBytes: number): void {
-    this.#allocatedBytes += Math.max(0, usedBytes - this.#usedBytes);
-    this.#usedBytes = usedBytes;
-    if (++this.#checks < checksPerPeriod) return;
-    const percent = this.#allocatedBytes >= busyBytes ? busyGrowthPercent : 0;
-    if (percent !== this.#percent) this.#setPercent(percent);
-    this.#percent = percent;
-    this.#allocatedBytes = 0;
-    this.#checks = 0;
-  }
-}
+const heapGrowthFlag = "--heap-growing-percent=300";
+/** Node.js loads its own modules more slowly once a V8 flag has changed, so the flag is set after startup. */
+const heapGrowthDelayMs = 1000;
 
 /**
  * Collects garbage when the heap and buffers together exceed `maxBytes`. To bound the time spent collecting when the
@@ -54,7 +24,7 @@ export class HeapGrowth {
  * @returns A function that stops the checks.
  */
 export function limitGarbage(maxBytes: number): () => void {
-  const growth = new HeapGrowth((percent) => setFlagsFromString(`--heap-growing-percent=${percent}`));
+  const growth = systemClock.setTimer(heapGrowthDelayMs, () => setFlagsFromString(heapGrowthFlag));
   const limitYoungGeneration = createYoungGenerationLimit(maxBytes / 8);
   let collect: Collector | undefined;
   let lowest: Usage = { heapBytes: 0, bufferBytes: 0 };
@@ -65,7 +35,6 @@ export function limitGarbage(maxBytes: number): () => void {
     timer = systemClock.setTimer(checkIntervalMs, check);
     limitYoungGeneration();
     const used = measure();
-    growth.observe(used.heapBytes + used.bufferBytes);
     lowest = {
       heapBytes: Math.min(lowest.heapBytes, used.heapBytes),
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
@@ -82,7 +51,10 @@ export function limitGarbage(maxBytes: number): () => void {
     lowest = measure();
   };
   let timer = systemClock.setTimer(checkIntervalMs, check);
-  return () => timer.cancel();
+  return () => {
+    growth.cancel();
+    timer.cancel();
+  };
 }
 
 /**

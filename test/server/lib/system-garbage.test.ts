@@ -1,26 +1,9 @@
-// Tests of the V8 flags that adapt the heap to the load and the budget. A changed flag disables code caches, so the heap
-// growth flag must be set only under load.
+// Tests of the V8 flags that adapt the heap to the memory budget.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HeapGrowth } from "../../../server/lib/system-garbage.ts";
 import { mustRun } from "../../support/process.ts";
 
 const mebibyte = 1024 * 1024;
-
-test("the heap may grow further only while the process allocates quickly", () => {
-  const percents: number[] = [];
-  const growth = new HeapGrowth((percent) => percents.push(percent));
-  /** Simulates three periods with a large heap and a collection at every tenth check. */
-  const run = (bytesPerCheck: number): void => {
-    for (let check = 0; check < 120; check++) growth.observe(500 * mebibyte + (check % 10) * bytesPerCheck);
-  };
-  run(mebibyte / 10);
-  assert.deepEqual(percents, []);
-  run(2 * mebibyte);
-  assert.deepEqual(percents, [300]);
-  run(0);
-  assert.deepEqual(percents, [300, 0]);
-});
 
 test("the young generation stays in proportion to the budget, also after a thread has started", async () => {
   const script = `

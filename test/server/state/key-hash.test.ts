@@ -29,17 +29,6 @@ test("CRC-32C matches the standard for any length and when computed in chunks", 
   }
 });
 
-test("CRC-32C of long inputs matches the standard", () => {
-  const random = createRandom(1);
-  const bytes = Buffer.from(Array.from({ length: 300_000 }, () => random.below(256)));
-  for (const length of [8191, 8192, 8199, 131_072, 131_073, 139_264, 299_990]) {
-    for (const start of [0, 3]) {
-      const end = start + length;
-      assert.equal(crc32c(bytes, start, end, crc32c(bytes, 0, start)), plainCrc32c(bytes.subarray(0, end)));
-    }
-  }
-});
-
 function machineOn(store = new MemoryStore()): { readonly machine: StateMachine; apply(command: Command): void } {
   const machine = new StateMachine(new BufferedBackend(store));
   let index = 0;
