@@ -1,6 +1,6 @@
 // Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one took
 // more than half of the startup time. A module behind `import()` is still evaluated only when a command needs it.
-// The output is CommonJS, because only scripts can use V8's code cache (server/cli/code-cache.ts).
+// The output is CommonJS, because an ES module would import every external package at once.
 import { chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -61,7 +61,7 @@ export async function buildProgram() {
   rmSync(target, { recursive: true, force: true });
   const { metafile, warnings } = await build({
     absWorkingDir: root,
-    entryPoints: { quorate: "./dist/server/cli/launcher.js", program: "./dist/server/cli/dispatch.js" },
+    entryPoints: { quorate: "./dist/server/cli/main.js" },
     outdir: target,
     bundle: true,
     format: "cjs",
@@ -76,11 +76,11 @@ export async function buildProgram() {
   });
   if (warnings.length > 0) throw new Error("failed to bundle the program: esbuild reported warnings");
   // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
-  const program = join(target, "program.js");
+  const program = join(target, "quorate.js");
   const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
   writeFileSync(program, readFileSync(program, "utf8").replace(/[\u0080-\uffff]/g, toEscape));
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   writeFileSync(join(target, "NOTICE"), licenseNotice(Object.keys(metafile.inputs)));
   // npm sets the executable bit only when it links the binary, and the build has replaced the file.
-  chmodSync(join(target, "quorate.js"), 0o755);
+  chmodSync(program, 0o755);
 }

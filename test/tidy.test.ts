@@ -582,7 +582,6 @@ test("every product file is reachable from an entry point", () => {
     "server/testing/index.ts",
     "server/diagnostics/index.ts",
     "server/cli/main.ts",
-    "server/cli/launcher.ts",
     "sdk/index.ts",
     "recipes/index.ts",
     "recipes/everything.ts",

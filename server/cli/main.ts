@@ -1,7 +1,12 @@
 #!/usr/bin/env node
-// Entry point of the program as separate modules, for profiling and tests. The installed program starts in launcher.ts.
+// Entry point of the program. The installed program is a bundle of it (scripts/build-program.mjs).
 import { dispatch } from "./dispatch.ts";
 
-const status = await dispatch(process.argv.slice(2));
-// Output is already flushed. Exit explicitly, because an open stdin would keep the process alive.
-if (status !== undefined) process.exit(status);
+// The bundle is CommonJS, which has no top-level await. If the event loop runs empty before the command has finished,
+// fail as Node.js does for an unsettled one.
+process.exitCode = 13;
+void dispatch(process.argv.slice(2)).then((status) => {
+  process.exitCode = status;
+  // Output is already flushed. Exit explicitly, because an open stdin would keep the process alive.
+  if (status !== undefined) process.exit(status);
+});

@@ -45,7 +45,7 @@ const usageOf = ({ pid }: ServerUnderTest) => ({
   rssMib: peakMemoryBytes(pid!) / 2 ** 20,
 });
 
-/** Brings the program into the page cache, and lets Quorate write V8's code cache. */
+/** Brings the program into the page cache. */
 export async function startOnce(setup: Setup): Promise<void> {
   await using cluster = await Cluster.plan(setup, 1);
   await cluster.members[0]!.start();
@@ -151,6 +151,6 @@ async function runStartup(run: Run): Promise<void> {
     timesMs.push(monotonicMs() - startMs);
     if (stdout !== "/bench/key\nvalue\n") throw new Error(`get printed ${JSON.stringify(stdout)}`);
   }
-  // The first one may have written V8's code cache.
+  // The first one brings the program into the page cache.
   run.record("cli-get", { value: median(timesMs.slice(1)) });
 }
