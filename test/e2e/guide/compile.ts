@@ -1,5 +1,5 @@
-// Compiles examples in a strict project that imports the package by its public names.
-import { spawnSync } from "node:child_process";
+// Compiles examples in a strict project that imports the packages by their public names.
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -17,6 +17,8 @@ export function compile(sources: ReadonlyMap<string, string>, options: object = 
   const dir = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
   const dispose = (): void => rmSync(dir, { recursive: true, force: true });
   try {
+    const client = join(dir, "node_modules", "quorate-client");
+    execFileSync(process.execPath, [join(repositoryRoot, "scripts", "pack-client.mjs"), client]);
     for (const [file, text] of sources) writeFileSync(join(dir, file), text);
     const compilerOptions = { rootDir: dir, outDir: dir, declaration: false, sourceMap: false, ...options };
     const project = {

@@ -43,11 +43,7 @@ export const guidePages = (): readonly Page[] =>
 /** The one operations page whose commands run against a single member. */
 export const authPage = (): Page => readPage("docs/operations/auth.md");
 
-/** The README without its shell blocks, which manage whole clusters and are tested elsewhere. */
-export function frontPage(): Page {
-  const page = readPage("README.md");
-  return { ...page, blocks: page.blocks.filter(({ language }) => language !== "sh") };
-}
+export const frontPage = (): Page => readPage("README.md");
 
 /** Returns the targets of a page's relative links, as paths from the repository root. */
 export const linksOf = ({ path, text }: Page): readonly string[] =>
