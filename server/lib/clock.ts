@@ -15,4 +15,6 @@ export interface Clock {
   setTimer(delayMs: number, callback: () => void): Timer;
   /** Calls `callback` in a later event loop iteration, after pending I/O has been handled (like `setImmediate`). */
   nextTurn(callback: () => void): void;
+  /** Reports work on another thread. The clock of a test server waits for it, instead of skipping ahead to a timeout. */
+  reportThreadWork?(work: Promise<unknown>): void;
 }

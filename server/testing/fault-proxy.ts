@@ -13,6 +13,11 @@ export class FaultProxy {
   #memberPort: number | undefined;
   #isHeld = false;
   #isReset = false;
+  /** Counts connection events and received chunks. While it grows, clients and the member are exchanging data. */
+  activity = 0;
+  /** Both ends of the connection that {@link flush} uses. */
+  #loop: Promise<readonly [Socket, Socket]> | undefined;
+  #onFlushed: (() => void) | undefined;
 
   private constructor(server: Server) {
     this.#server = server;
@@ -48,10 +53,14 @@ export class FaultProxy {
       if (isHeld) link.hold();
       else link.release();
     }
-    if (isReset) this.resetConnection();
+    if (isReset) this.resetConnections();
   }
 
   #accept(client: Socket): void {
+    const count = (): void => {
+      this.activity += 1;
+    };
+    count();
     client.on("error", () => undefined);
     if (this.#isReset || this.#memberPort === undefined) {
       resetConnection(client);
@@ -61,16 +70,43 @@ export class FaultProxy {
     const link = linkSockets(client, member, systemClock.nowMs, () => this.#links.delete(link));
     this.#links.add(link);
     if (this.#isHeld) link.hold();
+    for (const socket of [client, member]) socket.on("data", count).on("connect", count).on("close", count);
+  }
+
+  /**
+   * Resolves once the data that was written to loopback sockets so far has arrived. Not every operating system delivers it
+   * during the write, so one byte is sent after it on a connection of its own.
+   */
+  async flush(): Promise<void> {
+    this.#loop ??= openLoop(() => this.#onFlushed?.());
+    const [sender] = await this.#loop;
+    if (sender.destroyed) return;
+    await new Promise<void>((resolve) => {
+      this.#onFlushed = resolve;
+      sender.write("x");
+    });
   }
 
   /** Resets all open connections. */
-  resetConnection(): void {
+  resetConnections(): void {
     for (const link of this.#links) link.resetConnection();
   }
 
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    this.resetConnection();
+    this.resetConnections();
+    for (const socket of (await this.#loop) ?? []) socket.destroy();
     await closed;
   }
+}
+
+/** Returns two connected loopback sockets. `onEvent` is called when the second receives data or closes. */
+async function openLoop(onEvent: () => void): Promise<readonly [Socket, Socket]> {
+  const server = createServer();
+  await once(server.listen({ host, port: 0 }), "listening");
+  const sender = connect({ host, port: (server.address() as AddressInfo).port, noDelay: true });
+  const [receiver] = (await once(server, "connection")) as [Socket];
+  server.close();
+  for (const socket of [sender, receiver]) socket.on("error", () => undefined);
+  return [sender, receiver.on("data", onEvent).on("close", onEvent)];
 }

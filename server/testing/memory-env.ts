@@ -5,13 +5,13 @@ import { createRandom } from "../lib/random.ts";
 import type { Env, MemberDirs } from "../member/env.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../storage/memory-store.ts";
 import { tableNames } from "../storage/tables.ts";
-import type { MemberClock } from "./member-clock.ts";
 import { MemoryDisk } from "./memory-disk.ts";
+import type { TestClock } from "./test-clock.ts";
 
 const kibibyte = 1024;
 
 export class MemoryEnv implements Env {
-  readonly clock: MemberClock;
+  readonly clock: TestClock;
   readonly disk: MemoryDisk;
   /** Clients run on the same machine, so leases need no allowance for clock drift. */
   readonly leaseSlack = 0;
@@ -20,7 +20,7 @@ export class MemoryEnv implements Env {
   readonly hasOwnProcess = false;
   readonly #image: MemoryImage;
 
-  constructor(clock: MemberClock, disk = createDisk(), image = createMemoryImage()) {
+  constructor(clock: TestClock, disk = createDisk(), image = createMemoryImage()) {
     this.clock = clock;
     this.disk = disk;
     this.#image = image;

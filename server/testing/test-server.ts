@@ -1,16 +1,23 @@
 // An in-process server for tests, with control over time and injected faults.
 
-import { type Duration, toMs } from "../../sdk/index.ts";
+import { type Clock, type Duration, toMs } from "../../sdk/index.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { nextTurn } from "../lib/sleep.ts";
+import { systemClock } from "../lib/system-clock.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { encodeCompaction } from "../state/request-codec.ts";
 import { FaultProxy } from "./fault-proxy.ts";
-import { MemberClock } from "./member-clock.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
 import { MemoryEnv } from "./memory-env.ts";
+import { TestClock } from "./test-clock.ts";
+
+/**
+ * Event loop iterations without activity after which an exchange is taken to have ended. grpc-js and node:http2 defer each
+ * step of a call to a later iteration, so a message can be several iterations away from the socket.
+ */
+const quietTurns = 5;
 
 /** Options of {@link startTestServer}. */
 export interface TestServerOptions {
@@ -43,7 +50,7 @@ export interface PartitionOptions {
  * @returns The server, ready to accept requests. Close it with {@link TestServer.close} or `await using`.
  * @example
  * await using server = await startTestServer();
- * await using client = await connect({ endpoints: server.endpoint });
+ * await using client = await connect(server.clientOptions);
  * await client.kv.put("greeting", "hello");
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
@@ -57,9 +64,18 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
 export class TestServer implements AsyncDisposable {
   /** The client URL, `http://127.0.0.1:<port>`. It does not change across restarts and crashes. */
   readonly endpoint: string;
+  /**
+   * Options for `connect`: the endpoint, and a clock that {@link TestServer.advance} moves along with the server's. The
+   * clock also follows real time, so a test that never advances it needs no care.
+   */
+  readonly clientOptions: { readonly endpoints: string; readonly clock: Clock };
   readonly #options: TestServerOptions;
   readonly #proxy: FaultProxy;
-  readonly #clock = new MemberClock();
+  readonly #clock = new TestClock();
+  /** Separate from the server's clock, because the clients keep running while the server is paused. */
+  readonly #clientClock = new TestClock();
+  /** The last call of `advance`. Calls run one after another. */
+  #advancing: Promise<unknown> = Promise.resolve();
   #env = new MemoryEnv(this.#clock);
   /** The running member, or the one that is starting. */
   #member: Promise<OpenMember>;
@@ -73,6 +89,7 @@ export class TestServer implements AsyncDisposable {
     this.#proxy = proxy;
     this.#options = options;
     this.endpoint = proxy.url;
+    this.clientOptions = { endpoints: proxy.url, clock: this.#clientClock };
     this.#member = this.#startMember();
   }
 
@@ -90,30 +107,76 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Advances the server's clock without waiting, so that leases and auth tokens expire and auto-compaction runs as if
-   * that time had passed. Resolves once the expired leases and their keys are deleted.
+   * Advances time without waiting, for the server and for every client that was created with
+   * {@link TestServer.clientOptions}. Leases expire or are renewed, and timeouts, backoffs and schedules fire, in the
+   * order in which they would. The requests that one timer causes are answered before the next one fires. Other
+   * asynchronous work, such as file or network I/O in a job, is not awaited.
    *
-   * Client clocks are not affected. A client learns that its lease has expired at its next keepalive, within a third of
-   * the TTL in real time. Advancing by an hour takes a fraction of a second; a day takes several seconds.
+   * While the server is paused, time passes only for the clients. A client with the system clock is not affected: it
+   * sends no keepalives meanwhile, so its leases expire.
+   *
+   * Each minute takes about 0.1 s, because the clients' keepalives are really sent. To
+   * reach a time of day, use {@link TestServer.setTime}.
    *
    * @param duration A string such as `"30s"` or `"5m"`, or a number of milliseconds.
-   * @throws Error if the server is paused.
    * @example
    * await using server = await startTestServer();
-   * await using client = await connect({ endpoints: server.endpoint });
-   * const { id } = await client.lease.grant({ ttl: "10s" });
-   * await client.kv.put("worker/1", "here", { leaseId: id });
-   * await server.advance("10s");
-   * assert.equal(await client.kv.get("worker/1"), undefined);
+   * await using client = await connect(server.clientOptions);
+   * const lock = await new Mutex(client, "orders/42").acquire();
+   * await server.advance("1m");
+   * assert.equal(lock.signal.aborted, false);
+   * server.partition();
+   * await server.advance("15s");
+   * assert.equal(lock.signal.aborted, true);
+   * server.heal();
    */
   async advance(duration: Duration): Promise<void> {
     const byMs = toMs(duration, "duration");
-    const { lessor } = await this.#activeReplica("advance");
-    await this.#clock.advance(byMs);
-    while (lessor.hasEnded && this.#failure === undefined && this.#closing === undefined) {
-      await nextTurn(this.#clock);
+    const advancing = this.#advancing.then(() => this.#advance(byMs));
+    this.#advancing = advancing.catch(() => undefined);
+    await advancing;
+  }
+
+  async #advance(byMs: number): Promise<void> {
+    this.#assertOpen();
+    const { lessor } = (await this.#member).replica;
+    const clocks = this.#isPaused ? [this.#clientClock] : [this.#clock, this.#clientClock];
+    await TestClock.advance(clocks, byMs, () => this.#settle());
+    while (lessor.hasEnded && !this.#isPaused) await this.#settle();
+  }
+
+  /** Waits until the member and its clients have stopped exchanging data and scheduling work. */
+  async #settle(): Promise<void> {
+    const getActivity = (): number => this.#proxy.activity + this.#clock.turns + this.#clientClock.turns;
+    // Without such clients no timer waits for a response, and the member's own work does not depend on the time.
+    const turns = this.#clientClock.isUsed ? quietTurns : 1;
+    for (let quiet = 0, activity = getActivity(); quiet < turns; ) {
+      this.#assertOpen();
+      await (quiet === 1 ? this.#proxy.flush() : nextTurn(systemClock));
+      const before = activity;
+      activity = getActivity();
+      quiet = activity === before || turns === 1 ? quiet + 1 : 0;
     }
     this.#assertOpen();
+  }
+
+  /**
+   * Sets the date and time that the clients' clock reports, as when a computer's clock is set. No timer fires and no lease
+   * expires. A schedule notices the change within 10 s, so set a time at least that long before its slot.
+   *
+   * @param time A `Date`, an ISO 8601 string, or milliseconds since the Unix epoch.
+   * @throws RangeError if `time` is invalid.
+   * @example
+   * await using server = await startTestServer();
+   * server.setTime("2030-01-01T02:59:00Z");
+   * await server.advance("1m");
+   * assert(server.clientOptions.clock.wallMs() >= Date.parse("2030-01-01T03:00:00Z"));
+   */
+  setTime(time: Date | string | number): void {
+    this.#assertOpen();
+    const wallMs = new Date(time).getTime();
+    if (Number.isNaN(wallMs)) throw new RangeError(`invalid time: expected a date, got ${String(time)}`);
+    this.#clientClock.setWallMs(wallMs);
   }
 
   /**
@@ -124,7 +187,7 @@ export class TestServer implements AsyncDisposable {
    * @throws Error if the lease does not exist or the server is paused.
    * @example
    * await using server = await startTestServer();
-   * await using client = await connect({ endpoints: server.endpoint });
+   * await using client = await connect(server.clientOptions);
    * const session = await openSession(client);
    * const lock = await new Mutex(client, "orders/42", { session }).acquire();
    * await server.expire(session.id);
@@ -153,7 +216,7 @@ export class TestServer implements AsyncDisposable {
    * @throws Error if the server is paused.
    * @example
    * await using server = await startTestServer();
-   * await using client = await connect({ endpoints: server.endpoint });
+   * await using client = await connect(server.clientOptions);
    * const { revision } = await client.kv.put("a", "1");
    * await client.kv.put("a", "2");
    * await server.compact();
@@ -177,7 +240,7 @@ export class TestServer implements AsyncDisposable {
    *
    * @example
    * await using server = await startTestServer();
-   * await using client = await connect({ endpoints: server.endpoint });
+   * await using client = await connect(server.clientOptions);
    * server.pause();
    * await assert.rejects(client.kv.get("a", { timeout: "100ms" }), DeadlineError);
    * server.resume();
@@ -205,7 +268,7 @@ export class TestServer implements AsyncDisposable {
    * @param options `as` selects whether connections are reset (the default) or silently stalled.
    * @example
    * await using server = await startTestServer();
-   * await using client = await connect({ endpoints: server.endpoint });
+   * await using client = await connect(server.clientOptions);
    * server.partition();
    * await assert.rejects(client.kv.put("a", "1", { timeout: "100ms" }));
    * server.heal();
@@ -254,7 +317,7 @@ export class TestServer implements AsyncDisposable {
     await this.#replaceMember(async (member) => {
       // The old member keeps the original environment, so nothing it does while shutting down is observable.
       this.#env = this.#env.copy();
-      this.#proxy.resetConnection();
+      this.#proxy.resetConnections();
       await member.close();
     });
   }
@@ -288,7 +351,7 @@ export class TestServer implements AsyncDisposable {
   #onFailed(cause: unknown): void {
     this.#failure = new Error(`the test server failed: ${(cause as Error).message}`, { cause });
     this.#proxy.setUpstream(undefined);
-    this.#proxy.resetConnection();
+    this.#proxy.resetConnections();
   }
 
   #assertOpen(): void {

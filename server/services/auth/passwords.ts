@@ -79,6 +79,7 @@ export class Passwords {
     const result = createDeferred<PasswordResult>();
     this.#queue.add({ request, address: addressOf(peer), user, waiters: [{ result, signal, deadlineMs }] });
     this.#next();
+    this.#options.clock.reportThreadWork?.(result.promise);
     return result.promise;
   }
 

@@ -6,11 +6,12 @@ import { Mutex, openSession, Queue } from "../../../recipes/index.ts";
 import { type Client, connect, op, QuotaExceededError, RateLimitError } from "../../../sdk/index.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { groupOf, PrefixGroups } from "../../../server/lib/prefix-groups.ts";
+import { nextTurn } from "../../../server/lib/sleep.ts";
 import { startMemberOn } from "../../../server/server.ts";
 import { ClientTable } from "../../../server/services/quota/client-table.ts";
-import { MemberClock } from "../../../server/testing/member-clock.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { MemoryEnv } from "../../../server/testing/memory-env.ts";
+import { TestClock } from "../../../server/testing/test-clock.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -23,7 +24,7 @@ test("quotas and rate limits", async (t) => {
     log: (_level, message, fields) => void logged.push(`${message} ${JSON.stringify(fields)}`),
     child: () => logger,
   };
-  const clock = new MemberClock();
+  const clock = new TestClock();
   const member = await startMemberOn(new MemoryEnv(clock), memberConfigOf("http://127.0.0.1:1", {}), {
     logger,
     onFailed: (error) => assert.fail(String(error)),
@@ -241,14 +242,14 @@ test("quotas and rate limits", async (t) => {
     for (let n = 0; n < 2; n++) await app.kv.delete("app/k");
     await assert.rejects(app.kv.delete("app/k"), RateLimitError);
     // A v2 write makes several local calls, and needs one token.
-    await clock.advance(1250);
+    await TestClock.advance([clock], 1250, () => nextTurn(clock));
     assert.equal((await v2("PUT", "k?value=1&ttl=600")).status, 201);
   });
 
   await t.test("the SDK retries a rate-limited write, and a lock outlasts the limit", async () => {
-    await clock.advance(1000);
+    await TestClock.advance([clock], 1000, () => nextTurn(clock));
     const session = await openSession(app, { ttl: "1h" });
-    await clock.advance(1000);
+    await TestClock.advance([clock], 1000, () => nextTurn(clock));
     const lock = await new Mutex(app, "app/mutex", { session }).acquire();
     const retrying = await login("app", 100);
     await exhaust();
@@ -273,7 +274,7 @@ test("quotas and rate limits", async (t) => {
     await assert.rejects(app.kv.put("app/k", "1"), /limited to 100000 bytes per second; retry in 150\dms/);
     assert.equal((await v2("PUT", "k?value=2")).status, 429);
     await app.kv.get("app/k");
-    await clock.advance(1510);
+    await TestClock.advance([clock], 1510, () => nextTurn(clock));
     await app.kv.put("app/last", "1");
   });
 
@@ -286,13 +287,13 @@ test("quotas and rate limits", async (t) => {
   })) {
     await t.test(`the write rate applies to ${name}`, async () => {
       await root.kv.put("/v2/keys/large", "x".repeat(150_000));
-      await clock.advance(3000);
+      await TestClock.advance([clock], 3000, () => nextTurn(clock));
       assert.deepEqual([(await write(600)).status, (await write(700)).status], [200, 429]);
     });
   }
 
   await t.test("NOSPACE logs the heaviest writers", async () => {
-    await clock.advance(3000);
+    await TestClock.advance([clock], 3000, () => nextTurn(clock));
     await app.kv.put("app/last", "1");
     await root.maintenance.raiseAlarm({ memberId: member.memberId, alarm: "NOSPACE" });
     await assert.rejects(root.kv.put("a", "1"), { code: "NO_SPACE" });

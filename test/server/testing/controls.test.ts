@@ -95,20 +95,14 @@ test("a lock is lost when its session expires, and the next waiter acquires it",
 test("a paused server does not respond or expire leases, and responds after resume", async () => {
   await using pair = await start();
   const { server, client } = pair;
-  await using other = await start();
-  const { id } = await client.lease.grant({ ttl: "3s" });
+  const { id } = await client.lease.grant({ ttl: "30s" });
   await client.kv.put("a", "1", { leaseId: id });
   server.pause();
   server.pause();
   const read = client.kv.get("a");
-  const isAnswered = await isSettled(read, async () => {
-    // Use a lease on another server to wait for the same TTL in real time.
-    const { id: theirs } = await other.client.lease.grant({ ttl: "3s" });
-    await other.client.kv.put("a", "1", { leaseId: theirs });
-    await waitFor("the other server's lease has expired", async () => (await other.client.kv.get("a")) === undefined);
-  });
+  const isAnswered = await isSettled(read, () => server.advance("1m"));
   assert.equal(isAnswered, false);
-  assert.match((await rejection(server.advance("1s"))).message, /paused: call resume\(\) before advance\(\)/);
+  assert.match((await rejection(server.compact())).message, /paused: call resume\(\) before compact\(\)/);
   server.resume();
   server.resume();
   assert.equal((await read)?.value, "1");

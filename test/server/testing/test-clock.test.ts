@@ -1,29 +1,24 @@
 // Tests the test server's clock, which follows the system clock and can be stopped and advanced.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemberClock } from "../../../server/testing/member-clock.ts";
+import { TestClock } from "../../../server/testing/test-clock.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 interface Watched {
-  readonly clock: MemberClock;
+  readonly clock: TestClock;
   readonly fired: string[];
   note(name: string, delayMs: number): void;
 }
 
 function watched(system: VirtualClock): Watched {
-  const clock = new MemberClock(system);
+  const clock = new TestClock(system);
   const fired: string[] = [];
   return { clock, fired, note: (name, delayMs) => void clock.setTimer(delayMs, () => fired.push(name)) };
 }
 
 /** Advances the member's clock while the system clock is frozen but still runs event loop iterations. */
-async function advance(system: VirtualClock, clock: MemberClock, byMs: number): Promise<void> {
-  let isDone = false;
-  const done = clock.advance(byMs).then(() => {
-    isDone = true;
-  });
-  while (!isDone) await system.settle();
-  await done;
+async function advance(system: VirtualClock, clock: TestClock, byMs: number): Promise<void> {
+  await TestClock.advance([clock], byMs, () => system.settle());
 }
 
 test("the clock follows the system clock, and timers fire in order", async () => {
