@@ -1,7 +1,7 @@
 // Exchanges HTTP Basic credentials for an auth token. v2 clients and `curl -u` send credentials with every request, and
 // bcrypt is slow, so the token is cached.
 import { createHash } from "node:crypto";
-import { Metadata, ServerError, Status } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { LocalCaller, LocalCalls } from "./local-calls.ts";
@@ -35,7 +35,7 @@ export class BasicAuth {
     const credentials = /^Basic +(.+)$/i.exec(authorization ?? "")?.[1];
     if (credentials === undefined) return caller;
     const token = await this.#tokenFor(credentials, caller);
-    const metadata = Metadata(caller.metadata);
+    const metadata = new Map(caller.metadata);
     metadata.delete("token");
     if (token !== undefined) metadata.set("token", token);
     return { ...caller, metadata };
@@ -67,7 +67,7 @@ export class BasicAuth {
       password: text.slice(colon + 1),
     }).finish();
     // Other requests may share this token, so this caller's signal must not abort the login.
-    const detached = { ...caller, metadata: Metadata(), signal: new AbortController().signal };
+    const detached = { ...caller, metadata: new Map(), signal: new AbortController().signal };
     try {
       const response = await this.#calls.unary(`/${AuthDefinition.fullName}/Authenticate`, request, detached);
       return AuthenticateResponse.decode(response).token;

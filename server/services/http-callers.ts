@@ -1,5 +1,5 @@
 // Derives the credentials and send quota for local calls made on behalf of an HTTP request.
-import { Metadata, ServerError } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import type { Clock } from "../lib/clock.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
@@ -67,7 +67,7 @@ export class HttpCallers {
 
   /** Returns the caller of a request. The token is the `Authorization` header, with or without the `Bearer` prefix. */
   callerOf({ headers, connection, signal }: HttpRequest): HttpCaller {
-    const metadata = Metadata();
+    const metadata = new Map<string, string>();
     const set = (name: string, value: string | undefined): void => {
       // Metadata must be ASCII. Replace other characters, so that such a token is invalid instead of missing.
       if (value !== undefined) metadata.set(name, value.replace(/[^ -~]/g, "?"));

@@ -1,11 +1,10 @@
 // In-process calls to this member's gRPC services. They carry the original client's metadata and certificate, and pass
 // through the same interceptor and authorization as remote calls.
-import type { CallContext } from "nice-grpc-common";
-import { Metadata, ServerError } from "nice-grpc-common";
+
+import { ServerError } from "nice-grpc-common";
 import type { Clock } from "../lib/clock.ts";
-import type { ConnectionInfo } from "../transport/call-context.ts";
+import type { CallContext, ConnectionInfo, RequestMetadata } from "../transport/call-context.ts";
 import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer.ts";
-import { EncodedMessage } from "../transport/grpc/encoded-message.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, CallAborted, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
@@ -16,7 +15,7 @@ import type { RateTicket } from "./quota/request-kinds.ts";
 /** The client on whose behalf a local call is made. */
 export interface LocalCaller {
   /** gRPC metadata, such as `token` and `hasleader`. */
-  readonly metadata: Metadata;
+  readonly metadata: RequestMetadata;
   readonly connection: ConnectionInfo;
   /** The client's send quota. Default: no backpressure. */
   readonly sendQuota?: ClientSendQuota;
@@ -27,7 +26,7 @@ export interface LocalCaller {
 }
 
 export interface LocalCallsOptions {
-  /** Observes local calls like remote ones, except that `beforeCall` is not called. Default: none. */
+  /** Observes local calls like remote ones. Default: none. */
   readonly observer?: CallObserver;
   readonly clock: Clock;
 }
@@ -42,12 +41,6 @@ export class LocalCalls {
     this.#clock = clock;
     const methods = services.flatMap(({ definition, implementation }) => methodsOf(definition, implementation));
     this.#methods = new Map(methods.map((method) => [method.path, method]));
-  }
-
-  /** Returns whether the method is unary. Throws if `path` is unknown. */
-  isUnary(path: string): boolean {
-    const { requestStream, responseStream } = this.#methodAt(path);
-    return !requestStream && !responseStream;
   }
 
   /**
@@ -136,8 +129,7 @@ export class LocalCalls {
   }
 
   #encode(method: GrpcMethod, response: unknown): Uint8Array {
-    const message = method.serialize(response);
-    const bytes = message instanceof EncodedMessage ? message.toBytes() : message;
+    const bytes = method.serialize(response).toBytes();
     this.#observer.onMessage?.(method, "sent", bytes.length);
     return bytes;
   }
@@ -166,9 +158,6 @@ function contextOf({ metadata, connection, sendQuota, ticket }: LocalCaller, sig
     sendQuota,
     ticket,
     peer: connection.peer,
-    header: Metadata(),
-    trailer: Metadata(),
-    sendHeader: (): void => undefined,
     signal,
   };
   return context;

@@ -1,5 +1,4 @@
-// The context passed to gRPC handlers: nice-grpc's CallContext, extended with connection details and a callback API.
-import type { CallContext } from "nice-grpc-common";
+// The context passed to gRPC handlers: the request's metadata, connection details and a callback API.
 import type { ClientSendQuota } from "./send-quota.ts";
 
 /** The names in a verified TLS client certificate. */
@@ -19,21 +18,34 @@ export interface ConnectionInfo {
   readonly clientCertificate: ClientCertificate | undefined;
 }
 
+/** Request headers by lowercase name. Repeated headers are joined with a comma. */
+export type RequestMetadata = ReadonlyMap<string, string>;
+
+/** The context of any call, remote or in-process. */
+export interface CallContext {
+  readonly metadata: RequestMetadata;
+  readonly connection: ConnectionInfo;
+  /** The same as `connection.peer`. */
+  readonly peer: string;
+  /** The client's send quota. Check it before building a response that may be large. Undefined: no backpressure. */
+  readonly sendQuota?: ClientSendQuota | undefined;
+  /** Aborted when the call is cancelled, for any reason. */
+  readonly signal: AbortSignal;
+}
+
 /**
  * Returned by a unary handler that will call {@link TransportCallContext.respond} or {@link TransportCallContext.fail}
  * later. Avoids allocating a promise. Only this transport supports it.
  */
 export const respondsLater: unique symbol = Symbol("respondsLater");
 
-/** Returns whether the call is served by this transport, as opposed to a nice-grpc server or an in-process call. */
+/** Returns whether the call is served by this transport, as opposed to an in-process call. */
 export function isTransportContext(context: CallContext): context is TransportCallContext {
-  return "connection" in context && "respond" in context;
+  return "respond" in context;
 }
 
 /** The properties are lazy getters on the call object. Do not spread the context or detach its methods. */
 export interface TransportCallContext extends CallContext {
-  readonly connection: ConnectionInfo;
-  /** The connection's send quota. Check it before building a response that may be large. */
   readonly sendQuota: ClientSendQuota;
   /** The call's deadline on the transport's clock, or undefined if the client set none. */
   readonly deadlineMs: number | undefined;

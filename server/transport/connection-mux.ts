@@ -11,7 +11,7 @@ import { systemClock } from "../lib/system-clock.ts";
 import type { ClientCertificate, ConnectionInfo } from "./call-context.ts";
 import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
-import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
+import { Http1Adapter } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
 import { boundUrl, hostPort, listenOptionsOf, parseListenUrl, peerOf, portOf } from "./listen-url.ts";
 import type { ClientVerification } from "./tls/client-verifier.ts";
@@ -26,7 +26,6 @@ export interface ConnectionMuxOptions {
   readonly grpc: GrpcServer;
   /** Handles HTTP/1.1 requests. Pass the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is rejected. */
   readonly http?: HttpHandler;
-  readonly onUpgrade?: UpgradeHandler;
   /** Required for `https` and `unixs` URLs. */
   readonly tls?: TlsContext;
   /** Sets SO_REUSEPORT, so that other processes can listen on the same ports. Default: false. */
@@ -114,7 +113,6 @@ export class ConnectionMux {
       onError:
         options.onError ??
         ((error, path) => this.#logger.log("error", "failed to handle HTTP request", { path, error })),
-      ...(options.onUpgrade === undefined ? {} : { onUpgrade: options.onUpgrade }),
     });
   }
 

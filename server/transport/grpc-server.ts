@@ -1,7 +1,3 @@
-// The gRPC server. It creates an HTTP/2 session for each connection, dispatches requests to the registered nice-grpc
-// services, and handles graceful shutdown. It does not listen; ConnectionMux passes sockets to it.
-import type { CompatServiceDefinition, ServiceImplementation } from "nice-grpc";
-import type { ServerMiddleware } from "nice-grpc-common";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
@@ -10,14 +6,12 @@ import { systemClock } from "../lib/system-clock.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
 import type { CallObserver } from "./grpc/call-observer.ts";
-import { DeadlineWheel } from "./grpc/deadline-wheel.ts";
 import type { CallEnvironment } from "./grpc/grpc-call.ts";
-import { type GrpcImplementation, type GrpcMethod, methodsOf } from "./grpc/grpc-method.ts";
+import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImplementation } from "./grpc/grpc-method.ts";
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
 import { encodeGrpcMessage, statusCode } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
 import { RequestMetadataCache } from "./grpc/metadata.ts";
-import { withMiddleware } from "./grpc/middleware.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
 import type { RequestHead } from "./hpack/request-head.ts";
@@ -42,8 +36,6 @@ export interface GrpcServerOptions {
   readonly pools?: TransportPools;
   readonly keepalive?: Partial<KeepaliveOptions>;
   readonly observer?: CallObserver;
-  /** Compresses responses with gzip if the client accepts it. Default: false, as in etcd. */
-  readonly compressesResponses?: boolean;
   /** Handles non-gRPC requests over HTTP/2. Default: they are rejected with 415. */
   readonly http?: HttpHandler;
   /** Called when a handler throws an error that has no gRPC status. Default: logs the error. */
@@ -76,7 +68,6 @@ export class GrpcServer {
   readonly #methods = new Map<string, GrpcMethod>();
   readonly #services = new Set<string>();
   readonly #connections = new Set<H2Connection>();
-  readonly #deadlines: DeadlineWheel;
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
   readonly #flushQueue: FlushQueue;
@@ -94,7 +85,6 @@ export class GrpcServer {
     this.#keepalive = { ...defaultKeepalive, ...options.keepalive };
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
-    this.#deadlines = new DeadlineWheel(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
     this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
     this.#pools = options.pools ?? createPools(this.limits);
@@ -125,28 +115,15 @@ export class GrpcServer {
     };
   }
 
-  /** Registers a service, like nice-grpc's `Server.add`. Throws if one of its methods is already registered. */
-  add<Service extends CompatServiceDefinition>(
-    definition: Service,
-    implementation: ServiceImplementation<Service>,
-  ): this;
-  /** Overload for implementations whose unary methods may return synchronously. */
-  add<Service extends CompatServiceDefinition>(definition: Service, implementation: GrpcImplementation<Service>): this;
-  add(definition: CompatServiceDefinition, implementation: object): this {
-    return this.#add(definition, implementation, []);
-  }
-
-  /**
-   * Applies nice-grpc middleware to the service added through the returned object. Middleware runs as async generators,
-   * which adds a few microseconds per call.
-   */
-  with(...middleware: readonly ServerMiddleware[]): {
-    add<Service extends CompatServiceDefinition>(
-      definition: Service,
-      implementation: ServiceImplementation<Service>,
-    ): void;
-  } {
-    return { add: (definition, implementation) => this.#add(definition, implementation, middleware) };
+  /** Registers a service. Throws if one of its methods is already registered. */
+  add<Service extends ServiceDefinition>(definition: Service, implementation: ServiceImplementation<Service>): this {
+    for (const method of methodsOf(definition, implementation)) {
+      if (this.#methods.has(method.path)) throw new Error(`method ${method.path} is already registered`);
+      this.#methods.set(method.path, method);
+      this.#services.add(method.service);
+      this.#options.observer?.onRegistered?.(method);
+    }
+    return this;
   }
 
   /**
@@ -181,7 +158,6 @@ export class GrpcServer {
       sendQuota,
       limits: this.limits,
       clock: this.#clock,
-      deadlines: this.#deadlines,
       output: h2.session.sender.output,
       requestMetadata: new RequestMetadataCache(),
       receiveBudget: new MemoryBudget(
@@ -192,7 +168,6 @@ export class GrpcServer {
       requestBudget: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.requests, guaranteedConnectionBytes),
       observer: this.#options.observer,
       compression: this.#compression,
-      compressesResponses: this.#options.compressesResponses ?? false,
       onError:
         this.#options.onError ??
         ((error, path) => this.#logger.log("error", "unexpected error in request handler", { path, error })),
@@ -232,22 +207,10 @@ export class GrpcServer {
     this.#isClosed = true;
     this.#destroyAll("server closed");
     await this.#untilEmpty();
-    this.#deadlines.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
-  }
-
-  #add(definition: CompatServiceDefinition, implementation: object, middleware: readonly ServerMiddleware[]): this {
-    for (const method of methodsOf(definition, implementation)) {
-      if (this.#methods.has(method.path)) throw new Error(`method ${method.path} is already registered`);
-      const wrapped = withMiddleware(method, middleware);
-      this.#methods.set(method.path, wrapped);
-      this.#services.add(method.service);
-      this.#options.observer?.onRegistered?.(wrapped);
-    }
-    return this;
   }
 
   #onRequest(environment: CallEnvironment, stream: H2Stream, head: RequestHead): StreamOwner {

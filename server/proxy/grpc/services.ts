@@ -1,13 +1,13 @@
 // Defines the proxy's gRPC services. Messages are forwarded as opaque bytes unless a namespace applies. Watches,
 // keepalives, serializable reads and MemberList have their own handlers.
 
-import type { CompatServiceDefinition, MethodDefinition } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
 import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { serviceDefinitions } from "../../services/auth/rpc-path.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
+import type { MethodDefinition, ServiceDefinition } from "../../transport/grpc/grpc-method.ts";
 import type { Rewrites } from "./namespace.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
@@ -19,7 +19,7 @@ export interface OwnCall {
 }
 
 export interface PassedService {
-  readonly definition: CompatServiceDefinition;
+  readonly definition: ServiceDefinition;
   readonly implementation: { readonly [method: string]: (request: never, context: CallContext) => unknown };
 }
 
@@ -38,7 +38,7 @@ export function createPassedServices(
   // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
   const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."));
   return passed.map(({ fullName, methods }) => {
-    const definition: { [method: string]: MethodDefinition<unknown, unknown, Uint8Array, Uint8Array> } = {};
+    const definition: { [method: string]: MethodDefinition } = {};
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};
     for (const [key, { name, requestStream, responseStream }] of Object.entries(methods)) {
       const path = `/${fullName}/${name}`;
@@ -48,11 +48,8 @@ export function createPassedServices(
         path,
         requestStream,
         responseStream,
-        requestSerialize: same as (request: unknown) => Uint8Array,
         requestDeserialize: handled?.decode ?? request,
-        responseSerialize: same as (response: unknown) => Uint8Array,
-        responseDeserialize: same,
-        options: {},
+        responseSerialize: same,
       };
       if (handled !== undefined) implementation[key] = handled.answer;
       else if (responseStream) {

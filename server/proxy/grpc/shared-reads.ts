@@ -1,8 +1,8 @@
 // Coalesces identical concurrent serializable reads. Responses are not cached, so none is staler than the member's own
 // would be.
 
-import type { CallContext } from "nice-grpc-common";
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { credentialsKeyOf, metadataOf } from "./upstream.ts";
 
 export type Read = (request: Uint8Array, context: CallContext) => Promise<Uint8Array>;

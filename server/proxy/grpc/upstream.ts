@@ -1,10 +1,11 @@
 // Forwards calls to the members with the caller's credentials. Tracks the highest revision in any response, so that the
 // proxy can keep revisions monotonic across its clients.
 
-import { type CallContext, ServerError, Status } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, type Client, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/index.ts";
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 
 /** Transport-level and binary headers, which are not forwarded. */
@@ -14,9 +15,7 @@ const timeoutMsDefault = 60_000;
 
 /** Returns the metadata to forward, such as tokens, `hasleader` and the client's API version. */
 export function metadataOf(context: CallContext): Metadata {
-  const passed: { [name: string]: string } = {};
-  for (const [name, values] of context.metadata) if (!notPassed.test(name)) passed[name] = values.join(", ");
-  return passed;
+  return Object.fromEntries([...context.metadata].filter(([name]) => !notPassed.test(name)));
 }
 
 /** Returns a key that identifies the caller's credentials. Only calls with the same key may be coalesced. */

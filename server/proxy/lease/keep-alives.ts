@@ -2,11 +2,12 @@
 // are coalesced, but never with one already in flight: a client measures the TTL from its own request, so an earlier
 // renewal would be unsafe.
 
-import { type CallContext, ServerError } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
 

@@ -2,13 +2,14 @@
 // member. The proxy does not buffer for a slow client: it detaches the watch, and later replays the events from the
 // member's history.
 
-import { type CallContext, ServerError } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
-import { isTransportContext, type TransportCallContext } from "../../transport/call-context.ts";
+import type { CallContext } from "../../transport/call-context.ts";
+import { isTransportContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
@@ -63,7 +64,7 @@ export class ClientWatches {
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
-    const { sendQuota } = options.context as Partial<TransportCallContext>;
+    const { sendQuota } = options.context;
     if (isTransportContext(options.context)) {
       options.context.holdsContendedMemory = () => options.queuePool.isFull && this.#queueBytes > maxReducedQueueBytes;
     }

@@ -1,10 +1,11 @@
 // The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
-import type { CallContext } from "nice-grpc-common";
+
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";
 import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";

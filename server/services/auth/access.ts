@@ -1,12 +1,11 @@
 // Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
 
-import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
-import type { ConnectionInfo } from "../../transport/call-context.ts";
+import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import { AccessError } from "./access-error.ts";
 import type { AccessRule } from "./access-table.ts";
@@ -83,17 +82,17 @@ export class Access {
    *
    * @throws AccessError `invalid-token`, synchronously or as a rejection.
    */
-  callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
+  callerOf(context: Pick<CallContext, "metadata" | "connection">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
     const caller = this.#identify(context);
     return caller instanceof Promise ? caller.then((known) => recordUser(context, known)) : recordUser(context, caller);
   }
 
-  #identify(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
+  #identify(context: Pick<CallContext, "metadata" | "connection">): Caller | Promise<Caller> {
     const { metadata } = context;
     const token = metadata.get("token") ?? metadata.get("authorization");
     if (token !== undefined) return this.#tokens.callerOf(token.startsWith("Bearer ") ? token.slice(7) : token);
-    return this.#callerByCertificate((context as Partial<{ readonly connection: ConnectionInfo }>).connection);
+    return this.#callerByCertificate(context.connection);
   }
 
   /** Returns the caller's user name, for cleanup after the call ends. Undefined if the caller is not authenticated. */

@@ -10,7 +10,7 @@
 //   key.
 // - A call that fails deletes its key, unless a later call depends on it.
 
-import { type CallContext, ServerError, Status } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import {
   Compare_CompareResult,
   RangeRequest_SortOrder,
@@ -24,6 +24,7 @@ import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";

@@ -1,8 +1,7 @@
 // Tracks blocking Lock and Campaign calls. The transport lets unary calls finish during a graceful shutdown, but these
 // may block indefinitely, so they are cancelled first, while there is still time to delete their keys.
 
-import type { CallContext } from "nice-grpc-common";
-import { Metadata, ServerError } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { AbortError } from "../../lib/abort.ts";
@@ -16,7 +15,7 @@ import { ReplicaError } from "../../replica/errors.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import { decodeTxn } from "../../state/request-codec.ts";
-import type { ConnectionInfo } from "../../transport/call-context.ts";
+import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import type { LocalCaller } from "../local-calls.ts";
@@ -102,14 +101,8 @@ export class WaitingCalls {
 
 /** Returns a LocalCaller with the credentials and signal of a gRPC call, which is rate limited as `kind`. */
 export function callerOf(context: CallContext, kind: RequestKind): LocalCaller {
-  const { connection } = context as CallContext & { readonly connection?: ConnectionInfo };
-  return {
-    metadata: Metadata(context.metadata),
-    // A nice-grpc server provides only the peer address.
-    connection: connection ?? { peer: context.peer, isTls: false, clientCertificate: undefined },
-    ticket: createTicket(kind),
-    signal: context.signal,
-  };
+  const { metadata, connection, signal } = context;
+  return { metadata, connection, ticket: createTicket(kind), signal };
 }
 
 // Deletes the keys and leases of failed Lock and Campaign calls in the background. Other waiters may be blocked behind

@@ -1,7 +1,5 @@
 // The Auth service: users, roles, permissions and login. Its authorization rules are in access-table.ts.
 
-import type { ServiceImplementation } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
 import { AuthDefinition, type ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -16,7 +14,9 @@ import {
 } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";

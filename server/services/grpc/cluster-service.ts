@@ -1,5 +1,5 @@
 // The Cluster service: lists members and changes the membership.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { ServerError, Status } from "nice-grpc-common";
 import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -9,6 +9,7 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../state/command.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import { toErrorAfterWrite } from "./errors.ts";
 import type { Header } from "./header.ts";

@@ -1,11 +1,9 @@
 // Service definitions with hand-written codecs. Requests are decoded by the state machine's codec and keep their raw
-// bytes, and responses are pre-encoded or encode themselves. They remain valid nice-grpc definitions.
+// bytes, and every response is an EncodedMessage.
 
-import type { MethodDefinition } from "nice-grpc";
 import {
   KVDefinition,
   LeaseDefinition,
-  LeaseKeepAliveRequest,
   LeaseTimeToLiveRequest,
   WatchDefinition,
   WatchRequest,
@@ -13,7 +11,6 @@ import {
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import type { TxnOperation } from "../../state/command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn } from "../../state/request-codec.ts";
-import { encodeResponse, responseHooks, type ServiceResponse } from "./wire-responses.ts";
 
 /** A decoded request together with its raw bytes. */
 export interface WireRequest<Operation> {
@@ -21,35 +18,16 @@ export interface WireRequest<Operation> {
   readonly bytes: Uint8Array;
 }
 
-const passBytes = (bytes: Uint8Array): Uint8Array => bytes;
-
-/**
- * Defines a method whose requests are decoded by `decode`. The client-side codecs are unused and pass bytes through.
- */
-function wireMethod<Operation, ResponseStream extends boolean>(
-  path: string,
-  responseStream: ResponseStream,
-  decode: (reader: WireReader) => Operation,
-): MethodDefinition<Uint8Array, WireRequest<Operation>, Uint8Array, Uint8Array, false, ResponseStream> {
+function kvMethod<Operation>(name: string, decode: (reader: WireReader) => Operation) {
   return {
-    path,
+    path: `/${KVDefinition.fullName}/${name}`,
     requestStream: false,
-    responseStream,
-    requestSerialize: passBytes,
-    requestDeserialize: (bytes) => ({ operation: decode(new WireReader(bytes)), bytes }),
-    responseSerialize: passBytes,
-    responseDeserialize: passBytes,
-    options: {},
-  };
-}
-
-/** Like {@link wireMethod}, for unary methods that return a ServiceResponse. */
-function wireResponseMethod<Operation>(
-  path: string,
-  decode: (reader: WireReader) => Operation,
-): MethodDefinition<Uint8Array, WireRequest<Operation>, ServiceResponse, Uint8Array, false, false> &
-  typeof responseHooks {
-  return { ...wireMethod(path, false, decode), ...responseHooks, responseSerialize: encodeResponse };
+    responseStream: false,
+    requestDeserialize: (bytes: Uint8Array): WireRequest<Operation> => ({
+      operation: decode(new WireReader(bytes)),
+      bytes,
+    }),
+  } as const;
 }
 
 /** Approximate memory of a decoded comparison or operation. */
@@ -62,26 +40,16 @@ function countOperations({ compares, success, failure }: TxnOperation): number {
   return count;
 }
 
-/** The part of a method definition that encodes a `ServiceResponse`. */
-const wireResponses = {
-  responseSerialize: encodeResponse,
-  responseDeserialize: passBytes,
-  options: {},
-  ...responseHooks,
-};
-
-const kvPath = `/${KVDefinition.fullName}/`;
-
 export const kvWireDefinition = {
-  range: wireResponseMethod(`${kvPath}Range`, decodeRange),
-  rangeStream: { ...wireMethod(`${kvPath}RangeStream`, true, decodeRange), ...wireResponses },
-  put: wireResponseMethod(`${kvPath}Put`, decodePut),
-  deleteRange: wireResponseMethod(`${kvPath}DeleteRange`, decodeDeleteRange),
+  range: kvMethod("Range", decodeRange),
+  rangeStream: { ...kvMethod("RangeStream", decodeRange), responseStream: true as const },
+  put: kvMethod("Put", decodePut),
+  deleteRange: kvMethod("DeleteRange", decodeDeleteRange),
   txn: {
-    ...wireResponseMethod(`${kvPath}Txn`, (reader) => decodeTxn(reader)),
+    ...kvMethod("Txn", (reader) => decodeTxn(reader)),
     requestDecodedBytes: ({ operation }: WireRequest<TxnOperation>) => countOperations(operation) * operationBytes,
   },
-  compact: wireResponseMethod(`${kvPath}Compact`, decodeCompaction),
+  compact: kvMethod("Compact", decodeCompaction),
 };
 
 export const watchWireDefinition = {
@@ -89,26 +57,17 @@ export const watchWireDefinition = {
     path: `/${WatchDefinition.fullName}/Watch`,
     requestStream: true,
     responseStream: true,
-    requestSerialize: (request: WatchRequest) => WatchRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => WatchRequest.decode(bytes),
-    ...wireResponses,
   } as const,
 };
 
-/** Decodes a LeaseKeepAliveRequest to its lease ID. */
-function decodeKeepAlive(bytes: Uint8Array, start = 0, end: number = bytes.length): bigint {
-  return readInt64Field(new WireReader(bytes, start, end), 8);
-}
-
+/** A request is decoded to its lease ID. */
 export const keepAliveWireDefinition = {
   leaseKeepAlive: {
     path: `/${LeaseDefinition.fullName}/LeaseKeepAlive`,
     requestStream: true,
     responseStream: true,
-    requestSerialize: (ID: bigint) => LeaseKeepAliveRequest.encode({ ID }).finish(),
-    requestDeserialize: (bytes: Uint8Array) => decodeKeepAlive(bytes),
-    requestDecode: decodeKeepAlive,
-    ...wireResponses,
+    requestDeserialize: (bytes: Uint8Array) => readInt64Field(new WireReader(bytes), 8),
   } as const,
 };
 
@@ -117,9 +76,7 @@ export const leaseTimeToLiveWireDefinition = {
     path: `/${LeaseDefinition.fullName}/LeaseTimeToLive`,
     requestStream: false,
     responseStream: false,
-    requestSerialize: (request: LeaseTimeToLiveRequest) => LeaseTimeToLiveRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => LeaseTimeToLiveRequest.decode(bytes),
-    ...wireResponses,
   } as const,
 };
 

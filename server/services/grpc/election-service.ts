@@ -1,6 +1,5 @@
 // The Election service (v3electionpb), for clients without a client-side election implementation.
 
-import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
 import {
   RangeRequest_SortOrder,
@@ -10,6 +9,7 @@ import {
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { toConcurrencyError, withConcurrencyErrors } from "../concurrency/errors.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";

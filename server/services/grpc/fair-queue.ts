@@ -8,7 +8,7 @@ export interface Caller {
   readonly peer: string;
   readonly signal: AbortSignal;
   /** Absent if the call is served by another transport. */
-  readonly sendQuota?: ClientSendQuota;
+  readonly sendQuota?: ClientSendQuota | undefined;
 }
 
 interface Client<Job> {

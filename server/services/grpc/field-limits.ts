@@ -1,10 +1,9 @@
 // Limits the number of protobuf fields in a request. A field takes two bytes on the wire but an object or a string once
 // decoded, so the size limit alone lets one request allocate a million objects, before its sender is authenticated.
-import type { CompatServiceDefinition } from "nice-grpc";
 import { ServerError } from "nice-grpc-common";
 import { messageShapes, methodShapes } from "../../../proto/gen/descriptors.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
-import { withRequestCheck } from "../../transport/grpc/grpc-method.ts";
+import { definitionsOf, type ServiceDefinition } from "../../transport/grpc/grpc-method.ts";
 import { type WireStatus, wireStatusOfRequest } from "./errors.ts";
 
 /** Apart from Txn, no valid request has more than a few dozen fields. */
@@ -34,18 +33,21 @@ function layoutOf(type: string): Layout {
 }
 
 /** Returns a copy of `definition` whose decoders reject requests with too many fields as INVALID_ARGUMENT. */
-export function withFieldLimits(definition: CompatServiceDefinition, maxTxnOps: number): CompatServiceDefinition {
-  return withRequestCheck(definition, (path) => {
-    const layout = layoutOf(methodShapes[path]?.request ?? "");
+export function withFieldLimits(definition: ServiceDefinition, maxTxnOps: number): ServiceDefinition {
+  const limited = definitionsOf(definition).map(([key, method]) => {
+    const layout = layoutOf(methodShapes[method.path]?.request ?? "");
     const [maxFields, status]: [number, WireStatus] =
-      path === "/etcdserverpb.KV/Txn"
+      method.path === "/etcdserverpb.KV/Txn"
         ? [Math.max(minTxnFields, fieldsPerTxnOperation * maxTxnOps), wireStatusOfRequest("too-many-operations")]
         : [maxRequestFields, wireStatusOfRequest("too-many-fields")];
-    return (bytes, start, end) => {
-      if (end - start <= maxFields) return;
-      if (subtractFields(new WireReader(bytes, start, end), layout, maxFields, 0) < 0) throw new ServerError(...status);
+    const requestDeserialize = (bytes: Uint8Array): unknown => {
+      if (bytes.length > maxFields && subtractFields(new WireReader(bytes), layout, maxFields, 0) < 0)
+        throw new ServerError(...status);
+      return method.requestDeserialize(bytes);
     };
+    return [key, { ...method, requestDeserialize }];
   });
+  return Object.fromEntries(limited);
 }
 
 /** Returns `remaining` minus the number of fields in the message. Stops as soon as the result is negative. */

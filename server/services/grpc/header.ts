@@ -1,6 +1,5 @@
 // Builds the ResponseHeader of every response: cluster ID, member ID, revision and Raft term.
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { maxVarintBytes, putShort, putVarint } from "../../lib/wire-put.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
 
 export interface HeaderSource {
@@ -36,29 +35,6 @@ export class Header {
       revision: BigInt(revision),
       raftTerm: BigInt(this.#source.raftTerm()),
     };
-  }
-
-  /** An upper bound of the bytes written by {@link Header.writeTo}. */
-  get maxSizeBytes(): number {
-    return 2 + this.#ids.length + 2 * (1 + maxVarintBytes);
-  }
-
-  /** Encodes the header as field 1 at offset `at` and returns the end offset. */
-  writeTo(target: Uint8Array, at: number, revision: number): number {
-    let end = putShort(target, at + 2, this.#ids);
-    if (revision !== 0) {
-      target[end++] = 0x18;
-      end = putVarint(target, end, revision);
-    }
-    const raftTerm = this.#source.raftTerm();
-    if (raftTerm !== 0) {
-      target[end++] = 0x20;
-      end = putVarint(target, end, raftTerm);
-    }
-    target[at] = 0x0a;
-    // A header is at most about 40 bytes, so its length fits in one byte.
-    target[at + 1] = end - at - 2;
-    return end;
   }
 
   /** Encodes the header as field 1 with a WireWriter, which writes back to front. */

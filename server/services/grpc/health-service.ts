@@ -1,6 +1,5 @@
 // The standard gRPC health service. It reports only the overall server status, under the empty service name.
 
-import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
 import {
   type HealthCheckResponse,
@@ -9,6 +8,7 @@ import {
 } from "../../../proto/gen/health/v1/health.ts";
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Interceptor } from "./interceptor.ts";
 
 const path = (method: string): string => `/${HealthDefinition.fullName}/${method}`;

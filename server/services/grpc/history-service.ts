@@ -1,5 +1,5 @@
 // The History service: revision metadata, and the revision that was current at a time.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { ServerError, Status } from "nice-grpc-common";
 import {
   type AttributeRequest,
@@ -13,6 +13,7 @@ import type { Replica } from "../../replica/replica.ts";
 import { textOfName } from "../../state/auth/user-role-codec.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { RevisionCause } from "../../state/mvcc/revision-block.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { RequestError } from "./checks.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";

@@ -1,11 +1,12 @@
 // Wraps every RPC handler. It applies the learner and require-leader checks, authorizes the caller, and converts errors
 // to gRPC statuses.
-import type { CallContext } from "nice-grpc-common";
+
 import { isAbortError } from "../../lib/abort.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext, respondsLater, type TransportCallContext } from "../../transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 import type { Access } from "../auth/access.ts";
@@ -166,8 +167,8 @@ export class Interceptor {
   }
 
   /**
-   * Callback variant of {@link unary} for hot-path RPCs. It allocates no promise on this project's transport; other
-   * transports get one.
+   * Callback variant of {@link unary} for hot-path RPCs. It allocates no promise for remote calls; in-process calls
+   * get one.
    */
   unaryCallback<Request, Response>(
     path: string,

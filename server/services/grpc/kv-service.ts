@@ -1,7 +1,6 @@
 // The KV service. Writes are proposed to Raft, and reads are served from the local store.
 
-import type { ServiceImplementation } from "nice-grpc";
-import { type CallContext, ServerError, Status } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
 import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -24,9 +23,10 @@ import { ReadPin } from "../../state/mvcc/pinned-revisions.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { ClientSendQuota } from "../../transport/send-quota.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import { HeldResponse } from "../held-response.ts";
 import {
@@ -43,10 +43,10 @@ import type { RangeReads } from "./range-reads.ts";
 import {
   encodeRangeStreamResponse,
   toDeleteRangeResponse,
+  toPutResponse,
   toRangeResponse,
   toTxnResponse,
 } from "./response-encoder.ts";
-import { PutWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface KvServiceOptions {
   readonly replica: Replica;
@@ -173,18 +173,17 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
 
   async function readSorted(operation: RangeOperation, context: CallContext) {
     const result = await reads.run(machine.readRange(operation), context);
-    const holding = { sendQuota: sendQuotaOf(context), signal: context.signal, clock };
+    const holding = { sendQuota: context.sendQuota, signal: context.signal, clock };
     return new HeldResponse(chunksOf(header, result, context), sizeBytesOf(result.keyValues), holding);
   }
 
-  const toPutResponse = (result: CommandResult): PutWireResponse =>
-    new PutWireResponse(header, expectResult(result, "put"));
-  const toDeletionResponse = (result: CommandResult): ServiceResponse =>
+  const encodePut = (result: CommandResult): EncodedMessage => toPutResponse(header, expectResult(result, "put"));
+  const toDeletionResponse = (result: CommandResult): EncodedMessage =>
     toDeleteRangeResponse(header, expectResult(result, "delete-range"));
 
-  async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<ServiceResponse> {
+  async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<EncodedMessage> {
     const startMs = clock.nowMs();
-    let response: ServiceResponse | undefined;
+    let response: EncodedMessage | undefined;
     try {
       await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
       caller.check(operation);
@@ -199,7 +198,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   }
 
   /** Responds synchronously unless the read has to wait, which saves a get five promises. */
-  function range(operation: RangeOperation, reply: Reply<ServiceResponse>, context: CallContext, caller: Caller): void {
+  function range(operation: RangeOperation, reply: Reply<EncodedMessage>, context: CallContext, caller: Caller): void {
     const startMs = clock.nowMs();
     let readStartMs: number | undefined;
     const observe = (isSuccess: boolean): void => {
@@ -241,7 +240,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   }
 
   return {
-    range: interceptor.unaryCallback<WireRequest<RangeOperation>, ServiceResponse>(
+    range: interceptor.unaryCallback<WireRequest<RangeOperation>, EncodedMessage>(
       kvWireDefinition.range.path,
       ({ operation }, reply, context, caller) => range(operation, reply, context, caller),
       ({ operation }) => checkRangeRequest(operation),
@@ -256,29 +255,29 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         checkStreamable(operation);
       },
     ),
-    put: interceptor.unaryCallback<WireRequest<PutOperation>, PutWireResponse>(
+    put: interceptor.unaryCallback<WireRequest<PutOperation>, EncodedMessage>(
       kvWireDefinition.put.path,
       ({ operation, bytes }, reply, { peer }, { principal }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toPutResponse), principal, peer);
+        replica.submit(operation, bytes, new ReplyWaiter(reply, encodePut), principal, peer);
       },
       ({ operation }) => {
         replica.checkQuota(operation);
         checkPutRequest(operation);
       },
     ),
-    deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, ServiceResponse>(
+    deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, EncodedMessage>(
       kvWireDefinition.deleteRange.path,
       ({ operation, bytes }, reply, { peer }, { principal }) => {
         replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), principal, peer);
       },
       ({ operation }) => checkDeleteRangeRequest(operation),
     ),
-    txn: interceptor.unaryCallback<WireRequest<TxnOperation>, ServiceResponse>(
+    txn: interceptor.unaryCallback<WireRequest<TxnOperation>, EncodedMessage>(
       kvWireDefinition.txn.path,
       ({ operation, bytes }, reply, context, caller) => {
         if (!isReadOnly(operation)) {
           if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
-          const toResponse = (applied: CommandResult): ServiceResponse => {
+          const toResponse = (applied: CommandResult): EncodedMessage => {
             const result = expectResult(applied, "txn");
             (context as Partial<ObservedCall>).hasDeletedRange = hasDeletedRange(operation, result);
             return toTxnResponse(header, result);
@@ -306,16 +305,14 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         const wasPreempted = isCompacted && compactions.acceptPreempted(operation.revision);
         const revision = wasPreempted ? mvcc.currentRevision : expectResult(result, "compact").revision;
         if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
-        return new PutWireResponse(header, { kind: "put", revision, previous: undefined });
+        return toPutResponse(header, { kind: "put", revision, previous: undefined });
       },
     ),
   };
 }
 
-const sendQuotaOf = (context: CallContext) => (context as { readonly sendQuota?: ClientSendQuota }).sendQuota;
-
 function chunkBytesFor(context: CallContext): number {
-  return sendQuotaOf(context)?.hasSpaceFor(maxChunkBytes) === false ? reducedChunkBytes : maxChunkBytes;
+  return context.sendQuota?.hasSpaceFor(maxChunkBytes) === false ? reducedChunkBytes : maxChunkBytes;
 }
 
 /** Splits a complete result into the messages of a RangeStream. */

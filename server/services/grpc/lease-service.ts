@@ -1,13 +1,14 @@
 // The Lease service.
 
-import type { ServiceImplementation } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { StateError } from "../../state/errors.ts";
 import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
+import type { CallContext } from "../../transport/call-context.ts";
+import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import { keepAliveWireDefinition, leaseDefinition, type leaseTimeToLiveWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
@@ -15,9 +16,8 @@ import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
 import type { RangeReads } from "./range-reads.ts";
 import { RequestStream } from "./request-stream.ts";
-import { toLeaseTimeResponse } from "./response-encoder.ts";
+import { toKeepAliveResponse, toLeaseTimeResponse } from "./response-encoder.ts";
 import { ResponseStream } from "./response-stream.ts";
-import { KeepAliveWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface LeaseServiceOptions {
   readonly replica: Replica;
@@ -54,11 +54,11 @@ function keepAlive(
   options: LeaseServiceOptions,
   ids: AsyncIterable<bigint>,
   context: CallContext,
-): ResponseStream<ServiceResponse> {
+): ResponseStream<EncodedMessage> {
   const { header, replica } = options;
   const { access } = options.interceptor;
   const { signal } = context;
-  let pending: ServiceResponse[] = [];
+  let pending: EncodedMessage[] = [];
   let head = 0;
   let inFlight = 0;
   let inOrder: Promise<void> = Promise.resolve();
@@ -67,7 +67,7 @@ function keepAlive(
   let isAuthenticating = false;
   let requestStream: RequestStream<bigint> | undefined;
   const hasCapacity = (): boolean => inFlight + pending.length < maxKeepAlives;
-  const responseStream = new ResponseStream<ServiceResponse>({
+  const responseStream = new ResponseStream<EncodedMessage>({
     signal,
     next: () => {
       const respond = pending[head++];
@@ -83,7 +83,7 @@ function keepAlive(
     onEnd: () => requestStream?.stop(),
   });
   const respond = (revision: number, id: bigint, ttlSeconds: number): void => {
-    const message = new KeepAliveWireResponse(header, revision, id, ttlSeconds);
+    const message = toKeepAliveResponse(header, revision, id, ttlSeconds);
     if (pending.length === 0 && responseStream.tryWrite(message)) return;
     pending.push(message);
     responseStream.wake();

@@ -1,8 +1,9 @@
 // Reports the cluster's lineage ID, which the SDK reads in its connection handshake.
-import type { ServiceImplementation } from "nice-grpc";
+
 import type { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { lineageOf } from "../../state/cluster/lineage.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 

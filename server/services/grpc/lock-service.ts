@@ -1,6 +1,7 @@
 // The Lock service (v3lockpb), for clients without a client-side lock implementation.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { withConcurrencyErrors } from "../concurrency/errors.ts";
 import type { WaitQueues } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";

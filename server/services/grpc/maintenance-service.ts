@@ -1,7 +1,5 @@
 // The Maintenance service: status, alarms, defragmentation, hashes, snapshots, leadership transfer and downgrade.
 
-import type { ServiceImplementation } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
 import type { SnapshotResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import {
   type AlarmMember,
@@ -12,7 +10,8 @@ import {
 import type { Snapshots } from "../../backup/snapshots.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
-import type { ClientSendQuota } from "../../transport/send-quota.ts";
+import type { CallContext } from "../../transport/call-context.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
 import type { Header } from "./header.ts";
@@ -150,7 +149,7 @@ export async function* streamSnapshot(
   caller: Caller,
 ): AsyncIterable<SnapshotResponse> {
   const snapshot = await snapshots.take(context.signal);
-  const { sendQuota } = context as { readonly sendQuota?: ClientSendQuota };
+  const { sendQuota } = context;
   let remainingBytes = snapshot.sizeBytes;
   try {
     for await (const piece of snapshot.chunks()) {

@@ -1,7 +1,8 @@
 // The Membership service: reads and sets the configured size of the cluster.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { configuredSize, sizeSetting } from "../../replica/membership/records.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { ClusterServiceOptions } from "./cluster-service.ts";
 import { expectResult } from "./kv-service.ts";
 

@@ -1,5 +1,5 @@
 // The Quota service (quoratepb): manages prefix quotas and rate limits, and reports usage for `quorate top`.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { ServerError, Status } from "nice-grpc-common";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
@@ -10,6 +10,7 @@ import type { UserPermissions } from "../../state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../state/auth/user-role-codec.ts";
 import { visitPage } from "../../state/quota/measure.ts";
 import { WorkBudget } from "../../state/work-budget.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";

@@ -75,7 +75,7 @@ export interface ServicesOptions
 /** Allowance for gRPC overhead on top of --max-request-bytes, as in etcd. */
 export const grpcOverheadBytes = 512 * 1024;
 
-/** Returns the services, which can be registered with GrpcServer or with a nice-grpc server. */
+/** Returns the services for a GrpcServer and for local calls. */
 export function createServices(options: ServicesOptions): BoundService[] {
   const { replica, clock, random, maxRequestBytes } = options;
   const header = new Header({

@@ -8,11 +8,8 @@ import type { RangeResult } from "../../state/range-read.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { EventsMessage, WatchMessage } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
-import { EventsWireResponse, PutTxnWireResponse, RangeWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 const headerHintBytes = 64;
-/** Responses up to this size are copied into the output buffer. Larger ones are sent by reference. */
-const maxCopiedBytes = 8 * 1024;
 
 function writeRangeFields(writer: WireWriter, result: RangeResult): void {
   writeRangeTail(writer, result);
@@ -52,11 +49,8 @@ function encodeShared(keyValues: KeyValueList): Uint8Array {
   return encoded;
 }
 
-export function toRangeResponse(header: Header, result: RangeResult): ServiceResponse {
-  const { keyValues, isShared } = result;
-  const isChunked = isShared || (keyValues instanceof KeyValueBlocks && keyValues.sizeBytes > maxCopiedBytes);
-  if (!isChunked) return new RangeWireResponse(header, result);
-  const writer = new WireWriter(headerHintBytes);
+export function toRangeResponse(header: Header, result: RangeResult): EncodedMessage {
+  const writer = new WireWriter(result.isShared ? headerHintBytes : sizeHintOf(result.keyValues));
   writeRangeFields(writer, result);
   header.write(writer, result.revision);
   return new EncodedMessage(writer.finishChunks());
@@ -80,28 +74,31 @@ function writePutFields(writer: WireWriter, result: PutResult): void {
   if (result.previous !== undefined) writer.bytesField(2, result.previous);
 }
 
+/** Also used for responses that contain only a header. */
+export function toPutResponse(header: Header, result: PutResult): EncodedMessage {
+  const writer = new WireWriter(headerHintBytes + (result.previous?.length ?? 0));
+  writePutFields(writer, result);
+  header.write(writer, result.revision);
+  return new EncodedMessage([writer.finish()]);
+}
+
 function writeDeleteRangeFields(writer: WireWriter, result: DeleteRangeResult): void {
   writeKeyValues(writer, 3, result.previous);
   writer.uintField(2, result.deleted);
 }
 
-export function toDeleteRangeResponse(header: Header, result: DeleteRangeResult): ServiceResponse {
+export function toDeleteRangeResponse(header: Header, result: DeleteRangeResult): EncodedMessage {
   const writer = new WireWriter(sizeHintOf(result.previous));
   writeDeleteRangeFields(writer, result);
   header.write(writer, result.revision);
   return new EncodedMessage(writer.finishChunks());
 }
 
-export function toTxnResponse(header: Header, result: TxnResult): ServiceResponse {
-  if (result.results.every(isPlainPut)) return new PutTxnWireResponse(header, result);
-  const writer = new WireWriter(1024);
+export function toTxnResponse(header: Header, result: TxnResult): EncodedMessage {
+  const writer = new WireWriter();
   writeTxnFields(writer, result);
   header.write(writer, result.revision);
   return new EncodedMessage(writer.finishChunks());
-}
-
-function isPlainPut(result: OperationResult): boolean {
-  return result.kind === "put" && result.previous === undefined;
 }
 
 function writeTxnFields(writer: WireWriter, result: TxnResult): void {
@@ -129,7 +126,7 @@ function writeOperationResult(writer: WireWriter, result: OperationResult): void
 }
 
 /** Encodes a watch message. Events are split into fragments of about `fragmentBytes` if the watcher allows it. */
-export function toWatchResponses(header: Header, message: WatchMessage, fragmentBytes: number): ServiceResponse[] {
+export function toWatchResponses(header: Header, message: WatchMessage, fragmentBytes: number): EncodedMessage[] {
   if (message.kind === "events") return toEventsResponses(header, message, fragmentBytes);
   const writer = new WireWriter(headerHintBytes);
   if (message.kind === "canceled") {
@@ -151,12 +148,25 @@ export function toSharedEventsResponse(header: Header, message: EventsMessage, f
   return new EncodedMessage([writer.finish(), ...fields], true);
 }
 
-function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes: number): ServiceResponse[] {
+/** Encodes a watch message with a copy of its events, or of those of one fragment. */
+export function toEventsResponse(
+  header: Header,
+  message: EventsMessage,
+  events = message.events,
+  isFragment = false,
+): EncodedMessage {
+  const writer = new WireWriter(sizeHintOf(events));
+  writeKeyValues(writer, 11, events);
+  writer.boolField(7, isFragment);
+  writer.int64Field(2, message.watchId);
+  header.write(writer, message.revision);
+  return new EncodedMessage([writer.finish()]);
+}
+
+function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes: number): EncodedMessage[] {
   const { events } = message;
-  if (!message.allowsFragments || message.bytes < fragmentBytes) {
-    return [new EventsWireResponse(header, message, 0, events.length, false)];
-  }
-  const responses: ServiceResponse[] = [];
+  if (!message.allowsFragments || message.bytes < fragmentBytes) return [toEventsResponse(header, message)];
+  const responses: EncodedMessage[] = [];
   for (let from = 0; from < events.length; ) {
     let to = from + 1;
     let bytes = headerHintBytes + (events[from] as Uint8Array).length;
@@ -164,10 +174,19 @@ function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes
       bytes += (events[to] as Uint8Array).length;
       to++;
     }
-    responses.push(new EventsWireResponse(header, message, from, to, to < events.length));
+    responses.push(toEventsResponse(header, message, events.slice(from, to), to < events.length));
     from = to;
   }
   return responses;
+}
+
+/** Encodes a LeaseKeepAliveResponse. `revision` is the store's revision when the request arrived. */
+export function toKeepAliveResponse(header: Header, revision: number, id: bigint, ttlSeconds: number): EncodedMessage {
+  const writer = new WireWriter(headerHintBytes);
+  writer.uintField(3, Math.max(0, ttlSeconds));
+  writer.int64Field(2, id);
+  header.write(writer, revision);
+  return new EncodedMessage([writer.finish()]);
 }
 
 /** Encodes a LeaseTimeToLiveResponse. `time` is undefined if the lease does not exist. */
@@ -176,7 +195,7 @@ export function toLeaseTimeResponse(
   id: bigint,
   time: LeaseTime | undefined,
   keys: KeyValueBlocks | undefined,
-): ServiceResponse {
+): EncodedMessage {
   const writer = new WireWriter(headerHintBytes);
   if (keys !== undefined) writeKeyValues(writer, 5, keys);
   writer.uintField(4, time?.grantedTtlSeconds ?? 0);

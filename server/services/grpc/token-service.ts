@@ -1,5 +1,5 @@
 // The JoinTokens service: creates, lists and revokes the tokens with which members join.
-import type { ServiceImplementation } from "nice-grpc";
+
 import { ServerError, Status } from "nice-grpc-common";
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -16,6 +16,7 @@ import {
 } from "../../pki/join-token.ts";
 import { registerJoinToken, revokeJoinToken } from "../../pki/token-store.ts";
 import type { Replica } from "../../replica/replica.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
 

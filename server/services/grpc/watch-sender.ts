@@ -3,16 +3,15 @@
 // Events are normally copied into the connection's output, which is fastest. Large responses, and all responses while
 // slow clients hold much memory, reference the queued events instead. Those stay charged to the watch pool, once for all
 // streams, so a watcher neither waits for the response pools nor fills them.
-import type { CallContext } from "nice-grpc-common";
+import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
-import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
+import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { ClientSendQuota } from "../../transport/send-quota.ts";
 import type { EventsMessage, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
-import { toSharedEventsResponse, toWatchResponses } from "./response-encoder.ts";
+import { toEventsResponse, toSharedEventsResponse, toWatchResponses } from "./response-encoder.ts";
 import type { WatchAuthorizer } from "./watch-authorizer.ts";
 import type { WatchSendMetrics } from "./watch-send-metrics.ts";
-import { EventsWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchSenderOptions {
   readonly header: Header;
@@ -29,12 +28,12 @@ export class WatchSender {
   readonly #stream: WatchStream;
   readonly #authorizer: WatchAuthorizer;
   readonly #sendQuota: ClientSendQuota | undefined;
-  /** Other transports, such as the JSON gateway, copy every response. */
+  /** In-process calls, such as those of the JSON gateway, copy every response. */
   readonly #canShare: boolean;
   readonly #endDelay: () => void;
   #isDelayed = false;
   /** Unsent fragments of the current message. */
-  #fragments: ServiceResponse[] = [];
+  #fragments: EncodedMessage[] = [];
   /** The message that is being sent. */
   #sending: WatchMessage | undefined;
   #sendStartMs: number | undefined;
@@ -50,7 +49,7 @@ export class WatchSender {
     this.#options = options;
     this.#stream = stream;
     this.#authorizer = authorizer;
-    this.#sendQuota = (context as { readonly sendQuota?: ClientSendQuota }).sendQuota;
+    this.#sendQuota = context.sendQuota;
     this.#canShare = isTransportContext(context);
     if (isTransportContext(context)) context.holdsContendedMemory = () => stream.holdsContendedMemory;
     this.#endDelay = () => {
@@ -60,11 +59,10 @@ export class WatchSender {
   }
 
   /** Returns the next response, if any may be sent now. Call it only after the previous one has left the send buffer. */
-  next(): ServiceResponse | undefined {
+  next(): EncodedMessage | undefined {
     const fragment = this.#fragments[0];
     if (fragment !== undefined) {
-      const bytes = fragment instanceof EncodedMessage ? fragment.sizeBytes : fragment.maxSizeBytes;
-      return this.#mustWait(bytes, true) ? undefined : this.#fragments.shift();
+      return this.#mustWait(fragment.sizeBytes, true) ? undefined : this.#fragments.shift();
     }
     this.#stream.releaseRetained();
     if (this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
@@ -93,11 +91,11 @@ export class WatchSender {
     return this.#isDelayed;
   }
 
-  #encode(message: EventsMessage): ServiceResponse {
+  #encode(message: EventsMessage): EncodedMessage {
     const { header } = this.#options;
     const { bytes } = message;
     if (!this.#canShare || (bytes <= maxCopiedBytes && this.#sendQuota?.hasSpaceFor(bytes) === true)) {
-      return new EventsWireResponse(header, message, 0, message.events.length, false);
+      return toEventsResponse(header, message);
     }
     this.#stream.retain(message);
     return toSharedEventsResponse(header, message, this.#stream.retainedFields());

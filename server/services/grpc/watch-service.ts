@@ -1,7 +1,5 @@
 // The Watch service. It connects each gRPC stream to a stream of the WatchHub.
 
-import type { ServiceImplementation } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
@@ -14,6 +12,9 @@ import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
+import type { CallContext } from "../../transport/call-context.ts";
+import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
+import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { WatchStream } from "../../watch/watch-stream.ts";
 import { watchWireDefinition } from "./definitions.ts";
@@ -24,7 +25,6 @@ import { ResponseStream } from "./response-stream.ts";
 import { WatchAuthorizer } from "./watch-authorizer.ts";
 import { WatchSendMetrics } from "./watch-send-metrics.ts";
 import { WatchSender, type WatchSenderOptions } from "./watch-sender.ts";
-import type { ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchServiceOptions {
   readonly hub: WatchHub;
@@ -55,7 +55,7 @@ function serveStream(
   sending: WatchSenderOptions,
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
-): AsyncIterable<ServiceResponse> {
+): AsyncIterable<EncodedMessage> {
   const { hub } = options;
   const { signal } = context;
   const stream = hub.openStream(() => responseStream.wake());
@@ -74,7 +74,7 @@ function serveStream(
     if (create.wantsProgress) progress.start();
   };
   const sender = new WatchSender(sending, stream, authorizer, context, () => responseStream.wake());
-  const responseStream: ResponseStream<ServiceResponse> = new ResponseStream({
+  const responseStream: ResponseStream<EncodedMessage> = new ResponseStream({
     signal,
     next: () => sender.next(),
     onSent: () => {

@@ -1,6 +1,6 @@
 // A member's local part of quotas: counts client traffic, applies rate limits, reports rejections, and drives the count
 // of new prefix quotas.
-import type { CallContext } from "nice-grpc-common";
+
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -11,11 +11,12 @@ import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
 import { textOfName } from "../../state/auth/user-role-codec.ts";
 import type { Operation } from "../../state/command.ts";
 import { QuotaExceededError, StateError } from "../../state/errors.ts";
-import type { ConnectionInfo } from "../../transport/call-context.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
+import type { LocalCaller } from "../local-calls.ts";
 import { type ClientRecord, ClientTable } from "./client-table.ts";
 import { RateLimiter, type RequestKind } from "./rate-limiter.ts";
-import { createTicket, keyPutBy, type RateTicket, rewrittenBytes } from "./request-kinds.ts";
+import { createTicket, keyPutBy, rewrittenBytes } from "./request-kinds.ts";
 
 export interface QuotaMonitorOptions {
   readonly replica: Pick<Replica, "machine" | "roleState" | "proposeInternal">;
@@ -24,18 +25,11 @@ export interface QuotaMonitorOptions {
   readonly metrics: Metrics & { beforeScrape?(refresh: () => void): void };
 }
 
-interface MeteredContext {
-  readonly connection?: ConnectionInfo;
-  readonly ticket?: RateTicket;
-}
-
 const tickMs = 5000;
 /** Keys per `quota-count` entry. Other entries wait for it, for a few milliseconds. */
 const countPageKeys = 2000;
 const loggedWriters = 5;
 const maxLoggedKeyBytes = 256;
-/** Stands in for the connection on transports that do not expose it. */
-const unknownConnection: ConnectionInfo = { peer: "unknown", isTls: false, clientCertificate: undefined };
 
 export class QuotaMonitor {
   readonly clients: ClientTable;
@@ -60,7 +54,7 @@ export class QuotaMonitor {
    * @throws RateLimitError
    */
   admit(kind: RequestKind, request: unknown, context: CallContext, principal: Principal): void {
-    const { connection = unknownConnection, ticket } = context as MeteredContext;
+    const { connection, ticket } = context as LocalCaller;
     const record = this.clients.recordOf(principal ?? "", connection);
     // A v2 refresh is a keepalive only if it keeps the TTL. Otherwise it rewrites the key.
     if (ticket?.kind === "exempt" && kind === "write") Object.assign(ticket, createTicket("write"));

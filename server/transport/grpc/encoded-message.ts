@@ -19,7 +19,7 @@ export class EncodedMessage {
     this.sizeBytes = sizeBytes;
   }
 
-  /** Returns the message as a single buffer, for transports that do not support this class. */
+  /** Returns the message as a single buffer, for in-process calls. */
   toBytes(): Uint8Array {
     return this.chunks.length === 1 ? this.chunks[0]! : Buffer.concat(this.chunks);
   }

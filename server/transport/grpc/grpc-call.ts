@@ -2,14 +2,17 @@
 // sends headers, messages and trailers, and handles deadlines and cancellation. Subclasses receive the request
 // messages.
 
-import type { Metadata } from "nice-grpc-common";
 import { InvariantError } from "../../lib/assert.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
-import { putUint32 } from "../../lib/wire-put.ts";
-import { type ConnectionInfo, respondsLater, type TransportCallContext } from "../call-context.ts";
-import type { ResponseFields } from "../hpack/hpack-encoder.ts";
+import { putBytes, putUint32 } from "../../lib/wire-put.ts";
+import {
+  type ConnectionInfo,
+  type RequestMetadata,
+  respondsLater,
+  type TransportCallContext,
+} from "../call-context.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
@@ -17,8 +20,7 @@ import type { TransportLimits } from "../limits.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
 import type { ClientSendQuota } from "../send-quota.ts";
 import type { CallObserver, ObservedCall } from "./call-observer.ts";
-import type { Deadline, DeadlineOwner, DeadlineWheel } from "./deadline-wheel.ts";
-import { EncodedMessage } from "./encoded-message.ts";
+import type { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { grpcRequestOf } from "./grpc-request.ts";
 import {
@@ -30,8 +32,8 @@ import {
   statusOfError,
 } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
-import { acceptedEncodings, type CompressionQueue } from "./message-compression.ts";
-import { CallMetadata, type RequestMetadataCache, toResponseFields } from "./metadata.ts";
+import type { CompressionQueue } from "./message-compression.ts";
+import type { RequestMetadataCache } from "./metadata.ts";
 import { noReceiveMemory } from "./request-errors.ts";
 import { ResponsePump } from "./response-pump.ts";
 
@@ -41,7 +43,6 @@ export interface CallEnvironment {
   readonly sendQuota: ClientSendQuota;
   readonly limits: TransportLimits;
   readonly clock: Clock;
-  readonly deadlines: DeadlineWheel;
   readonly output: OutputBuffer;
   readonly requestMetadata: RequestMetadataCache;
   readonly receiveBudget: MemoryBudget;
@@ -49,8 +50,6 @@ export interface CallEnvironment {
   readonly requestBudget: MemoryBudget;
   readonly observer: CallObserver | undefined;
   readonly compression: CompressionQueue;
-  /** Whether to compress responses for clients that accept gzip. */
-  readonly compressesResponses: boolean;
   /** Called when a handler throws an error that has no gRPC status. The client receives UNKNOWN. */
   readonly onError: (error: unknown, path: string) => void;
 }
@@ -61,9 +60,10 @@ const minCountedRequestBytes = 1024;
 const ok: GrpcStatus = { code: statusCode.ok, details: "" };
 const cancelled: GrpcStatus = { code: statusCode.cancelled, details: "" };
 const unknownError: GrpcStatus = { code: statusCode.unknown, details: "Unknown server error occurred" };
+const deadlineExceeded: GrpcStatus = { code: statusCode.deadlineExceeded, details: "context deadline exceeded" };
 const contentType = ["content-type", "application/grpc"] as const;
 
-export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportCallContext, ObservedCall {
+export abstract class GrpcCall implements StreamOwner, TransportCallContext, ObservedCall {
   protected readonly environment: CallEnvironment;
   readonly stream: H2Stream;
   protected readonly method: GrpcMethod;
@@ -74,18 +74,17 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   request: unknown = undefined;
   requestBytes = 0;
   responseBytes = 0;
+  deadlineMs: number | undefined = undefined;
   holdsContendedMemory: (() => boolean) | undefined = undefined;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
-  #deadline: Deadline | undefined = undefined;
+  #deadlineTimer: Timer | undefined = undefined;
   #hasSentHeaders = false;
   #abortKind: CallAbortKind | undefined = undefined;
   #controller: AbortController | undefined = undefined;
-  #header: CallMetadata | undefined = undefined;
   #pump: ResponsePump | undefined = undefined;
   /** Bytes charged to the request budget until the handler finishes. */
   #requestBytes = 0;
-  #trailer: CallMetadata | undefined = undefined;
 
   constructor(environment: CallEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
     this.environment = environment;
@@ -97,7 +96,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
 
   // ---- Call context
 
-  get metadata(): Metadata {
+  get metadata(): RequestMetadata {
     return (grpcRequestOf(this.#head).metadata ??= this.environment.requestMetadata.of(this.#head.fields));
   }
 
@@ -113,28 +112,12 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return this.environment.sendQuota;
   }
 
-  get header(): Metadata {
-    return (this.#header ??= new CallMetadata());
-  }
-
-  get trailer(): Metadata {
-    return (this.#trailer ??= new CallMetadata());
-  }
-
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
       if (this.#abortKind !== undefined) this.#controller.abort(new CallAborted(this.#abortKind));
     }
     return this.#controller.signal;
-  }
-
-  get deadlineMs(): number | undefined {
-    return this.#deadline?.atMs;
-  }
-
-  sendHeader(): void {
-    if (!this.isFinished && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
   }
 
   // ---- Stream events
@@ -166,10 +149,6 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (!this.isFinished && (this.method.requestStream || this.method.responseStream)) this.#abort("shutdown");
   }
 
-  onDeadline(): void {
-    this.endEarly({ code: statusCode.deadlineExceeded, details: "context deadline exceeded" }, "deadline");
-  }
-
   // ---- Running the handler
 
   /** Starts the deadline timer. Returns false if the call was rejected. */
@@ -180,7 +159,10 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       this.reject({ code: statusCode.internal, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;
     }
-    if (timeoutMs !== undefined) this.#deadline = this.environment.deadlines.add(timeoutMs, this);
+    if (timeoutMs === undefined) return true;
+    const { clock } = this.environment;
+    this.deadlineMs = clock.nowMs() + timeoutMs;
+    this.#deadlineTimer = clock.setTimer(Math.ceil(timeoutMs), () => this.endEarly(deadlineExceeded, "deadline"));
     return true;
   }
 
@@ -201,7 +183,6 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     stream.isBusy = true;
     let result: unknown;
     try {
-      this.environment.observer?.beforeCall?.(method, this);
       result = method.handler(request, this);
     } catch (error) {
       this.fail(error);
@@ -215,8 +196,8 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (this.method.responseStream) {
       this.#pump = new ResponsePump(this);
       this.#pump.start(result);
-    } else if (result instanceof Promise || isThenable(result)) {
-      (result as Promise<unknown>).then(
+    } else if (result instanceof Promise) {
+      result.then(
         (response) => this.respond(response),
         (error: unknown) => this.fail(error),
       );
@@ -228,8 +209,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (this.isFinished) return;
     if (response === undefined || response === null) {
       this.#failWith(new Error(`handler for ${this.method.path} returned no message`));
-    } else if (this.usesGzip) this.#respondCompressed(response);
-    else if (this.sendMessage(response)) this.#end(ok);
+    } else if (this.sendMessage(response)) this.#end(ok);
   }
 
   fail(error: unknown): void {
@@ -282,100 +262,29 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
 
   /** Sends a message, preceded by the response headers if it is the first. Returns false if sending failed the call. */
   sendMessage(response: unknown): boolean {
-    if (this.method.encodeInto !== undefined && !(response instanceof EncodedMessage))
-      return this.#sendInPlace(response);
-    const encoded = this.#serialize(response);
-    return encoded !== undefined && this.#sendEncoded(encoded, 0);
-  }
-
-  /** Whether responses are compressed, and must therefore be sent with {@link sendMessageAsNegotiated}. */
-  get usesGzip(): boolean {
-    return this.environment.compressesResponses && grpcRequestOf(this.#head).acceptsGzip;
-  }
-
-  /** Like {@link sendMessage}, but compresses the message if gzip was negotiated. */
-  async sendMessageAsNegotiated(response: unknown): Promise<boolean> {
-    if (!this.usesGzip) return this.sendMessage(response);
-    const encoded = this.#serialize(response);
-    if (encoded === undefined) return false;
-    const bytes = encoded instanceof EncodedMessage ? encoded.toBytes() : encoded;
-    const compressed = await this.environment.compression.compress(bytes);
-    return !this.isFinished && this.#sendEncoded(compressed, 1);
-  }
-
-  #respondCompressed(response: unknown): void {
-    this.sendMessageAsNegotiated(response).then(
-      (isSent) => {
-        if (isSent) this.#end(ok);
-      },
-      (error: unknown) => this.fail(error),
-    );
-  }
-
-  /** Encodes a response. If encoding fails, fails the call and returns undefined. */
-  #serialize(response: unknown): Uint8Array | EncodedMessage | undefined {
+    const { stream, environment, method } = this;
+    let encoded: EncodedMessage;
     try {
-      return this.method.serialize(response);
+      encoded = method.serialize(response);
     } catch (error) {
-      this.#failToEncode(error);
-      return undefined;
-    }
-  }
-
-  /** Encodes a response directly into the connection's output buffer. */
-  #sendInPlace(response: unknown): boolean {
-    const { method, stream, environment } = this;
-    const maxSizeBytes = method.sizeBytes!(response);
-    if (maxSizeBytes > environment.limits.maxSendMessageBytes) return this.#rejectOversize(maxSizeBytes);
-    if (!this.#hasSentHeaders) this.#sendHeaders();
-    const start = stream.beginData(messagePrefixBytes + maxSizeBytes);
-    if (start === -1) {
-      const encoded = this.#encodeToBuffer(response, maxSizeBytes);
-      return encoded !== undefined && this.#sendEncoded(encoded, 0);
-    }
-    const { bytes } = environment.output;
-    let end: number;
-    try {
-      end = method.encodeInto!(response, bytes, start + messagePrefixBytes);
-    } catch (error) {
-      stream.dropData(start);
-      this.#failToEncode(error);
+      environment.onError(error, method.path);
+      this.reject({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
       return false;
     }
-    putPrefix(bytes, start, 0, end - start - messagePrefixBytes);
-    stream.endData(start, end);
-    this.responseBytes += end - start - messagePrefixBytes;
-    environment.observer?.onMessage?.(method, "sent", end - start - messagePrefixBytes);
-    return true;
-  }
-
-  #encodeToBuffer(response: unknown, maxSizeBytes: number): Buffer | undefined {
-    const target = Buffer.allocUnsafe(maxSizeBytes);
-    try {
-      return target.subarray(0, this.method.encodeInto!(response, target, 0));
-    } catch (error) {
-      this.#failToEncode(error);
-      return undefined;
+    const { chunks, sizeBytes } = encoded;
+    const { maxSendMessageBytes } = environment.limits;
+    if (sizeBytes > maxSendMessageBytes) {
+      const details = `grpc: trying to send message larger than max (${sizeBytes} vs. ${maxSendMessageBytes})`;
+      this.reject({ code: statusCode.resourceExhausted, details });
+      return false;
     }
-  }
-
-  #failToEncode(error: unknown): void {
-    this.environment.onError(error, this.method.path);
-    this.reject({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
-  }
-
-  /** Sends an encoded message. `flag` is the compressed flag of the gRPC message prefix. */
-  #sendEncoded(encoded: Uint8Array | EncodedMessage, flag: number): boolean {
-    const { stream, environment } = this;
-    const sizeBytes = encoded instanceof EncodedMessage ? encoded.sizeBytes : encoded.length;
-    if (sizeBytes > environment.limits.maxSendMessageBytes) return this.#rejectOversize(sizeBytes);
-    if (!this.#hasSentHeaders) this.#sendHeaders();
+    if (!this.#hasSentHeaders) stream.sendGrpcHeaders();
+    this.#hasSentHeaders = true;
     const start = stream.beginData(messagePrefixBytes + sizeBytes);
     if (start === -1) {
       const prefix = Buffer.allocUnsafe(messagePrefixBytes);
-      putPrefix(prefix, 0, flag, sizeBytes);
-      const chunks = encoded instanceof EncodedMessage ? encoded.chunks : [encoded];
-      if (!stream.send([prefix, ...chunks], encoded instanceof EncodedMessage && encoded.isCharged)) {
+      putPrefix(prefix, 0, sizeBytes);
+      if (!stream.send([prefix, ...chunks], encoded.isCharged)) {
         this.reject({
           code: statusCode.resourceExhausted,
           details: "too many responses waiting to be sent to this client",
@@ -384,43 +293,14 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       }
     } else {
       const { bytes } = environment.output;
-      putPrefix(bytes, start, flag, sizeBytes);
+      putPrefix(bytes, start, sizeBytes);
       let at = start + messagePrefixBytes;
-      if (encoded instanceof EncodedMessage) {
-        for (const chunk of encoded.chunks) {
-          bytes.set(chunk, at);
-          at += chunk.length;
-        }
-      } else {
-        bytes.set(encoded, at);
-        at += sizeBytes;
-      }
+      for (const chunk of chunks) at = putBytes(bytes, at, chunk);
       stream.endData(start, at);
     }
     this.responseBytes += sizeBytes;
     environment.observer?.onMessage?.(this.method, "sent", sizeBytes);
     return true;
-  }
-
-  #rejectOversize(sizeBytes: number): false {
-    const { maxSendMessageBytes } = this.environment.limits;
-    const details = `grpc: trying to send message larger than max (${sizeBytes} vs. ${maxSendMessageBytes})`;
-    this.reject({ code: statusCode.resourceExhausted, details });
-    return false;
-  }
-
-  #sendHeaders(): void {
-    if (this.#hasSentHeaders) return;
-    this.#hasSentHeaders = true;
-    const custom = this.#header === undefined || this.#header.isEmpty ? [] : toResponseFields(this.#header);
-    if (custom.length === 0 && !this.usesGzip) {
-      this.stream.sendGrpcHeaders();
-      return;
-    }
-    const fields: ResponseFields = this.usesGzip
-      ? [contentType, ["grpc-encoding", "gzip"], ["grpc-accept-encoding", acceptedEncodings], ...custom]
-      : [contentType, ...custom];
-    this.stream.sendHeaders(200, fields, false);
   }
 
   // ---- Finishing
@@ -438,23 +318,20 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   /** Sends the status and half-closes the stream. */
   #end(status: GrpcStatus, kind?: CallAbortKind): void {
     this.#finish(status, kind);
-    const trailer = this.#trailer === undefined || this.#trailer.isEmpty ? [] : toResponseFields(this.#trailer);
-    // A call without messages gets a Trailers-Only response, unless the handler has set header metadata.
-    if (!this.#hasSentHeaders && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
-    if (this.#hasSentHeaders && status === ok && trailer.length === 0) {
+    if (this.#hasSentHeaders && status === ok) {
       this.stream.end("grpc-ok");
       return;
     }
     const fields: (readonly [string, string])[] = [["grpc-status", String(status.code)]];
     if (status.details !== "") fields.push(["grpc-message", encodeGrpcMessage(status.details)]);
-    fields.push(...trailer);
+    // A call without messages gets a Trailers-Only response.
     if (this.#hasSentHeaders) this.stream.end(fields);
     else this.stream.sendHeaders(200, [contentType, ...fields], true);
   }
 
   #finish(status: GrpcStatus, kind?: CallAbortKind): void {
     this.isFinished = true;
-    if (this.#deadline !== undefined) this.environment.deadlines.remove(this.#deadline);
+    this.#deadlineTimer?.cancel();
     this.releaseRequest(kind);
     if (kind !== undefined) this.#pump?.onCallFinished();
     const { observer, clock } = this.environment;
@@ -464,9 +341,9 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 }
 
-/** Writes the gRPC message prefix: the compressed flag and the message length. */
-function putPrefix(bytes: Buffer, at: number, flag: number, sizeBytes: number): void {
-  bytes[at] = flag;
+/** Writes the gRPC message prefix: the compressed flag and the message length. As in etcd, responses are not compressed. */
+function putPrefix(bytes: Buffer, at: number, sizeBytes: number): void {
+  bytes[at] = 0;
   putUint32(bytes, at + 1, sizeBytes);
 }
 
@@ -477,8 +354,4 @@ function stopProcess(error: InvariantError): void {
   queueMicrotask(() => {
     throw error;
   });
-}
-
-function isThenable(value: unknown): boolean {
-  return typeof value === "object" && value !== null && typeof (value as { then?: unknown }).then === "function";
 }

@@ -1,8 +1,8 @@
 // Parses the gRPC request headers defined in gRPC's PROTOCOL-HTTP2 specification. The result is cached on the
 // RequestHead.
+import type { RequestMetadata } from "../call-context.ts";
 import { headerToken } from "../hpack/header-field.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
-import type { CallMetadata } from "./metadata.ts";
 
 export interface GrpcRequest {
   /** The parsed `grpc-timeout`, or undefined if the client set no deadline. */
@@ -11,11 +11,10 @@ export interface GrpcRequest {
   readonly invalidTimeout: string | undefined;
   /** The `grpc-encoding` header, which applies to messages that have the compressed flag set. */
   readonly encoding: string;
-  readonly acceptsGzip: boolean;
   /** The `client-api-version` header that etcd's clients send. */
   readonly clientApiVersion: string | undefined;
   /** The remaining headers as call metadata, created on first access. */
-  metadata: CallMetadata | undefined;
+  metadata: RequestMetadata | undefined;
 }
 
 /** Matches `application/grpc`, optionally followed by `+format` or `;parameter`. */
@@ -33,18 +32,15 @@ function derive(head: RequestHead): GrpcRequest {
   let timeoutMs: number | undefined;
   let invalidTimeout: string | undefined;
   let encoding = "identity";
-  let acceptsGzip = false;
   let clientApiVersion: string | undefined;
   for (const { token, name, value } of head.fields) {
     if (token === headerToken.grpcTimeout) {
       timeoutMs = parseTimeoutMs(value);
       if (timeoutMs === undefined) invalidTimeout = value;
     } else if (token === headerToken.grpcEncoding) encoding = value;
-    else if (token === headerToken.grpcAcceptEncoding) {
-      acceptsGzip = value.split(",").some((name) => name.trim() === "gzip");
-    } else if (token === headerToken.other && name === "client-api-version") clientApiVersion = value;
+    else if (token === headerToken.other && name === "client-api-version") clientApiVersion = value;
   }
-  return { timeoutMs, invalidTimeout, encoding, acceptsGzip, clientApiVersion, metadata: undefined };
+  return { timeoutMs, invalidTimeout, encoding, clientApiVersion, metadata: undefined };
 }
 
 const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

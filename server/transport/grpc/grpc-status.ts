@@ -1,4 +1,5 @@
 // gRPC status codes, the encoding of `grpc-message`, and the mapping from handler errors to statuses.
+import { ServerError } from "nice-grpc-common";
 
 /** Status code names, indexed by code and spelled as in grpc-go's metrics. */
 export const statusNames = [
@@ -79,19 +80,11 @@ export function abortKindOf(signal: AbortSignal): CallAbortKind | undefined {
  */
 export function statusOfError(error: unknown, abortKind: CallAbortKind | undefined): GrpcStatus | undefined {
   if (typeof error !== "object" || error === null) return undefined;
-  if (isServerError(error)) return { code: error.code, details: error.details };
+  if (error instanceof ServerError) return { code: error.code, details: error.details };
   if ((error as { name?: unknown }).name !== "AbortError") return undefined;
   return abortKind === "shutdown"
     ? { code: statusCode.unavailable, details: "the server is shutting down" }
     : { code: statusCode.cancelled, details: "The operation was cancelled" };
-}
-
-/** Detects nice-grpc's ServerError by its markers, so that errors from another copy of the package match too. */
-function isServerError(error: object): error is GrpcStatus {
-  const { code, details } = error as { code?: unknown; details?: unknown };
-  if (typeof code !== "number" || typeof details !== "string") return false;
-  const marks = error as { "@@nice-grpc"?: unknown; "@@nice-grpc:ServerError"?: unknown; name?: unknown };
-  return marks["@@nice-grpc:ServerError"] === true || (marks.name === "ServerError" && marks["@@nice-grpc"] === true);
 }
 
 const plainText = /^[ -$&-~]*$/;

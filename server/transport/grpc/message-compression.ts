@@ -1,10 +1,7 @@
-// gzip compression of gRPC messages on the libuv thread pool. Decompression stops at the message size limit, which
+// gzip decompression of gRPC messages on the libuv thread pool. Decompression stops at the message size limit, which
 // defends against decompression bombs.
-import { gunzip, gzip } from "node:zlib";
+import { gunzip } from "node:zlib";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
-
-/** The value of the `grpc-accept-encoding` response header. */
-export const acceptedEncodings = "identity,gzip";
 
 /** Returns the error status for a compressed message in an unsupported encoding. The messages match grpc-go's. */
 export function encodingFailure(encoding: string): GrpcStatus | undefined {
@@ -17,7 +14,7 @@ export function encodingFailure(encoding: string): GrpcStatus | undefined {
 }
 
 /**
- * Compresses or decompresses one message at a time per server, in FIFO order. This bounds the memory used for
+ * Decompresses one message at a time per server, in FIFO order. This bounds the memory used for
  * decompression, and leaves the thread pool available for WAL fsyncs. Each stream queues at most one message.
  */
 export class CompressionQueue {
@@ -35,7 +32,7 @@ export class CompressionQueue {
     maxMessageBytes: number,
     onDone: (result: Buffer | GrpcStatus) => void,
   ): void {
-    this.#enqueue((done) => {
+    this.#waiting.push((done) => {
       const message = take();
       if (message === undefined) {
         done();
@@ -46,22 +43,6 @@ export class CompressionQueue {
         done();
       });
     });
-  }
-
-  compress(message: Uint8Array): Promise<Buffer> {
-    return new Promise((resolve, reject) => {
-      this.#enqueue((done) => {
-        gzip(message, (error, result) => {
-          if (error === null) resolve(result);
-          else reject(error);
-          done();
-        });
-      });
-    });
-  }
-
-  #enqueue(task: (done: () => void) => void): void {
-    this.#waiting.push(task);
     if (!this.#isBusy) this.#next();
   }
 

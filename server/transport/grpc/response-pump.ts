@@ -7,9 +7,7 @@ import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
 export interface PumpTarget {
   readonly stream: H2Stream;
   readonly isFinished: boolean;
-  readonly usesGzip: boolean;
   sendMessage(message: unknown): boolean;
-  sendMessageAsNegotiated(message: unknown): Promise<boolean>;
   endResponses(): void;
   fail(error: unknown): void;
   handlerDone(): void;
@@ -33,7 +31,7 @@ export class ResponsePump implements MessageSink<unknown> {
       return;
     }
     const pushes = (source as Partial<PushSource<unknown>>)[pushTo];
-    this.#isPush = pushes !== undefined && !this.#call.usesGzip;
+    this.#isPush = pushes !== undefined;
     try {
       if (this.#isPush) pushes!.call(source, this);
       else this.#drive((source as AsyncIterable<unknown>)[Symbol.asyncIterator]());
@@ -76,9 +74,7 @@ export class ResponsePump implements MessageSink<unknown> {
     for (;;) {
       const result = await iterator.next();
       if (result.done === true) return;
-      const isSent = call.usesGzip
-        ? !call.isFinished && (await call.sendMessageAsNegotiated(result.value))
-        : !call.isFinished && call.sendMessage(result.value);
+      const isSent = !call.isFinished && call.sendMessage(result.value);
       if (isSent && call.stream.waitingBytes > 0) await this.#drained();
       if (call.isFinished) {
         // The call has ended. Let the handler run its `finally` blocks.

@@ -10,9 +10,6 @@ import { CallAborted } from "../grpc/grpc-status.ts";
 import type { TransportLimits } from "../limits.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
 
-/** Handles an HTTP/1.1 Upgrade request, such as a WebSocket handshake. `head` holds the bytes after the headers. */
-export type UpgradeHandler = (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
-
 export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
   readonly limits: TransportLimits;
@@ -20,8 +17,6 @@ export interface Http1AdapterOptions {
   readonly isCongested: () => boolean;
   readonly clock: Clock;
   readonly onError: (error: unknown, path: string) => void;
-  /** Default: the Upgrade header is ignored. */
-  readonly onUpgrade?: UpgradeHandler;
 }
 
 /** Maximum time from the end of a response until the next request's headers are complete. */
@@ -61,19 +56,13 @@ export class Http1Adapter {
 
   constructor(options: Http1AdapterOptions) {
     this.#options = options;
-    const { limits, onUpgrade } = options;
+    const { limits } = options;
     const serverOptions = { maxHeaderSize: limits.maxHeaderListBytes, keepAliveTimeout: keepAliveTimeoutMs };
     this.#server = createServer(serverOptions, (message, response) => {
       this.#serve(message, response).catch((error: unknown) => {
         options.onError(error, message.url ?? "");
         response.destroy();
       });
-    });
-    if (onUpgrade === undefined) return;
-    this.#server.on("upgrade", (message, socket, head) => {
-      // The upgrade handler takes ownership of the socket.
-      this.#connections.delete(socket);
-      onUpgrade(message, socket, head);
     });
   }
 

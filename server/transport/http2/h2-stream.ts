@@ -194,11 +194,6 @@ export class H2Stream implements WaitingStream {
     this.#onDataWritten(length);
   }
 
-  /** Discards the frame reserved by {@link beginData}. */
-  dropData(start: number): void {
-    this.#host.sender.output.endAt(start - frameHeaderBytes);
-  }
-
   /**
    * Sends data, buffering whatever flow control or the socket cannot accept yet. The chunks must not be modified
    * afterwards. Returns false without sending if the send quota is exhausted.

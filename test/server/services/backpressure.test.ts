@@ -1,7 +1,6 @@
 // Tests that streams paused by backpressure always resume, so that every request gets a response.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CallContext } from "nice-grpc-common";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -17,6 +16,7 @@ import { createWatchService } from "../../../server/services/grpc/watch-service.
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import type { CallContext } from "../../../server/transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
 import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";

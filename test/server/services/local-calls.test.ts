@@ -1,7 +1,6 @@
 // In-process calls, which the JSON gateway, server-sent events and the v2 API make on behalf of HTTP clients.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Metadata } from "nice-grpc-common";
 import { KVDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { bindService } from "../../../server/services/grpc/bound-service.ts";
 import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
@@ -18,11 +17,11 @@ test("a handler receives the send quota of the HTTP client, so that backpressure
   });
   const calls = new LocalCalls([service], { clock: new VirtualClock() });
   const caller = {
-    metadata: Metadata(),
+    metadata: new Map(),
     connection: { peer: "127.0.0.1:1" },
     sendQuota: { isCongested: true },
     signal: new AbortController().signal,
-  } as LocalCaller;
+  } as unknown as LocalCaller;
   await calls.unary("/etcdserverpb.KV/Range", new Uint8Array(), caller);
   assert.equal(received, caller.sendQuota);
 });

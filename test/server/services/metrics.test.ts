@@ -1,7 +1,6 @@
 // Tests the cardinality limit and the presence of etcd's metric names.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Metadata } from "nice-grpc-common";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import type { BoundService } from "../../../server/services/grpc/bound-service.ts";
@@ -95,7 +94,11 @@ test("a local stream that its caller abandons counts as cancelled", async () => 
     clock: systemClock,
     observer: { afterCall: (_, { code }) => codes.push(code) },
   });
-  const caller = { metadata: Metadata(), connection: {}, signal: new AbortController().signal } as LocalCaller;
+  const caller = {
+    metadata: new Map(),
+    connection: {},
+    signal: new AbortController().signal,
+  } as unknown as LocalCaller;
   for await (const _ of calls.stream("/grpc.health.v1.Health/Watch", new Uint8Array(), caller)) break;
   assert.deepEqual(codes, [1]);
 });

@@ -193,17 +193,11 @@ test("HTTP/1.1: a response announces that the connection closes if the request b
   assert.deepEqual(announced, ["connection: keep-alive", "connection: close"]);
 });
 
-test("HTTP/1.1: connections support keep-alive and Upgrade", async () => {
+test("HTTP/1.1: connections support keep-alive", async () => {
   const grpc = new GrpcServer({ limits: { incompleteFrameTimeoutMs: 100 } });
-  const upgraded: string[] = [];
   await using mux = new ConnectionMux({
     grpc,
     http: ({ target }) => ({ status: 200, body: target }),
-    onUpgrade: (request, socket) => {
-      upgraded.push(request.url ?? "");
-      socket.write("HTTP/1.1 101 Switching Protocols\r\nupgrade: echo\r\nconnection: upgrade\r\n\r\n");
-      socket.pipe(socket);
-    },
   });
   const { port } = await mux.listen("http://127.0.0.1:0");
   const client = await BareSocket.connect(port!);
@@ -214,11 +208,8 @@ test("HTTP/1.1: connections support keep-alive and Upgrade", async () => {
   await until("/2");
   // Stay idle for longer than the first-request timeout. The connection must remain open.
   await sleep(1_500);
-  client.write("GET /up HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n");
-  await until("101 Switching");
-  client.write("back and forth");
-  await until("back and forth");
-  assert.deepEqual(upgraded, ["/up"]);
+  client.write("GET /3 HTTP/1.1\r\nhost: x\r\n\r\n");
+  await until("/3");
   client.destroy();
 });
 

@@ -1,21 +1,12 @@
-// Tests the transport's extensions: callback responses, pre-encoded messages, push sources, observers, gzip and
-// middleware.
+// Tests the transport's extensions: callback responses, pre-encoded messages, push sources, observers and gzip.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
-import { gunzipSync, gzipSync } from "node:zlib";
-import {
-  type CallContext,
-  createChannel,
-  createClient,
-  Metadata,
-  ServerError,
-  type ServerMiddleware,
-  Status,
-} from "nice-grpc";
+import { gzipSync } from "node:zlib";
+import { createChannel, createClient, ServerError, Status } from "nice-grpc";
 import type { Metrics } from "../../../server/lib/metrics.ts";
 import {
+  type CallContext,
   isTransportContext,
   respondsLater,
   type TransportCallContext,
@@ -27,7 +18,7 @@ import { GrpcServer, type GrpcServerOptions } from "../../../server/transport/gr
 import { sleep } from "../../support/wait.ts";
 import { http2 } from "./support/clients.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
-import { listen, niceGrpcTransport } from "./support/transports.ts";
+import { listen } from "./support/transports.ts";
 import { grpcMessage } from "./support/wire.ts";
 
 const { unary, expand } = EchoDefinition;
@@ -116,39 +107,24 @@ test("a broken invariant in a handler stops the process", () => {
   assert.match(result.stderr, /InvariantError: one is not two/);
 });
 
-test("pre-encoded messages are sent unchanged by both transports", async () => {
+test("pre-encoded messages are sent unchanged", async () => {
   const text = "x".repeat(50_000);
   const bytes = Buffer.from(JSON.stringify({ text }));
   const message = new EncodedMessage([bytes.subarray(0, 10), bytes.subarray(10, 20_000), bytes.subarray(20_000)]);
-  const encodable = {
-    ...unary,
-    responseSerialize: (value: EchoMessage | EncodedMessage) =>
-      value instanceof EncodedMessage ? value.toBytes() : unary.responseSerialize(value),
-  };
   await withServer(
-    (server) => server.add({ unary: encodable }, { unary: async () => message }),
+    (server) => server.add({ unary }, { unary: async () => message as never }),
     async (client) => assert.equal((await client.unary({})).text, text),
   );
-  await using served = await niceGrpcTransport.serve({ unary: encodable }, { unary: async () => message });
-  const channel = createChannel(served.address);
-  assert.equal((await createClient({ unary }, channel).unary({})).text, text);
-  channel.close();
 });
 
-test("in-place encoding handles any size, an overestimated size and an encoder that throws", async () => {
-  const inPlace = {
-    ...unary,
-    requestDecode: (bytes: Buffer, start: number, end: number) =>
-      JSON.parse(bytes.toString("utf8", start, end)) as EchoMessage,
-    responseSizeBytes: (value: EchoMessage) => value.sizeBytes! + 100,
-    responseEncodeInto: (value: EchoMessage, target: Buffer, start: number) => {
-      if (value.sizeBytes === 13) throw new Error("unlucky");
-      return start + target.write(JSON.stringify({ text: "e".repeat(value.sizeBytes!) }), start);
-    },
+test("responses of any size are sent, and an encoder that throws fails only its call", async () => {
+  const responseSerialize = ({ sizeBytes = 0 }: EchoMessage): Uint8Array => {
+    if (sizeBytes === 13) throw new Error("unlucky");
+    return Buffer.from(JSON.stringify({ text: "e".repeat(sizeBytes) }));
   };
   const errors: unknown[] = [];
   await withServer(
-    (server) => server.add({ unary: inPlace }, { unary: (request: EchoMessage) => request }),
+    (server) => server.add({ unary: { ...unary, responseSerialize } }, { unary: (request: EchoMessage) => request }),
     async (client) => {
       for (const sizeBytes of [0, 1, 1000, 16_000, 16_384, 20_000, 70_000, 1_000_000]) {
         assert.equal((await client.unary({ sizeBytes })).text?.length, sizeBytes);
@@ -266,24 +242,18 @@ test("a push source that throws, immediately or in a callback, fails only its ow
   );
 });
 
-test("an observer sees every call and can reject it", async () => {
+test("an observer sees every call", async () => {
   const seen: string[] = [];
   await withServer(
     (server) => server.add(EchoDefinition, createEchoService(journal)),
     async (client) => {
       await client.unary({ text: "a" });
       await client.unary({ error: 5 }).catch(() => undefined);
-      const refused = client.unary({}, { metadata: Metadata({ "x-refuse": "yes" }) });
-      await assert.rejects(refused, /PERMISSION_DENIED: not you/);
       for await (const _ of client.expand({ count: 3 }));
     },
     {
       observer: {
         onStart: ({ name }) => seen.push(`start ${name}`),
-        beforeCall: ({ name }, { metadata }) => {
-          seen.push(`call ${name}`);
-          if (metadata.has("x-refuse")) throw new ServerError(Status.PERMISSION_DENIED, "not you");
-        },
         onMessage: ({ name }, direction, sizeBytes) => {
           assert(sizeBytes > 0);
           seen.push(`${direction} ${name}`);
@@ -297,10 +267,9 @@ test("an observer sees every call and can reject it", async () => {
   );
   const of = (name: string, ...events: string[]): string[] => events.map((event) => event.replace("*", name));
   assert.deepEqual(seen, [
-    ...of("Unary", "start *", "received *", "call *", "sent *", "end * 0"),
-    ...of("Unary", "start *", "received *", "call *", "end * 5"),
-    ...of("Unary", "start *", "received *", "call *", "end * 7"),
-    ...of("Expand", "start *", "received *", "call *", "sent *", "sent *", "sent *", "end * 0"),
+    ...of("Unary", "start *", "received *", "sent *", "end * 0"),
+    ...of("Unary", "start *", "received *", "end * 5"),
+    ...of("Expand", "start *", "received *", "sent *", "sent *", "sent *", "end * 0"),
   ]);
 });
 
@@ -340,52 +309,7 @@ test("call metrics count by method and code", async () => {
   });
 });
 
-test("nice-grpc middleware runs around handlers, outermost first, and may extend the context", async () => {
-  const order: string[] = [];
-  const naming = (name: string): ServerMiddleware<{ who: string }> =>
-    async function* (call, context) {
-      order.push(`${name} before`);
-      try {
-        return yield* call.next(call.request, { ...context, who: name });
-      } finally {
-        order.push(`${name} after`);
-      }
-    };
-  const failing: ServerMiddleware = async function* (call, context) {
-    if (context.metadata.has("x-fail")) throw new ServerError(Status.UNAUTHENTICATED, call.method.path);
-    return yield* call.next(call.request, context);
-  };
-  await withServer(
-    (server) =>
-      server.with(naming("outer"), failing, naming("inner")).add(
-        { unary, expand },
-        {
-          async unary(request, context) {
-            context.header.set("x-who", (context as CallContext & { who: string }).who);
-            return { text: `${request.text}!` };
-          },
-          async *expand(request) {
-            yield { text: request.text ?? "" };
-            yield { text: "more" };
-          },
-        },
-      ),
-    async (client) => {
-      let who: string | undefined;
-      const answer = await client.unary({ text: "a" }, { onHeader: (header) => void (who = header.get("x-who")) });
-      assert.deepEqual([answer.text, who], ["a!", "inner"]);
-      const texts: (string | undefined)[] = [];
-      for await (const { text } of client.expand({ text: "b" })) texts.push(text);
-      assert.deepEqual(texts, ["b", "more"]);
-      const metadata = Metadata({ "x-fail": "1" });
-      await assert.rejects(client.unary({}, { metadata }), /UNAUTHENTICATED: \/test\.Echo\/Unary/);
-    },
-  );
-  const round = ["outer before", "inner before", "inner after", "outer after"];
-  assert.deepEqual(order, [...round, ...round, "outer before", "outer after"]);
-});
-
-test("gzip requests are accepted, and responses are compressed only if both sides enable it", async () => {
+test("gzip requests are accepted, and responses are not compressed", async () => {
   const service = (server: GrpcServer): unknown => server.add(EchoDefinition, createEchoService(journal));
   const post = async (url: string, path: string, body: Buffer, more: Record<string, string>) => {
     const headers = { "content-type": "application/grpc", te: "trailers", ...more };
@@ -394,7 +318,10 @@ test("gzip requests are accepted, and responses are compressed only if both side
   const text = "compressible ".repeat(1000);
   const packed = grpcMessage(gzipSync(JSON.stringify({ text })), 1);
   await withServer(service, async (_client, url) => {
-    const { body, headers } = await post(url, "/test.Echo/Unary", packed, { "grpc-encoding": "gzip" });
+    const { body, headers } = await post(url, "/test.Echo/Unary", packed, {
+      "grpc-encoding": "gzip",
+      "grpc-accept-encoding": "gzip",
+    });
     assert.equal(JSON.parse(body.slice(5)).text, text);
     assert.equal(headers["grpc-encoding"], undefined);
     // Several messages of a stream, some compressed and some not, keep their order.
@@ -406,30 +333,4 @@ test("gzip requests are accepted, and responses are compressed only if both side
     const collected = await post(url, "/test.Echo/Collect", mixed, { "grpc-encoding": "gzip" });
     assert.equal(JSON.parse(collected.body.slice(5)).text, "123");
   });
-  await withServer(
-    service,
-    async (client, url) => {
-      assert.equal((await client.unary({ text })).text, text);
-      const bytes: Buffer[] = [];
-      const session = connectHttp2(url);
-      const stream = session.request({
-        ":method": "POST",
-        ":path": "/test.Echo/Expand",
-        "content-type": "application/grpc",
-        "grpc-accept-encoding": "identity,gzip",
-      });
-      stream.end(grpcMessage(Buffer.from(JSON.stringify({ text, count: 2 }))));
-      let encoding: unknown;
-      stream.on("response", (headers) => (encoding = headers["grpc-encoding"]));
-      for await (const chunk of stream) bytes.push(chunk as Buffer);
-      session.close();
-      assert.equal(encoding, "gzip");
-      const body = Buffer.concat(bytes);
-      assert.equal(body[0], 1);
-      const length = body.readUInt32BE(1);
-      assert(length < 500);
-      assert.equal(JSON.parse(gunzipSync(body.subarray(5, 5 + length)).toString()).text, text);
-    },
-    { compressesResponses: true },
-  );
 });

@@ -42,8 +42,8 @@ function openLink(limits: Partial<TransportLimits>): {
     {
       limits,
       observer: {
-        beforeCall: () => {
-          started += 1;
+        onMessage: (_, direction) => {
+          if (direction === "received") started += 1;
         },
       },
     },

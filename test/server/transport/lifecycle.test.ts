@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
-import type { CallContext } from "nice-grpc-common";
+import type { CallContext } from "../../../server/transport/call-context.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { clientPreface, errorCode, frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import { BareSocket, http1, http2 } from "./support/clients.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { Metadata, ServerError } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import { methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
@@ -153,9 +153,9 @@ export class InProcessServices {
 
   /** Calls a gRPC method and returns its first response. Throws ServerError on failure. */
   async call(path: string, request: Uint8Array, token: string | undefined): Promise<Uint8Array> {
-    const metadata = Metadata(token === undefined ? {} : { token });
+    const metadata = new Map(Object.entries(token === undefined ? {} : { token }));
     const caller: LocalCaller = { metadata, connection, signal: new AbortController().signal };
-    if (this.#calls.isUnary(path)) return this.#calls.unary(path, request, caller);
+    if (methodShapes[path]?.responseStream !== true) return this.#calls.unary(path, request, caller);
     const requests = methodShapes[path]?.requestStream === true ? only(request) : request;
     for await (const answer of this.#calls.stream(path, requests, caller)) {
       if (path !== "/etcdserverpb.Watch/Watch") return answer;

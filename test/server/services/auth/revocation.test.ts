@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { type CallContext, Metadata } from "nice-grpc-common";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { Access } from "../../../../server/services/auth/access.ts";
 import { noTokens } from "../../../../server/services/auth/auth-components.ts";
@@ -13,6 +12,7 @@ import { Interceptor } from "../../../../server/services/grpc/interceptor.ts";
 import { streamSnapshot } from "../../../../server/services/grpc/maintenance-service.ts";
 import { WatchAuthorizer } from "../../../../server/services/grpc/watch-authorizer.ts";
 import { applyAuth } from "../../../../server/state/auth/apply-auth.ts";
+import type { CallContext } from "../../../../server/transport/call-context.ts";
 import { WatchHub } from "../../../../server/watch/watch-hub.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
@@ -102,8 +102,8 @@ function createUnreadStream() {
   const hub = new WatchHub(bench.machine.mvcc, () => undefined);
   const stream = hub.openStream(() => undefined);
   const rights = new WatchAuthorizer({ hub, interceptor, logger: silentLogger }, stream, {
-    metadata: Metadata({ token: "t" }),
-  } as CallContext);
+    metadata: new Map(Object.entries({ token: "t" })),
+  } as unknown as CallContext);
   const watch = (watchId: bigint): void => {
     const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
     const range = { kind: "key", key: "k" } as const;
@@ -149,7 +149,7 @@ test("a snapshot download ends when its user loses the root role", async () => {
   const { alice, revoke } = createAccounts();
   const snapshot = { sizeBytes: 2, chunks: () => [key, key], close: async () => undefined };
   const options = { snapshots: { take: async () => snapshot } as never, apiVersion: "" };
-  const chunks = streamSnapshot(options, {} as CallContext, alice)[Symbol.asyncIterator]();
+  const chunks = streamSnapshot(options, {} as unknown as CallContext, alice)[Symbol.asyncIterator]();
   assert.equal((await chunks.next()).done, false);
   revoke();
   await assert.rejects(chunks.next(), { code: "permission-denied" });

@@ -81,8 +81,6 @@ function createService(random: Random, waiting: Waiting) {
     later: (_request: Uint8Array, context: object) => {
       const call = context as TransportCallContext;
       if (random.below(2) === 0) void call.signal;
-      if (random.below(4) === 0) call.header.set("x-head", "1");
-      if (random.below(4) === 0) call.trailer.set("x-tail-bin", Buffer.from([1]));
       waiting.calls.push(call);
       return respondsLater as never;
     },

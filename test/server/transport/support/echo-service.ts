@@ -1,17 +1,14 @@
 // A test service with one method of each kind. Requests are JSON and control the handler's behaviour.
 
-import type { ServiceImplementation } from "nice-grpc";
-import { type CallContext, ServerError, type Status } from "nice-grpc-common";
+import { ServerError, type Status } from "nice-grpc-common";
+import type { CallContext } from "../../../../server/transport/call-context.ts";
+import type { ServiceImplementation } from "../../../../server/transport/grpc/grpc-method.ts";
 import { sleep } from "../../../support/wait.ts";
 
 export interface EchoMessage {
   readonly text?: string;
   /** Echo the request metadata with this key. */
   readonly metadata?: string;
-  readonly header?: readonly (readonly [string, string])[];
-  readonly trailer?: readonly (readonly [string, string])[];
-  /** Send headers before anything else. */
-  readonly sendHeader?: boolean;
   readonly delayMs?: number;
   /** Fail with a status code, an AbortError or an internal error. */
   readonly error?: number | "abort" | "bug";
@@ -85,9 +82,6 @@ function aborted(signal: AbortSignal): Promise<never> {
 }
 
 async function act(request: EchoMessage, context: CallContext, journal: EchoJournal): Promise<void> {
-  for (const [name, value] of request.header ?? []) context.header.append(name, value);
-  for (const [name, value] of request.trailer ?? []) context.trailer.append(name, value);
-  if (request.sendHeader === true) context.sendHeader();
   if (request.delayMs !== undefined) await sleep(request.delayMs);
   if (request.waitForAbort === true) {
     journal.note("waiting");
@@ -103,12 +97,7 @@ async function act(request: EchoMessage, context: CallContext, journal: EchoJour
 }
 
 function reply(request: EchoMessage, context: CallContext, index = 0): EchoMessage {
-  if (request.metadata !== undefined) {
-    const values = context.metadata.getAll(request.metadata) as (string | Uint8Array)[];
-    return {
-      text: values.map((value) => (typeof value === "string" ? value : Buffer.from(value).toString("hex"))).join("|"),
-    };
-  }
+  if (request.metadata !== undefined) return { text: context.metadata.get(request.metadata) ?? "" };
   if (request.sizeBytes !== undefined) return { text: "x".repeat(request.sizeBytes) };
   return { text: `${request.text ?? ""}${index === 0 ? "" : `#${index}`}` };
 }

@@ -2,12 +2,13 @@
 
 import type { AddressInfo, Socket } from "node:net";
 import { createServer } from "node:net";
-import { type CompatServiceDefinition, createServer as createNiceServer, type ServiceImplementation } from "nice-grpc";
+import { createServer as createNiceServer } from "nice-grpc";
+import type { ServiceDefinition, ServiceImplementation } from "../../../../server/transport/grpc/grpc-method.ts";
 import { GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
 
 export interface Transport {
   readonly name: "transport" | "nice-grpc";
-  serve<Service extends CompatServiceDefinition>(
+  serve<Service extends ServiceDefinition>(
     definition: Service,
     implementation: ServiceImplementation<Service>,
   ): Promise<Served>;
@@ -57,7 +58,7 @@ export const niceGrpcTransport: Transport = {
   name: "nice-grpc",
   async serve(definition, implementation) {
     const server = createNiceServer({ "grpc.max_receive_message_length": 2 * 1024 * 1024 });
-    server.add(definition, implementation);
+    server.add(definition as never, implementation as never);
     const port = await server.listen("127.0.0.1:0");
     return {
       port,
