@@ -4,6 +4,7 @@
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
 import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
@@ -38,6 +39,23 @@ const maxRetryDelayMs = 10_000;
 const spreadMsPerInstance = 2;
 const maxSpreadMs = 5000;
 
+/** The bake of the version in effect: first its time elapses, then a health check must complete. */
+type Bake =
+  | { readonly phase: "timing"; readonly version: number; readonly timer: Timer }
+  /** Only a check that starts in this phase counts, because an earlier one did not see the whole bake. */
+  | { readonly phase: "checking"; readonly version: number; hasCheckStarted: boolean }
+  | { readonly phase: "done"; readonly version: number };
+
+/** The loop that writes the report. */
+type Writer =
+  /** It is writing or backing off. With `isDirty`, the report has changed since the write began. */
+  | { readonly kind: "busy"; isDirty: boolean }
+  /** It waits for a change. `timer` is set once a write is scheduled. */
+  | { readonly kind: "idle"; readonly wake: () => void; timer?: Timer };
+
+/** `unchecked`: the instance has no health check. `pending`: its first check has not completed. */
+type Health = "unchecked" | "pending" | "healthy" | "unhealthy";
+
 export class Reporter {
   readonly #client: Client;
   readonly #keys: ReleaseKeys;
@@ -47,30 +65,21 @@ export class Reporter {
   readonly #key: string;
   readonly #probe: HealthProbe | undefined;
   readonly #stopping = new AbortController();
-  /** Set while the writer is idle. */
-  #wake: (() => void) | undefined;
-  #wakeTimer: Timer | undefined;
+  #writer: Writer = { kind: "busy", isDirty: false };
   /** The latest state received, which may not have been validated yet. */
   #received = emptyCurrent;
   /** The state that `#outcome` is about. */
   #current = emptyCurrent;
   #outcome: SourceOutcome | undefined;
-  #rejected: Report["rejected"];
-  #isHealthy: boolean;
+  #health: Health;
   /** Whether the instance was healthy when the latest state arrived. */
   #wasHealthy = false;
-  /** The bake during which the latest check started. */
-  #checkedBake: object | undefined;
-  #hasChecked = false;
-  /** The bake of the version in effect: first its time elapses, then a health check must pass. */
-  #bake: { readonly version: number; phase: "timing" | "checking" | "done"; timer?: Timer } | undefined;
+  #bake: Bake | undefined;
   /** A failure during a rollout. It is kept until it is written, even if the instance recovers. */
   #failure: { readonly version: number; readonly reason: string } | undefined;
-  #isDirty = false;
   #written: { readonly revision: bigint; readonly schema: string; readonly session: Session } | undefined;
-  /** Resolves after the first attempt to write. */
-  #registered: Promise<void> | undefined;
-  #running: Promise<void> | undefined;
+  /** Set once the writer has started. `registered` resolves after its first attempt, and `done` when it has stopped. */
+  #running: { readonly registered: Promise<void>; readonly done: Promise<void> } | undefined;
   readonly #warnings = new Set<string>();
 
   constructor(client: Client, keys: ReleaseKeys, sessions: Sessions, identity: Identity) {
@@ -80,7 +89,7 @@ export class Reporter {
     this.#identity = identity;
     this.#key = `${keys.instances}${identity.id}#${this.#client.random.bytes(6).toString("hex")}`;
     const { check } = identity;
-    this.#isHealthy = check === undefined;
+    this.#health = check === undefined ? "unchecked" : "pending";
     const run: HealthCheck["run"] = (context) => this.#runCheck(context);
     this.#probe =
       check && new HealthProbe(this.#client.clock, { ...check, run }, (isHealthy) => this.#onHealth(isHealthy));
@@ -88,7 +97,7 @@ export class Reporter {
 
   receive(current: Current): void {
     this.#received = current;
-    this.#wasHealthy = this.#hasChecked && this.#isHealthy;
+    this.#wasHealthy = this.#health === "healthy";
   }
 
   /** Records the outcome of a validation. Resolves once the instance has registered, or has failed to. */
@@ -99,38 +108,41 @@ export class Reporter {
     // A validation that another source triggered may still have used the previous state.
     if (outcome.latest.release?.version === target) this.#current = this.#received;
     const version = outcome.latest.release?.version;
-    const isRejected = outcome.error !== undefined && version !== undefined && version !== this.#version;
-    this.#rejected = isRejected ? { version, reason: this.#shorten(outcome.error.message) } : undefined;
-    if (isRejected) this.#fail(version, `rejected it: ${this.#rejected?.reason}`);
+    const rejected = this.#rejected;
+    if (rejected !== undefined) this.#fail(rejected.version, `rejected it: ${rejected.reason}`);
     // `apply` takes effect before the release counts as applied, so a check can fail while the old version is reported.
-    else if (version === this.#version && this.#wasHealthy && !this.#isHealthy) {
+    else if (version === this.#version && this.#wasHealthy && this.#health === "unhealthy") {
       this.#fail(version, `turned unhealthy: ${this.#unhealthy}`);
     }
     // An application that fails to start is not a running instance.
     if (outcome.applied === undefined && this.#running === undefined) return undefined;
     this.#startBake();
     this.#touch();
-    this.#registered ??= new Promise<void>((resolve) => {
-      this.#running = this.#run(resolve);
-    }).then(() => {
+    this.#running ??= this.#start();
+    return this.#running.registered;
+  }
+
+  #start(): { readonly registered: Promise<void>; readonly done: Promise<void> } {
+    const attempted = createDeferred<void>();
+    const registered = attempted.promise.then(() => {
       // Deferred, so that the check can use the result of `loadConfig`.
       this.#client.clock.nextTurn(() => this.#stopping.signal.aborted || this.#probe?.start());
     });
-    return this.#registered;
+    return { registered, done: this.#run(attempted.resolve) };
   }
 
   /** Stops without a write. */
   stop(): void {
     this.#stopping.abort();
     this.#probe?.close();
-    this.#bake?.timer?.cancel();
+    if (this.#bake?.phase === "timing") this.#bake.timer.cancel();
   }
 
   /** Stops and deletes the report. Waits at most 3 s and never rejects; the report expires with its session. */
   async close(): Promise<void> {
     if (this.#stopping.signal.aborted) return;
     this.stop();
-    await this.#running;
+    await this.#running?.done;
     const { id } = this.#identity;
     const { canary, rollout } = this.#received;
     const ops = [...this.#failureOps(), ...(this.#running === undefined ? [] : [op.delete(this.#key)])];
@@ -164,17 +176,28 @@ export class Reporter {
     return this.#outcome?.applied?.release?.version ?? 0;
   }
 
+  /** The latest release, if this instance has rejected it. */
+  get #rejected(): Report["rejected"] {
+    const { error, latest } = this.#outcome!;
+    const version = latest.release?.version;
+    const isRejected = error !== undefined && version !== undefined && version !== this.#version;
+    return isRejected ? { version, reason: this.#shorten(error.message) } : undefined;
+  }
+
   #shorten(text: string): string {
     return (this.#outcome?.redact(text) ?? text).slice(0, maxReasonLength);
   }
 
   /** Schedules a write. This runs while the release is being delivered, so it does no more than set a timer. */
   #touch(): void {
-    this.#isDirty = true;
-    if (this.#wake === undefined) return;
+    const writer = this.#writer;
+    if (writer.kind === "busy") {
+      writer.isDirty = true;
+      return;
+    }
     const spreadMs = Math.min(this.#current.instanceCount * spreadMsPerInstance, maxSpreadMs);
-    if (this.#failure !== undefined) this.#wake();
-    else this.#wakeTimer ??= this.#client.clock.setTimer((spreadMs * (1 + this.#client.random.next())) / 2, this.#wake);
+    if (this.#failure !== undefined) writer.wake();
+    else writer.timer ??= this.#client.clock.setTimer((spreadMs * (1 + this.#client.random.next())) / 2, writer.wake);
   }
 
   #fail(version: number, reason: string): void {
@@ -190,13 +213,14 @@ export class Reporter {
     // A manual promotion cuts the bake time short.
     const isCutShort = this.#bake?.phase === "timing" && !rollout?.bakeTimeMs;
     if (this.#bake?.version === version && !isCutShort) return;
-    this.#bake?.timer?.cancel();
-    const elapsed = this.#probe === undefined ? "done" : "checking";
-    if (rollout?.version !== version) this.#bake = { version, phase: "done" };
-    else if (rollout.bakeTimeMs === 0) this.#bake = { version, phase: elapsed };
+    if (this.#bake?.phase === "timing") this.#bake.timer.cancel();
+    const done = { phase: "done", version } as const;
+    const elapsed: Bake = this.#probe === undefined ? done : { phase: "checking", version, hasCheckStarted: false };
+    if (rollout?.version !== version) this.#bake = done;
+    else if (rollout.bakeTimeMs === 0) this.#bake = elapsed;
     else {
       const onElapsed = (): void => {
-        this.#bake = { version, phase: elapsed };
+        this.#bake = elapsed;
         this.#touch();
       };
       const timer = this.#client.clock.setTimer(rollout.bakeTimeMs, onElapsed);
@@ -206,32 +230,32 @@ export class Reporter {
 
   async #runCheck(context: { readonly signal: AbortSignal }): Promise<unknown> {
     const bake = this.#bake;
-    this.#checkedBake = bake;
+    if (bake?.phase === "checking") bake.hasCheckStarted = true;
     const result = await this.#identity.check?.run(context);
-    if (result !== false && !context.signal.aborted && bake?.phase === "checking") {
-      bake.phase = "done";
-      this.#touch();
-    }
+    if (result !== false && !context.signal.aborted && bake === this.#bake) this.#endCheckedBake();
     return result;
+  }
+
+  #endCheckedBake(): void {
+    if (this.#bake?.phase !== "checking" || !this.#bake.hasCheckStarted) return;
+    this.#bake = { phase: "done", version: this.#bake.version };
+    this.#touch();
   }
 
   #onHealth(isHealthy: boolean): void {
     // An unhealthy instance has no passing check to wait for, but the release gets one check: it may be the fix.
-    if (!isHealthy && this.#bake?.phase === "checking" && this.#checkedBake === this.#bake) {
-      this.#bake.phase = "done";
-      this.#touch();
-    }
-    if (this.#hasChecked && isHealthy === this.#isHealthy) return;
-    this.#hasChecked = true;
+    if (!isHealthy) this.#endCheckedBake();
+    const health = isHealthy ? "healthy" : "unhealthy";
+    if (health === this.#health) return;
     // Only a transition is held against a release: it may be the fix for an instance that was already unhealthy.
-    const isFailure = this.#isHealthy && !isHealthy;
-    this.#isHealthy = isHealthy;
+    const isFailure = this.#health === "healthy";
+    this.#health = health;
     if (isFailure) this.#fail(this.#version, `turned unhealthy: ${this.#unhealthy}`);
     this.#touch();
   }
 
   get #unhealthy(): string | undefined {
-    if (this.#isHealthy) return undefined;
+    if (this.#health === "unchecked" || this.#health === "healthy") return undefined;
     return this.#shorten(reasonOf(this.#probe?.failure ?? "the health check has not passed yet"));
   }
 
@@ -264,15 +288,16 @@ export class Reporter {
 
   async #untilChanged(session: Session): Promise<void> {
     const scope = anySignal(this.#stopping.signal, session.signal);
+    const isDirty = this.#writer.kind === "busy" && this.#writer.isDirty;
+    const woken = createDeferred<void>();
+    const idle: Writer = { kind: "idle", wake: woken.resolve };
+    this.#writer = idle;
     try {
-      const woken = new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-      if (this.#isDirty) this.#touch();
-      await raceAbort(woken, scope.signal);
+      if (isDirty) this.#touch();
+      await raceAbort(woken.promise, scope.signal);
     } finally {
-      this.#wakeTimer?.cancel();
-      this.#wake = this.#wakeTimer = undefined;
+      idle.timer?.cancel();
+      this.#writer = { kind: "busy", isDirty: true };
       scope.stop();
     }
   }
@@ -283,7 +308,7 @@ export class Reporter {
       // The compare keeps a delayed request from overwriting a newer report. If it fails, the key may have been deleted
       // along with the schema, which is then written too.
       for (let known = this.#written?.session === session ? this.#written : undefined, at = known?.revision ?? 0n; ; ) {
-        this.#isDirty = false;
+        this.#writer = { kind: "busy", isDirty: false };
         const failure = this.#failure;
         const { text, hasSchema } = this.#requirements();
         const schema = createHash("sha256").update(text).digest("hex").slice(0, 32);

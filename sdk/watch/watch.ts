@@ -32,6 +32,16 @@ const closed = closedError("the watch");
 
 const listBackoff = { initialMs: 50, maxMs: 1000 };
 
+/** What a watch is doing. It is attached to the shared stream only in the phase `watching`. */
+type Phase =
+  | { readonly kind: "watching" }
+  /** The buffer is full. The watch resumes once the reader has caught up. */
+  | { readonly kind: "paused" }
+  /** The range is being listed. `after` is the phase that follows, which the reader changes by catching up. */
+  | { readonly kind: "listing"; after: "watching" | "paused" }
+  /** Final. `failure` is undefined if the watch was closed. */
+  | { readonly kind: "ended"; readonly failure: ClientError | undefined };
+
 /**
  * A watch, read with `for await`. It starts when it is created, and ends on `close()`, on leaving the loop, on
  * abort, on a permanent error, or when the client closes. After a disconnect or failover it resumes at the first
@@ -62,15 +72,11 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #next = 0n;
   /** Earlier events update the state but are not delivered, because `startRevision` is later. */
   #deliverFrom = 0n;
-  /** Incremented for each listing of the range, so that the results of superseded listings are ignored. */
+  /** Incremented for each listing of the range, so that `#readBase` can tell that a later one has superseded it. */
   #listing = 0;
-  /** The range is being listed. The watch is detached meanwhile. */
-  #isListing = false;
-  #isPaused = false;
+  #phase: Phase = { kind: "watching" };
   readonly #staleness: Staleness;
   #isRef: boolean;
-  #failure: ClientError | undefined;
-  #isEnded = false;
   #arrival: Deferred<void> | undefined;
   /** Serializes concurrent calls of `next()`. */
   #reads: Promise<unknown> = Promise.resolve();
@@ -101,7 +107,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       onFailed: (error) => this.#end(error),
     };
     this.#stopListening = onAbort(options.signal, () => this.#end(abortError(options.signal!, "notApplied")));
-    if (!this.#isEnded) this.#start();
+    if (!this.isEnded) this.#start();
   }
 
   /**
@@ -140,7 +146,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   /** True once the watch has ended. After a failure, buffered batches can still be read. */
   get isEnded(): boolean {
-    return this.#isEnded;
+    return this.#phase.kind === "ended";
   }
 
   /** Requests a progress notification. With the `progress` option it is delivered as a `progress` batch. */
@@ -190,10 +196,9 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   /** Returns the position and buffer state, for `client.inspect()`. */
   inspect() {
-    const state = this.#isListing ? "listing" : this.#isPaused ? "paused" : "watching";
     return {
       keys: this.#name,
-      state: this.#isEnded ? "ended" : state,
+      state: this.#phase.kind,
       delivered: this.#delivered.toString(),
       received: (this.#next === 0n ? 0n : this.#next - 1n).toString(),
       buffered: this.#buffer.events,
@@ -210,10 +215,14 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     else if (startRevision !== undefined) {
       this.#next = startRevision;
       this.#deliverFrom = startRevision;
-      if (this.#state === undefined) this.#host.mux.attach(this.#watcher);
+      if (this.#state === undefined) this.#attach();
       else this.#startAt(startRevision, this.#state);
-    } else if (this.#state === undefined) this.#host.mux.attach(this.#watcher);
+    } else if (this.#state === undefined) this.#attach();
     else this.#startNow(this.#state);
+  }
+
+  #attach(): void {
+    if (this.#phase.kind === "watching") this.#host.mux.attach(this.#watcher);
   }
 
   /** Lists the current keys as the initial state and watches from the next revision. */
@@ -221,7 +230,6 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#list({ keysOnly: true }, (kvs, revision) => {
       state.setBase(kvs);
       this.#next = revision + 1n;
-      this.#host.mux.attach(this.#watcher);
     });
   }
 
@@ -229,7 +237,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #startAt(startRevision: bigint, state: WatchState): void {
     if (startRevision === 1n) {
       state.setBase([]);
-      this.#host.mux.attach(this.#watcher);
+      this.#attach();
       return;
     }
     void this.#readBase(startRevision, state);
@@ -237,23 +245,22 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   async #readBase(startRevision: bigint, state: WatchState): Promise<void> {
     const listing = ++this.#listing;
-    const attached = (): void => this.#host.mux.attach(this.#watcher);
     // Attach now unless the start may be a future revision, which only the listing can determine.
-    if (startRevision <= this.#host.invoker.guard.revision + 1n) attached();
+    if (startRevision <= this.#host.invoker.guard.revision + 1n) this.#attach();
     try {
       const { kvs } = await this.#listOnce({ keysOnly: true, revision: startRevision - 1n });
       if (listing !== this.#listing) return;
       state.setBase(kvs);
-      attached();
+      this.#attach();
     } catch (error) {
-      if (this.#isEnded || listing !== this.#listing) return;
+      if (this.isEnded || listing !== this.#listing) return;
       const code = (error as ClientError).code;
       if (code === "FUTURE_REVISION") {
         // Use the current keys as the initial state. Events before the start update it without being delivered.
         this.#startNow(state);
       } else {
         // The watch works without the initial keys, but a resync will then report the full state.
-        attached();
+        this.#attach();
       }
     }
   }
@@ -348,7 +355,6 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       if (kind === "resync") this.#publish("resync");
       const wanted = events.filter((event) => this.#isWanted(event));
       this.#push({ kind, revision, events: wanted, isFullState, header: undefined });
-      if (!this.#isPaused) this.#host.mux.attach(this.#watcher);
     });
   }
 
@@ -369,19 +375,23 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#relist(hasBegun ? "resync" : "snapshot");
   }
 
-  /** Lists the range, retrying transient errors until the watch ends, and calls `onListed`. */
+  /** Lists the range, retrying transient errors until the watch ends, calls `onListed`, and resumes watching. */
   #list(options: { keysOnly: boolean }, onListed: (kvs: Page["kvs"], revision: bigint) => void): void {
-    this.#isListing = true;
+    const before = this.#phase;
+    if (before.kind === "ended") return;
+    const phase: Phase = { kind: "listing", after: before.kind === "listing" ? before.after : before.kind };
+    this.#phase = phase;
     const { clock, random } = this.#host.invoker;
-    const listing = ++this.#listing;
-    const isOver = (): boolean => this.#isEnded || listing !== this.#listing;
+    this.#listing += 1;
+    const isOver = (): boolean => this.#phase !== phase;
     void (async () => {
       for (let attempt = 1; !isOver(); attempt++) {
         try {
           const { kvs, revision } = await this.#listOnce(options);
           if (isOver()) return;
-          this.#isListing = false;
+          this.#phase = { kind: phase.after };
           onListed(kvs, revision);
+          this.#attach();
           return;
         } catch (error) {
           if (isOver()) return;
@@ -423,7 +433,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       return;
     }
     // The server keeps the history, so the watch can resume later instead of buffering without bound.
-    this.#isPaused = true;
+    if (this.#phase.kind === "watching") this.#phase = { kind: "paused" };
     this.#staleness.onDetached();
     this.#host.mux.detach(this.#watcher);
     this.#publish("pause");
@@ -432,9 +442,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   async #read(): Promise<IteratorResult<WatchBatch<T>, undefined>> {
     for (;;) {
       // Buffered batches are still delivered after a failure, but not after `close()`.
-      const batch = this.#isEnded && this.#failure === undefined ? undefined : this.#buffer.shift();
+      const phase = this.#phase;
+      const batch = phase.kind === "ended" && phase.failure === undefined ? undefined : this.#buffer.shift();
       if (batch !== undefined) {
-        if (this.#isPaused && this.#buffer.isLow) this.#resume();
+        if (this.#buffer.isLow) this.#resume();
         this.#isDecoding = true;
         try {
           const decoded = await toWatchBatch(batch, this.#codec, this.#host.context.namespace.length);
@@ -444,23 +455,27 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
           this.#isDecoding = false;
         }
       }
-      if (this.#failure !== undefined) throw this.#failure;
-      if (this.#isEnded) return { done: true, value: undefined };
+      if (phase.kind === "ended") {
+        if (phase.failure !== undefined) throw phase.failure;
+        return { done: true, value: undefined };
+      }
       this.#arrival ??= createDeferred<void>();
       await this.#arrival.promise;
     }
   }
 
   #resume(): void {
-    this.#isPaused = false;
+    const phase = this.#phase;
+    if (phase.kind === "paused") this.#phase = { kind: "watching" };
+    else if (phase.kind === "listing" && phase.after === "paused") phase.after = "watching";
+    else return;
     this.#publish("resume");
-    if (!this.#isListing && !this.#isEnded) this.#host.mux.attach(this.#watcher);
+    this.#attach();
   }
 
   #end(failure: ClientError | undefined): void {
-    if (this.#isEnded) return;
-    this.#isEnded = true;
-    this.#failure = failure;
+    if (this.isEnded) return;
+    this.#phase = { kind: "ended", failure };
     this.#staleness.onDetached();
     this.#ending.abort(ended);
     this.#stopListening?.();

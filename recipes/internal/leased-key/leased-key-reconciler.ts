@@ -54,11 +54,15 @@ export interface ReconcilerOptions<C> {
   readonly onFailed: (error: unknown) => void;
 }
 
-interface Written {
-  readonly session: Session;
-  readonly version: number;
-  readonly modRevision: bigint;
-}
+/** What is known about the key. `modRevision` is always that of our last write. */
+type KeyState =
+  /** No write of ours has been confirmed yet. */
+  | { readonly kind: "new"; readonly modRevision: 0n }
+  | { readonly kind: "written"; readonly modRevision: bigint; readonly session: Session; readonly version: number }
+  /** The key was deleted, by us or externally. The next write starts a new epoch. */
+  | { readonly kind: "deleted"; readonly modRevision: bigint }
+  /** The key may have changed since, so it is read before the next write. */
+  | { readonly kind: "unknown"; readonly modRevision: bigint };
 
 /**
  * What the reconciler is working towards. `publish` and `unpublish` switch between the first two states.
@@ -78,17 +82,14 @@ export class LeasedKeyReconciler<C> {
   #state: State = { kind: "unpublished" };
   /** Serializes content changes, so that a rejection is attributed to the right one. */
   #updating: Promise<unknown> = Promise.resolve();
-  #refused: { readonly version: number; readonly error: unknown } | undefined;
+  #rejected: { readonly version: number; readonly error: unknown } | undefined;
   readonly #desired: DesiredValue<C>;
   #epoch = 1;
-  /** The next write starts a new epoch. */
-  #isNewEpoch = false;
-  #turn: { readonly session: Session; readonly turn: LocalLock } | undefined;
-  #written: Written | undefined;
+  /** Held from the first attempt to write under a session until the key is removed. */
+  #localLock: { readonly session: Session; readonly lock: LocalLock } | undefined;
+  #key: KeyState = { kind: "new", modRevision: 0n };
   /** Delays revoking the key's lease until the key has moved to a new session. */
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
-  /** Revision of our last write; `0n` before the first. */
-  #lastRevision = 0n;
   /** Revision of the last deletion that the watch has delivered since the last write was sent, or `0n`. */
   #deletedRevision = 0n;
   #watch: Watch<Uint8Array> | undefined;
@@ -111,8 +112,8 @@ export class LeasedKeyReconciler<C> {
     return this.#desired.content;
   }
 
-  get hasBeenOurs(): boolean {
-    return this.#lastRevision > 0n;
+  get hasBeenWritten(): boolean {
+    return this.#key.kind !== "new";
   }
 
   /** Waits until the key is written, without publishing it. */
@@ -148,9 +149,9 @@ export class LeasedKeyReconciler<C> {
     this.#desired.change(content);
     this.#notify();
     const { version } = this.#desired;
-    const isRejected = (): boolean => (this.#refused?.version ?? 0) >= version;
+    const isRejected = (): boolean => (this.#rejected?.version ?? 0) >= version;
     await this.#until(() => isRejected() || this.#hasWritten(version), undefined);
-    if (isRejected()) throw this.#refused?.error;
+    if (isRejected()) throw this.#rejected?.error;
     if ((this.#written?.version ?? 0) < version) this.#throwIfClosing();
   }
 
@@ -196,6 +197,14 @@ export class LeasedKeyReconciler<C> {
     }
   }
 
+  get #written(): Extract<KeyState, { kind: "written" }> | undefined {
+    return this.#key.kind === "written" ? this.#key : undefined;
+  }
+
+  #markKey(kind: "deleted" | "unknown"): void {
+    if (this.#key.kind !== "new") this.#key = { kind, modRevision: this.#key.modRevision };
+  }
+
   get #isWanted(): boolean {
     return this.#state.kind === "published";
   }
@@ -209,7 +218,7 @@ export class LeasedKeyReconciler<C> {
   }
 
   get #isGone(): boolean {
-    return this.#written === undefined && (this.#turn === undefined || this.#turn.session.lost !== undefined);
+    return this.#written === undefined && (this.#localLock === undefined || this.#localLock.session.lost !== undefined);
   }
 
   async #end(): Promise<void> {
@@ -263,9 +272,9 @@ export class LeasedKeyReconciler<C> {
   #fail(error: unknown): void {
     this.#retain(undefined);
     this.#state = { kind: "stopped", error, isClosed: this.#isClosing };
-    this.#written = undefined;
-    this.#turn?.turn.leave();
-    this.#turn = undefined;
+    this.#markKey("unknown");
+    this.#localLock?.lock.leave();
+    this.#localLock = undefined;
     this.#changed.notifyAll();
   }
 
@@ -281,19 +290,19 @@ export class LeasedKeyReconciler<C> {
       return;
     }
     // A new session starts a new epoch, even if the key still exists under the old one.
-    if (written !== undefined && written.session !== session) this.#isNewEpoch = true;
+    if (written !== undefined && written.session !== session) this.#epoch += 1;
     const { content, version } = this.#desired;
     try {
       await this.#write(session, content, version);
     } catch (error) {
       const instead = isPermanent(error) ? this.#desired.withdraw(content) : "none";
       if (instead === "none") throw error;
-      this.#refused = { version, error };
+      this.#rejected = { version, error };
       this.#options.onError(error);
       this.#renew();
       // The accepted content is still stored, unless the session has changed.
       const isThere = instead === "accepted" && this.#written?.session === session;
-      if (isThere) this.#written = { ...this.#written!, version: this.#desired.version };
+      if (isThere) this.#key = { ...this.#written!, version: this.#desired.version };
     }
   }
 
@@ -309,20 +318,20 @@ export class LeasedKeyReconciler<C> {
 
   /** Allows one reconciler per key and session; two would undo each other's writes. */
   async #acquireLocalLock(session: Session): Promise<void> {
-    if (this.#turn?.session === session) return;
-    this.#turn?.turn.leave();
-    this.#turn = undefined;
-    const turn = await tryAcquireLocalLock(session, this.#options.key);
-    if (turn === undefined) {
+    if (this.#localLock?.session === session) return;
+    this.#localLock?.lock.leave();
+    this.#localLock = undefined;
+    const lock = await tryAcquireLocalLock(session, this.#options.key);
+    if (lock === undefined) {
       throw new RecipeError("CONFLICT", `${this.#options.key} is already registered by this process`);
     }
-    this.#turn = { session, turn };
+    this.#localLock = { session, lock };
   }
 
   async #write(session: Session, content: C, version: number): Promise<void> {
     const { key, value, authorOf, others } = this.#options;
     const { client } = session;
-    const swept = this.hasBeenOurs ? [] : others.map((range) => op.delete(range));
+    const swept = this.hasBeenWritten ? [] : others.map((range) => op.delete(range));
     let expected: bigint;
     if (this.#written !== undefined) expected = this.#written.modRevision;
     else {
@@ -332,8 +341,10 @@ export class LeasedKeyReconciler<C> {
       expected = there?.modRevision ?? 0n;
     }
     for (;;) {
-      if (this.#isNewEpoch && this.hasBeenOurs) this.#epoch += 1;
-      this.#isNewEpoch = false;
+      if (this.#key.kind === "deleted") {
+        this.#epoch += 1;
+        this.#markKey("unknown");
+      }
       const epoch = this.#epoch;
       const attempt = client
         .txn()
@@ -345,7 +356,7 @@ export class LeasedKeyReconciler<C> {
       // The watch may have delivered a successor's write before this response.
       if (this.#state.kind === "stopped") return;
       if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
-      this.#written = undefined;
+      if (this.#key.kind === "written") this.#markKey("unknown");
       const now = result.responses[0];
       // An earlier attempt with an unknown outcome was applied.
       if (now !== undefined && authorOf(now.value, epoch, version) === "this") {
@@ -357,9 +368,12 @@ export class LeasedKeyReconciler<C> {
     }
   }
 
-  /** A foreign value that is older than our last write came back with a snapshot restore and does not replace us. */
+  /**
+   * Whether another process took over the key. A foreign value that is older than our last write is no takeover: a
+   * snapshot restore brought it back.
+   */
   #isSuccessor(now: KeyValue<Uint8Array> | undefined): boolean {
-    return this.hasBeenOurs && now !== undefined && now.modRevision >= this.#lastRevision && this.#isForeign(now);
+    return this.hasBeenWritten && now !== undefined && now.modRevision >= this.#key.modRevision && this.#isForeign(now);
   }
 
   #isForeign(now: KeyValue<Uint8Array> | undefined): boolean {
@@ -369,18 +383,17 @@ export class LeasedKeyReconciler<C> {
   /** Writes the tombstone and deletes the key, if it is ours. */
   async #remove(): Promise<void> {
     const { key } = this.#options;
-    const held = this.#turn;
+    const held = this.#localLock;
     if (held === undefined) return;
-    const { session, turn } = held;
+    const { session, lock } = held;
     // After an unknown outcome, read the key. The orphan key cleaner handles writes that arrive later.
-    const isOpen = turn.hasUnknownWrite && session.lost === undefined;
+    const isOpen = lock.hasUnknownWrite && session.lost === undefined;
     const known = this.#written?.modRevision ?? (isOpen ? await this.#revisionOfOwn(session) : undefined);
     await this.#ifOwn(session, await this.#writeTombstone(session, known), op.delete(key));
     this.#retain(undefined);
-    this.#written = undefined;
-    this.#isNewEpoch = true;
-    this.#turn = undefined;
-    turn.leave();
+    this.#markKey("deleted");
+    this.#localLock = undefined;
+    lock.leave();
   }
 
   /** Returns the key's new revision, or `undefined` if it is gone or belongs to another process. */
@@ -423,7 +436,7 @@ export class LeasedKeyReconciler<C> {
       try {
         return await txn.commit({ signal: session.signal });
       } catch (error) {
-        if (error instanceof ClientError && error.outcome === "unknown") this.#turn?.turn.markUnknownWrite();
+        if (error instanceof ClientError && error.outcome === "unknown") this.#localLock?.lock.markUnknownWrite();
         throwIfNoLease(session, error);
         session.throwIfLost();
         if (!isRetryable(error)) throw error;
@@ -435,9 +448,8 @@ export class LeasedKeyReconciler<C> {
 
   #onWritten(session: Session, content: C, version: number, modRevision: bigint): void {
     this.#desired.accept(content);
-    this.#written = { session, version, modRevision };
+    this.#key = { kind: "written", session, version, modRevision };
     this.#retain(session);
-    this.#lastRevision = modRevision;
     this.#options.onWritten(session, modRevision);
     if (this.#watch === undefined) void this.#follow(session, modRevision + 1n);
     // Watch events are not ordered with responses, so the deletion of this write may have arrived first.
@@ -459,7 +471,7 @@ export class LeasedKeyReconciler<C> {
         if (isFullState && events.length === 0) this.#onDeleted(revision);
         for (const event of events) {
           // A restore has undone our last write.
-          if (kind === "resync" && event.modRevision < this.#lastRevision) this.#onDeleted(revision);
+          if (kind === "resync" && event.modRevision < this.#key.modRevision) this.#onDeleted(revision);
           else if (event.type === "put") this.#onPut(event.kv);
           else this.#onDeleted(event.modRevision);
         }
@@ -487,8 +499,7 @@ export class LeasedKeyReconciler<C> {
     this.#deletedRevision = revision;
     const written = this.#written;
     if (written === undefined || revision <= written.modRevision || !this.#isWanted) return;
-    this.#written = undefined;
-    this.#isNewEpoch = true;
+    this.#markKey("deleted");
     this.#renew();
     this.#options.onVanished(written.session);
     // The lease may have expired unnoticed, which affects all users of the session.
@@ -496,7 +507,7 @@ export class LeasedKeyReconciler<C> {
   }
 
   async #untilChanged(): Promise<void> {
-    const scope = anySignal(this.#ending.signal, this.#turn?.session.signal);
+    const scope = anySignal(this.#ending.signal, this.#localLock?.session.signal);
     try {
       await new Promise<void>((resolve) => {
         if (this.#isChanged || scope.signal.aborted) return resolve();

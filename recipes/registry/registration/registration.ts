@@ -190,7 +190,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     const { end, state } = this.#presence;
     if (end !== undefined) return end;
     if (this.#drainedBy !== undefined) return "drained";
-    if (!this.#isHealthy) return state !== "absent" || this.#reconciler.hasBeenOurs ? "unhealthy" : "registering";
+    if (!this.#isHealthy) return state !== "absent" || this.#reconciler.hasBeenWritten ? "unhealthy" : "registering";
     return states[state];
   }
 
