@@ -1,7 +1,7 @@
 // Public API of the recipes: coordination primitives built on the public SDK.
 export { Barrier, type HoldOptions } from "./barrier/barrier.ts";
 export { BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
-export { type ClusterKeys, cluster } from "./config/cluster-source.ts";
+export { type ClusterSourceOptions, clusterSource } from "./config/cluster-source.ts";
 export { Config } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
 export type {
@@ -16,21 +16,20 @@ export { ConfigReleases } from "./config/config-releases.ts";
 export { ConfigSlice, type ConfigSliceEvents } from "./config/config-slice.ts";
 export {
   type ConfigSource,
-  defaults,
-  type EnvOptions,
-  env,
-  type FileOptions,
-  file,
-  type LiveSource,
-  type SourceState,
-  type StaticSource,
+  type ConfigSourceState,
+  defaultsSource,
+  type EnvSourceOptions,
+  envSource,
+  type FileSourceOptions,
+  fileSource,
+  type LiveConfigSource,
+  type StaticConfigSource,
 } from "./config/config-sources.ts";
 export type { ConfigTree, DeepReadonly } from "./config/config-tree.ts";
-export { parseConfigDocument } from "./config/config-value.ts";
 export { listConfigs } from "./config/list-configs.ts";
 export { loadConfig } from "./config/load-config.ts";
 export { generateConfigKey } from "./config/release-secrets.ts";
-export { type ReleaseSourceOptions, releases } from "./config/release-source.ts";
+export { type ReleaseSourceOptions, releaseSource } from "./config/release-source.ts";
 export type {
   CanarySelector,
   ConfigKeys,
@@ -82,16 +81,16 @@ export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
 export type { RemovalResult } from "./internal/leased-key/presence.ts";
-export { type HolderInfo, type LockContender, parseHolder } from "./internal/ownership/contenders.ts";
+export type { HolderInfo, LockContender } from "./internal/ownership/contenders.ts";
 export { Ownership, type OwnershipState, type ReleaseResult } from "./internal/ownership/ownership.ts";
 export type { WaitOptions } from "./internal/waiting.ts";
-export { type OnceContext, once } from "./jobs/once.ts";
+export { type RunOnceContext, runOnce } from "./jobs/once.ts";
 export {
   Schedule,
   type ScheduleContext,
   type ScheduleEvents,
   type ScheduleOptions,
-  schedule,
+  startSchedule,
 } from "./jobs/schedule.ts";
 export type { ScheduleRun } from "./jobs/schedule-record.ts";
 export {
@@ -100,11 +99,11 @@ export {
   type SingletonEvents,
   type SingletonOptions,
   type SingletonState,
-  singleton,
+  startSingleton,
 } from "./jobs/singleton.ts";
 export { HeldLock, Lockable } from "./lock/lockable.ts";
 export { Locks, type LocksOptions } from "./lock/locks.ts";
-export { acquireAll, HeldLocks, runWithAll } from "./lock/multi-lock.ts";
+export { acquireLocks, HeldLocks, runWithLocks } from "./lock/multi-lock.ts";
 export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
 export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
@@ -148,7 +147,6 @@ export {
   type GrpcResolverOptions,
   registerGrpcResolver,
 } from "./registry/grpc-resolver/grpc-resolver.ts";
-export { ProbeAllowList } from "./registry/persistent/allow-list.ts";
 export {
   type CheckChange,
   HealthChecker,
@@ -174,13 +172,13 @@ export { Registry, type RegistryOptions } from "./registry/registry.ts";
 export type { Locality } from "./registry/resolver/locality.ts";
 export type { FailureBackoff } from "./registry/resolver/outlier-detection.ts";
 export {
-  type Candidate,
-  leastPending,
+  leastPendingStrategy,
+  type PickCandidate,
   type PickStrategy,
-  random,
-  roundRobin,
-  sticky,
-  weighted,
+  randomStrategy,
+  roundRobinStrategy,
+  stickyStrategy,
+  weightedStrategy,
 } from "./registry/resolver/pick.ts";
 export {
   type PickResult,

@@ -4,7 +4,7 @@ import { EventEmitter } from "node:events";
 import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
-import { Raw } from "./admin/raw.ts";
+import { RawApi } from "./admin/raw.ts";
 import { handshake } from "./call/handshake.ts";
 import { methodsByPath } from "./call/methods.ts";
 import { ProcessRef } from "./call/process-ref.ts";
@@ -82,8 +82,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly cluster: Cluster;
   /** Status, alarms, defragmentation and snapshots. */
   readonly maintenance: Maintenance;
-  /** Calls with etcd's protobuf messages. See {@link Raw}. */
-  readonly raw: Raw;
+  /** Calls with etcd's protobuf messages. See {@link RawApi}. */
+  readonly raw: RawApi;
   /** The source of time for this client and its recipes. See {@link ClientOptions.clock}. */
   readonly clock: Clock;
   /** @internal The source of jitter and IDs for this client and its recipes. */
@@ -164,7 +164,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);
     this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
-    this.raw = new Raw(this.#invoker);
+    this.raw = new RawApi(this.#invoker);
   }
 
   /** The connection status. Changes are emitted as `status` events. */

@@ -1,9 +1,9 @@
-// The public API of the SDK. Anything that is not exported here is internal.
+// The public API of the SDK. Anything that is not exported here is internal; see also internal.ts.
 
 // The declarations use Node's types, which TypeScript 6 and later load only on request.
 /// <reference types="node" preserve="true" />
 
-/** Types of etcd's protobuf messages, for {@link Raw}. */
+/** Types of etcd's protobuf messages, for {@link RawApi}. */
 /** @hidden Generated from the .proto files, which are their reference. */
 export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
 /** @hidden */
@@ -20,20 +20,16 @@ export type {
   MemberStatus,
   SnapshotChunk,
 } from "./admin/maintenance.ts";
-export { methods, type Raw } from "./admin/raw.ts";
-export type { Method } from "./call/methods.ts";
+export { type RawApi, rpcMethods } from "./admin/raw.ts";
+export type { RpcMethod } from "./call/methods.ts";
 export { Client, type ClientEvents, type ClientStatus, type CloseOptions, connect } from "./client.ts";
-export type { Metadata } from "./connection/connection.ts";
-export { CallFailure } from "./connection/grpc-status.ts";
-export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
-export { readTls } from "./connection/tls-source.ts";
 export type {
   CallDiagnostics,
   ConnectionDiagnostics,
   LeaseDiagnostics,
   WatchDiagnostics,
 } from "./diagnostics.ts";
-export { type Duration, type DurationString, toMs } from "./duration.ts";
+export type { Duration, DurationString } from "./duration.ts";
 export { clientOptionsFromEnv } from "./environment.ts";
 export {
   AbortError,
@@ -60,25 +56,22 @@ export {
 } from "./errors.ts";
 export type { Clock, Timer } from "./internal/clock.ts";
 export {
-  bytes,
+  bytesCodec,
   type Codec,
-  type Decoded,
-  decodeValue,
-  encodeValue,
-  json,
-  protobuf,
+  type DecodedValue,
+  jsonCodec,
+  protobufCodec,
   SchemaError,
   type SchemaInput,
   type SchemaOutput,
   type StandardIssue,
   type StandardResult,
   type StandardSchema,
-  string,
-  validate,
+  stringCodec,
 } from "./keys/codec.ts";
 export { type Compare, type CompareBuilder, type CompareOperator, compare } from "./keys/compare.ts";
 export type { Header, KeyInfo, KeyValue } from "./keys/key-value.ts";
-export { type Key, type KeyOrRange, type KeyRange, prefixEnd } from "./keys/keys.ts";
+export type { Key, KeyOrRange, KeyRange } from "./keys/keys.ts";
 export type {
   ConsistencyOptions,
   CreateResult,
@@ -105,9 +98,8 @@ export {
 } from "./keys/op.ts";
 export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
 export type { CollectionOptions, Keyspace } from "./keyspace.ts";
-export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
 export type { GrantOptions, LeaseGrant, LeaseInfo, Leases, OpenLeaseOptions } from "./lease/lease.ts";
-export { formatLeaseId, type LeaseHandle, type LeaseState } from "./lease/lease-handle.ts";
+export type { LeaseHandle, LeaseState } from "./lease/lease-handle.ts";
 export type { Logger, LogMethod } from "./logger.ts";
 export type {
   CallOptions,

@@ -404,6 +404,7 @@ function moduleOf(file: string): string {
 function allows(rule: Rule, file: string, target: string): boolean {
   if (!target.includes(":") && moduleOf(target) === moduleOf(file)) return true;
   if (target === "sdk/internal/backoff.ts") return true;
+  if (target.endsWith("/internal.ts") && rule.may.includes(target.replace("internal", "index"))) return true;
   if (target === "sdk/internal/clock.ts" && rule.may.includes("sdk/index.ts")) return true;
   return rule.may.some((allowed) => {
     if (allowed === "package:" || allowed === "node:") return target.startsWith(allowed);

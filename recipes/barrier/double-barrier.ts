@@ -2,7 +2,7 @@
 //   <name>/waiters/<lease>-<random>   one leased key per participant that has entered and not left
 //   <name>/ready                      written when the round is full; only a write newer than a waiter's key admits it
 
-import { bytes, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
@@ -149,7 +149,10 @@ export class DoubleBarrier {
     const read = (at: typeof preferred, signal: AbortSignal) =>
       this.#client
         .txn()
-        .then(op.list({ prefix: waitersPrefix(this.name) }, { ...at, codec: bytes }), op.keys(readyKey(this.name), at))
+        .then(
+          op.list({ prefix: waitersPrefix(this.name) }, { ...at, codec: bytesCodec }),
+          op.keys(readyKey(this.name), at),
+        )
         .commit({ signal });
     const { revision, responses } = await retryInSession(entry.session, deadline, (signal) =>
       read(preferred, signal).catch((error) => {

@@ -1,35 +1,35 @@
 // The source that reads plain keys.
-import { bytes, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
+import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
 import { reasonOf } from "../errors.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
 import {
   type ClusterLocation,
   type ConfigSource,
+  type ConfigSourceState,
+  type LiveConfigSource,
   type LiveFeed,
-  type LiveSource,
   namespaceOf,
   type SourceProblem,
-  type SourceState,
   treeOf,
 } from "./config-sources.ts";
 import type { Path } from "./config-tree.ts";
 import { parseDocument } from "./config-value.ts";
 
 /** Location in the store: one key that holds a document, or a prefix ending in a slash with one key per value. */
-export type ClusterKeys = { readonly key: string } | { readonly prefix: string };
+export type ClusterSourceOptions = { readonly key: string } | { readonly prefix: string };
 
 /**
  * A source that watches plain keys.
  * - `{ prefix: "config/app/" }`: the key `config/app/http/port` becomes `{ http: { port } }`. Values are parsed like
- *   those of {@link env}. Empty keys that end in a slash, which key browsers create as directories, are ignored.
+ *   those of {@link envSource}. Empty keys that end in a slash, which key browsers create as directories, are ignored.
  * - `{ key: "config/app" }`: the key holds a JSON object or a YAML mapping.
  *
  * Keys written by one transaction arrive as one change, even if they belong to several sources of the same client.
  *
  * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
  */
-export function cluster(client: Client, keys: ClusterKeys): LiveSource {
+export function clusterSource(client: Client, keys: ClusterSourceOptions): LiveConfigSource {
   const isOpen = "prefix" in keys && keys.prefix !== "" && !keys.prefix.endsWith("/");
   // Without the slash, `config/app` would also match `config/apple`.
   if (isOpen) throw new InvalidArgumentError(`invalid prefix: expected a trailing slash, as in "${keys.prefix}/"`);
@@ -49,7 +49,7 @@ export function cluster(client: Client, keys: ClusterKeys): LiveSource {
   };
 }
 
-type OnStates = (states: readonly SourceState[]) => Promise<void>;
+type OnStates = (states: readonly ConfigSourceState[]) => Promise<void>;
 type OnError = (error: unknown) => void;
 
 /** Live sources whose states are delivered together. */
@@ -97,7 +97,8 @@ class ClusterFeed implements LiveFeed {
     const onBatch = (batch: WatchBatch<Uint8Array>) =>
       locations.length === 1 ? this.#apply(batch) : this.#read(batch);
     this.#watches = locations.map(
-      ({ client, range }) => new ListWatch(client, { range, codec: bytes, onBatch, onError, onEnd: () => undefined }),
+      ({ client, range }) =>
+        new ListWatch(client, { range, codec: bytesCodec, onBatch, onError, onEnd: () => undefined }),
     );
   }
 
@@ -129,7 +130,7 @@ class ClusterFeed implements LiveFeed {
   #read({ kind, revision }: WatchBatch<Uint8Array>): Promise<void> {
     const reading = this.#reading.then(async () => {
       if (kind === "delta" && revision <= (this.#revision ?? 0n)) return;
-      const reads = this.#locations.map(({ range }) => op.list(range, { codec: bytes }));
+      const reads = this.#locations.map(({ range }) => op.list(range, { codec: bytesCodec }));
       const txn = this.#locations[0]!.client.txn().then(...reads);
       const result = await txn.commit({ signal: this.#closing.signal });
       const values = result.responses.map(({ items }) => new Map(items.map(({ key, value }) => [key, value])));
@@ -147,7 +148,7 @@ class ClusterFeed implements LiveFeed {
   }
 }
 
-async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<SourceState, "revision">> {
+async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<ConfigSourceState, "revision">> {
   const [value] = values.values();
   if (value === undefined) return { tree: {}, problems: [] };
   try {
@@ -157,7 +158,7 @@ async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<S
   }
 }
 
-function parsePrefix(values: ReadonlyMap<string, Uint8Array>, prefix: string): Omit<SourceState, "revision"> {
+function parsePrefix(values: ReadonlyMap<string, Uint8Array>, prefix: string): Omit<ConfigSourceState, "revision"> {
   const entries: [Path, string][] = [];
   const problems: SourceProblem[] = [];
   for (const [key, value] of values) {

@@ -8,7 +8,7 @@ import type { DeepReadonly } from "./config-tree.ts";
 export interface ConfigOptions<S extends StandardSchema> {
   /** Any Standard Schema (zod, valibot, arktype, ...), synchronous or asynchronous. Its output becomes `current`. */
   readonly schema: S;
-  /** Sources in ascending precedence: {@link defaults}, {@link file}, {@link env}, {@link cluster}, {@link releases}. */
+  /** Sources in ascending precedence: {@link defaultsSource}, {@link fileSource}, {@link envSource}, {@link clusterSource}, {@link releaseSource}. */
   readonly sources: readonly ConfigSource[];
   /**
    * Path of a file that caches the last valid values from the cluster, used to start during an outage. Default: none.

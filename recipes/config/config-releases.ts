@@ -1,9 +1,10 @@
 // The publisher's API for configuration releases.
 import { hostname, userInfo } from "node:os";
-import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { RecipeError, WaitTimeoutError } from "../errors.ts";
 import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
@@ -54,7 +55,7 @@ const nothing: EarlierRelease = { version: 0, values: {}, previous: 0 };
 
 /**
  * Publishes and inspects the releases of one configuration. A release is an immutable set of values that the
- * {@link releases} source applies as a whole. The object holds no resources.
+ * {@link releaseSource} source applies as a whole. The object holds no resources.
  *
  * All calls retry while the cluster is unavailable. They reject with {@link WaitTimeoutError} after `timeout`, or with
  * {@link UnconfirmedError} if a write may have been applied.

@@ -14,7 +14,7 @@ export interface SourceProblem {
 }
 
 /** A snapshot of a source's values. */
-export interface SourceState {
+export interface ConfigSourceState {
   /** The source's values. */
   readonly tree: ConfigTree;
   /** Structural errors. If there are any, the state is rejected. */
@@ -25,26 +25,26 @@ export interface SourceState {
   readonly texts?: SourceTexts | undefined;
   /** @internal Paths of decrypted values. */
   readonly secrets?: readonly Path[];
-  /** @internal What the `lastGood` file gets instead of `tree`; see {@link LiveSource.restore}. */
+  /** @internal What the `lastGood` file gets instead of `tree`; see {@link LiveConfigSource.restore}. */
   readonly cached?: ConfigTree;
   /** @internal The release that the values belong to. */
   readonly release?: { readonly name: string; readonly version: number };
   /** @internal The state to use if this one is rejected: the stable release, for a canary. */
-  readonly fallback?: SourceState;
+  readonly fallback?: ConfigSourceState;
   /** @internal Yields the releases to start from if this one is rejected, newest first. */
-  readonly earlier?: (signal: AbortSignal | undefined) => AsyncIterable<SourceState>;
+  readonly earlier?: (signal: AbortSignal | undefined) => AsyncIterable<ConfigSourceState>;
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
-export interface StaticSource {
+export interface StaticConfigSource {
   readonly kind: "static";
   readonly name: string;
   /** Reads the source. A thrown error becomes `CONFIG_UNAVAILABLE`. */
-  readonly read: () => SourceState | Promise<SourceState>;
+  readonly read: () => ConfigSourceState | Promise<ConfigSourceState>;
 }
 
 /** A source that pushes every change. */
-export interface LiveSource {
+export interface LiveConfigSource {
   readonly kind: "live";
   readonly name: string;
   /** Returns the ID of the source's cluster; `undefined` until a member has responded. */
@@ -56,7 +56,7 @@ export interface LiveSource {
   /** @internal The clock on which the wait for the first state is timed. */
   readonly timing?: Timing;
   /** @internal Converts what was saved in the `lastGood` file back to a state. */
-  readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<SourceState>;
+  readonly restore?: (cached: ConfigTree, revision: bigint) => Promise<ConfigSourceState>;
   /** @internal The client's namespace, without which `name` does not identify the source. */
   readonly namespace?: string;
   /** @internal Set for plain keys. Those of one client are read together. */
@@ -69,15 +69,15 @@ export interface LiveSource {
 export interface ClusterLocation {
   readonly client: Client;
   readonly range: KeyOrRange;
-  readonly parse: (values: ReadonlyMap<string, Uint8Array>) => Promise<Omit<SourceState, "revision">>;
+  readonly parse: (values: ReadonlyMap<string, Uint8Array>) => Promise<Omit<ConfigSourceState, "revision">>;
 }
 
 /** An entry of {@link ConfigOptions.sources}. */
-export type ConfigSource = StaticSource | LiveSource;
+export type ConfigSource = StaticConfigSource | LiveConfigSource;
 
 export interface FollowOptions {
   /** Called with each state. The next state is not read until the returned promise resolves. */
-  readonly onState: (state: SourceState) => Promise<void>;
+  readonly onState: (state: ConfigSourceState) => Promise<void>;
   /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: unknown) => void;
 }
@@ -93,9 +93,9 @@ export interface LiveFeed {
 /** @internal What a configuration made of a source's latest state. */
 export interface SourceOutcome {
   /** The state that was validated. */
-  readonly latest: SourceState;
+  readonly latest: ConfigSourceState;
   /** The source's state in `current`, if any. */
-  readonly applied: SourceState | undefined;
+  readonly applied: ConfigSourceState | undefined;
   /** Why the latest state was rejected. */
   readonly error: ConfigError | undefined;
   readonly schema: StandardSchema;
@@ -112,14 +112,14 @@ export interface SourceOutcome {
 const noRevision = 0n;
 
 /** A source of default values. List it first, so that all other sources override it. */
-export const defaults = (tree: ConfigTree): StaticSource => ({
+export const defaultsSource = (tree: ConfigTree): StaticConfigSource => ({
   kind: "static",
   name: "defaults",
   read: () => ({ tree, problems: [], revision: noRevision }),
 });
 
-/** Options of {@link file}. */
-export interface FileOptions {
+/** Options of {@link fileSource}. */
+export interface FileSourceOptions {
   /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
   readonly optional?: boolean;
   /** Parses the file's content into an object, for example a TOML parser. Default: JSON or YAML. */
@@ -127,7 +127,7 @@ export interface FileOptions {
 }
 
 /** A source that reads an object from a UTF-8 file, at startup and on {@link Config.reload}. */
-export const file = (path: string, options: FileOptions = {}): StaticSource => ({
+export const fileSource = (path: string, options: FileSourceOptions = {}): StaticConfigSource => ({
   kind: "static",
   name: `file ${path}`,
   read: async () => {
@@ -146,10 +146,10 @@ export const file = (path: string, options: FileOptions = {}): StaticSource => (
   },
 });
 
-const emptyState: SourceState = { tree: {}, problems: [], revision: noRevision };
+const emptyState: ConfigSourceState = { tree: {}, problems: [], revision: noRevision };
 
-/** Options of {@link env}. */
-export interface EnvOptions {
+/** Options of {@link envSource}. */
+export interface EnvSourceOptions {
   /** Only variables with this prefix are read. The prefix is removed from the path. */
   readonly prefix: string;
   /** The variables to read. Default: `process.env`. */
@@ -163,7 +163,7 @@ export interface EnvOptions {
  * Values are parsed as JSON if possible and kept as strings otherwise. Numbers that would not round-trip, such as the
  * version `1.10`, stay strings. If the schema rejects a parsed value, its text is used, so `483920` can be a string.
  */
-export const env = (options: EnvOptions): StaticSource => ({
+export const envSource = (options: EnvSourceOptions): StaticConfigSource => ({
   kind: "static",
   name: "environment",
   read: () => {
@@ -181,7 +181,7 @@ const toCamelCase = (name: string): string =>
   name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());
 
 /** Builds a tree from paths and texts. Reports duplicate paths and paths that pass through another value. */
-export function treeOf(entries: readonly (readonly [Path, string])[]): Omit<SourceState, "revision"> {
+export function treeOf(entries: readonly (readonly [Path, string])[]): Omit<ConfigSourceState, "revision"> {
   const tree: Record<string, unknown> = {};
   const texts: Record<string, string> = {};
   const problems: SourceProblem[] = [];

@@ -1,8 +1,9 @@
 // Validates the merged sources of a configuration. It has no side effects, and its errors contain no secrets.
-import { SchemaError, type StandardSchema, validate } from "../../sdk/index.ts";
+import { SchemaError, type StandardSchema } from "../../sdk/index.ts";
+import { validate } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
-import type { ConfigSource, SourceProblem, SourceState } from "./config-sources.ts";
+import type { ConfigSource, ConfigSourceState, SourceProblem } from "./config-sources.ts";
 import {
   type ConfigTree,
   isWithin,
@@ -22,7 +23,7 @@ import type { SavedSource } from "./last-good.ts";
 export interface Slot {
   readonly source: ConfigSource;
   /** The latest state received; `undefined` before the first. */
-  state: SourceState | undefined;
+  state: ConfigSourceState | undefined;
   /** The error that ended its watch; cleared when it delivers a state again. */
   lastError: unknown;
   /**
@@ -31,7 +32,7 @@ export interface Slot {
    */
   applied: Omit<SavedSource, "tree" | "texts"> | undefined;
   /** The state that `current` was built from. */
-  inEffect: SourceState | undefined;
+  inEffect: ConfigSourceState | undefined;
 }
 
 type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
@@ -54,11 +55,11 @@ export class ConfigValidator<T> {
   /** Merges the states, later ones winning, and returns the schema's output or the reason for rejecting them. */
   async validate(
     slots: readonly Slot[],
-    states: readonly (SourceState | undefined)[],
+    states: readonly (ConfigSourceState | undefined)[],
   ): Promise<{ readonly value: T } | ConfigError> {
     const problem = this.#problemOf(slots, states);
     if (problem !== undefined) return problem;
-    const all = states as readonly SourceState[];
+    const all = states as readonly ConfigSourceState[];
     const first = await this.#check(all);
     const outcome = "issues" in first ? await this.#reinterpret([...all], first.issues) : first;
     if ("value" in outcome) return outcome;
@@ -71,7 +72,7 @@ export class ConfigValidator<T> {
     );
   }
 
-  #problemOf(slots: readonly Slot[], states: readonly (SourceState | undefined)[]): ConfigError | undefined {
+  #problemOf(slots: readonly Slot[], states: readonly (ConfigSourceState | undefined)[]): ConfigError | undefined {
     const silent = slots.filter((_, index) => states[index] === undefined).map(describeUnavailable);
     if (silent.length > 0) return new ConfigError("CONFIG_UNAVAILABLE", `no response from ${silent.join(", ")}`, []);
     for (const [index, slot] of slots.entries()) {
@@ -91,7 +92,7 @@ export class ConfigValidator<T> {
     return undefined;
   }
 
-  async #check(states: readonly SourceState[]): Promise<Checked<T>> {
+  async #check(states: readonly ConfigSourceState[]): Promise<Checked<T>> {
     try {
       return { value: (await validate(this.#schema, mergeTrees(states.map(({ tree }) => tree)))) as T };
     } catch (error) {
@@ -110,7 +111,7 @@ export class ConfigValidator<T> {
   }
 
   /** Validates again with the other reading of each rejected value that was parsed from text. */
-  async #reinterpret(states: SourceState[], rejected: readonly SourceProblem[]): Promise<Checked<T>> {
+  async #reinterpret(states: ConfigSourceState[], rejected: readonly SourceProblem[]): Promise<Checked<T>> {
     /** The first issue of each value that was reread. */
     const reread = new Map<string, SourceProblem>();
     let issues = rejected;
@@ -157,14 +158,14 @@ export class ConfigValidator<T> {
 }
 
 /** Returns the index of the state that supplies the value at `path`, or -1. */
-const supplierOf = (states: readonly SourceState[], path: Path): number =>
+const supplierOf = (states: readonly ConfigSourceState[], path: Path): number =>
   states.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
 
 /**
  * Replaces a parsed value by its text, or a string by the number or the YAML document that it holds. Returns `false` if
  * the value has no other reading.
  */
-async function useOtherReading(states: SourceState[], path: Path): Promise<boolean> {
+async function useOtherReading(states: ConfigSourceState[], path: Path): Promise<boolean> {
   const index = supplierOf(states, path);
   const state = states[index];
   if (state?.texts === undefined) return false;
@@ -189,7 +190,7 @@ function describeUnavailable({ source, lastError }: Slot): string {
 }
 
 /** Rejects a state older than the one already applied from the same cluster: the store has lost data. */
-function olderThanApplied({ source, applied }: Slot, { revision }: SourceState): ConfigError | undefined {
+function olderThanApplied({ source, applied }: Slot, { revision }: ConfigSourceState): ConfigError | undefined {
   if (source.kind !== "live" || applied === undefined) return undefined;
   const clusterId = source.clusterId() ?? applied.clusterId;
   if (clusterId !== applied.clusterId || revision >= applied.revision) return undefined;

@@ -21,7 +21,7 @@ import { watchSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
 import { ConfigSlice } from "./config-slice.ts";
-import type { LiveFeed, SourceState, StaticSource } from "./config-sources.ts";
+import type { ConfigSourceState, LiveFeed, StaticConfigSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
   differingPaths,
@@ -49,7 +49,7 @@ function ignoreTimeout(error: unknown): void {
 }
 
 /** Placeholder state of a source that has not responded. */
-const silence: SourceState = { tree: {}, problems: [], revision: 0n };
+const silence: ConfigSourceState = { tree: {}, problems: [], revision: 0n };
 
 /**
  * A live configuration, returned by {@link loadConfig}. Read `current` at the point of use instead of caching it: each
@@ -102,7 +102,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return this.#revision;
   }
 
-  /** The version in `current` of each {@link releases} source, by name; 0 if nothing has been published. */
+  /** The version in `current` of each {@link releaseSource} source, by name; 0 if nothing has been published. */
   get releases(): { readonly [name: string]: number } {
     const releases = this.#slots.flatMap(({ inEffect }) => inEffect?.release ?? []);
     return Object.fromEntries(releases.map(({ name, version }) => [name, version]));
@@ -305,7 +305,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
    * be meant to override the others.
    */
   async #beginWithout(
-    states: readonly (SourceState | undefined)[],
+    states: readonly (ConfigSourceState | undefined)[],
     reason: ConfigError,
   ): Promise<ConfigError | undefined> {
     if (reason.code !== "CONFIG_UNAVAILABLE") return reason;
@@ -344,7 +344,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       const slots = indexes.map((index) => this.#slots[index]!);
       const names = slots.map(({ source }) => source.name).join(", ");
       return new Promise<void>((resolve, reject) => {
-        const onStates = async (states: readonly SourceState[]): Promise<void> => {
+        const onStates = async (states: readonly ConfigSourceState[]): Promise<void> => {
           await this.#enqueue(() => this.#consider(new Map(slots.map((slot, at) => [slot, states[at]!]))));
           for (const slot of slots) slot.lastError = undefined;
           resolve();
@@ -375,7 +375,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return done;
   }
 
-  async #consider(updates: ReadonlyMap<Slot, SourceState>): Promise<void> {
+  async #consider(updates: ReadonlyMap<Slot, ConfigSourceState>): Promise<void> {
     if (this.#isClosed) return;
     const slots = [...updates.keys()];
     const isChanged = (slot: Slot): boolean => differingPaths(slot.state?.tree, updates.get(slot)?.tree).length > 0;
@@ -431,7 +431,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   /** A schema can move a secret to another path, or build a connection string from it. */
-  #followSecrets(states: readonly (SourceState | undefined)[], output: unknown): void {
+  #followSecrets(states: readonly (ConfigSourceState | undefined)[], output: unknown): void {
     const texts = states.flatMap((state) => secretTextsOf(state?.tree, this.#secrets));
     const isMoved = (value: unknown, path: Path): boolean =>
       quotesAny(value, texts) && states.every((state) => valueAt(state?.tree, path) !== value);
@@ -440,7 +440,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
 
   /** Validates the merged states and applies them. Returns the error if they are invalid. */
   async #apply(
-    states: readonly (SourceState | undefined)[],
+    states: readonly (ConfigSourceState | undefined)[],
     cause: Slot | undefined,
     { isRestored = false } = {},
   ): Promise<ConfigError | undefined> {
@@ -516,7 +516,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return paths.filter((path) => this.#restartRequired.touches(path)).map(pathText);
   }
 
-  async #save(states: readonly (SourceState | undefined)[]): Promise<void> {
+  async #save(states: readonly (ConfigSourceState | undefined)[]): Promise<void> {
     if (this.#options.lastGood === undefined) return;
     const sources = this.#slots.flatMap(({ source, applied }, index) => {
       const state = states[index];
@@ -541,7 +541,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 }
 
-async function readStatic(source: StaticSource): Promise<SourceState> {
+async function readStatic(source: StaticConfigSource): Promise<ConfigSourceState> {
   try {
     return await source.read();
   } catch (cause) {

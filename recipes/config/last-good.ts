@@ -3,7 +3,7 @@
 
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
-import type { LiveSource, SourceState } from "./config-sources.ts";
+import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 import { parseValue, type SourceTexts } from "./config-value.ts";
 
@@ -67,13 +67,16 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
 }
 
 /** Returns the entry of `source`. One from another namespace holds another configuration. */
-export const findSaved = (saved: SavedConfig, source: LiveSource): SavedSource | undefined =>
+export const findSaved = (saved: SavedConfig, source: LiveConfigSource): SavedSource | undefined =>
   saved.sources.find(
     ({ name, namespace = source.namespace }) => name === source.name && namespace === source.namespace,
   );
 
 /** Returns the saved state of `source`, if the file has one. */
-export async function restoreState(saved: SavedConfig, source: LiveSource): Promise<SourceState | undefined> {
+export async function restoreState(
+  saved: SavedConfig,
+  source: LiveConfigSource,
+): Promise<ConfigSourceState | undefined> {
   const found = findSaved(saved, source);
   if (found === undefined) return undefined;
   const { tree, texts, revision } = found;

@@ -21,9 +21,9 @@ import type { ConfigSource } from "./config-sources.ts";
  * const config = await loadConfig({
  *   schema: z.object({ http: z.object({ port: z.number(), timeoutMs: z.number() }) }),
  *   sources: [
- *     defaults({ http: { port: 8080, timeoutMs: 1000 } }),
- *     env({ prefix: "APP_" }),
- *     cluster(client, { prefix: "config/app/" }),
+ *     defaultsSource({ http: { port: 8080, timeoutMs: 1000 } }),
+ *     envSource({ prefix: "APP_" }),
+ *     clusterSource(client, { prefix: "config/app/" }),
  *   ],
  *   lastGood: "/var/lib/app/config.json",
  * });

@@ -6,7 +6,13 @@ import { ListWatch } from "../internal/list-watch.ts";
 import { connectionError } from "../internal/waiting.ts";
 import type { HealthCheck } from "../registry/registration/health-probe.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
-import { type FollowOptions, type LiveFeed, type LiveSource, namespaceOf, type SourceState } from "./config-sources.ts";
+import {
+  type ConfigSourceState,
+  type FollowOptions,
+  type LiveConfigSource,
+  type LiveFeed,
+  namespaceOf,
+} from "./config-sources.ts";
 import { type ConfigTree, isTree, valueAt } from "./config-tree.ts";
 import {
   type Current,
@@ -23,7 +29,7 @@ import { Reporter } from "./release-reporter.ts";
 import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
 import type { ConfigKeys } from "./release-types.ts";
 
-/** Options of {@link releases}. */
+/** Options of {@link releaseSource}. */
 export interface ReleaseSourceOptions {
   /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
   readonly instance?: string | undefined;
@@ -62,13 +68,13 @@ export interface ReleaseSourceOptions {
  *
  * @example
  * const schema = z.object({ port: z.number() });
- * const config = await loadConfig({ schema, sources: [defaults({ port: 8080 }), releases(client, "releases/shop")] });
+ * const config = await loadConfig({ schema, sources: [defaultsSource({ port: 8080 }), releaseSource(client, "releases/shop")] });
  */
-export function releases(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveSource {
+export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): LiveConfigSource {
   checkOptions(
     options,
     ["instance", "labels", "keys", "check", "jsonSchema", "report", "fallback", "session"],
-    "releases",
+    "releaseSource",
   );
   const { instance: id = `${hostname()}-${process.pid}`, labels = {}, check, jsonSchema, report = true } = options;
   if (typeof id !== "string" || id === "")
@@ -80,7 +86,7 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
   const keys = new ReleaseKeys(name);
   const keyring = new Keyring(client, name, options.keys);
 
-  const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<SourceState> => {
+  const decode = async (version: number, values: ConfigTree, revision: bigint): Promise<ConfigSourceState> => {
     const secrets = encryptedPaths(values);
     const state = { tree: values, problems: [], revision, release: { name, version }, cached: { version, values } };
     if (secrets.length === 0) return state;
@@ -88,9 +94,9 @@ export function releases(client: Client, name: string, options: ReleaseSourceOpt
     return { ...state, tree, secrets, problems: [...locked, ...problems] };
   };
 
-  const stateOf = async (current: Current, revision: bigint): Promise<SourceState> => {
+  const stateOf = async (current: Current, revision: bigint): Promise<ConfigSourceState> => {
     const decoded = await decode(current.stable?.version ?? 0, current.stable?.values ?? {}, revision);
-    async function* earlier(signal: AbortSignal | undefined): AsyncIterable<SourceState> {
+    async function* earlier(signal: AbortSignal | undefined): AsyncIterable<ConfigSourceState> {
       // No later release repairs a missing key, so an instance that publishers cannot see would stay behind unnoticed.
       if (options.fallback === false || (!report && decoded.problems.length > 0)) return;
       for await (const { version, values } of earlierReleases(client, keys, current, signal)) {

@@ -34,7 +34,7 @@ export function missingKeys(snapshot: Snapshot, stored: ConfigTree): readonly Co
       .filter(({ keyId }) => keyIds !== undefined && !keyIds.includes(keyId))
       .map(({ path, keyId }) => ({
         path,
-        message: `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releases(client, name, { keys })`,
+        message: `key ${keyId} is not in the \`keys\` of ${holder}; deploy it with releaseSource(client, name, { keys })`,
       }));
   });
 }

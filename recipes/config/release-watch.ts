@@ -1,7 +1,8 @@
 // Waits for the instances of a configuration.
 import { isDeepStrictEqual } from "node:util";
-import { type Client, toMs } from "../../sdk/index.ts";
+import type { Client } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
 import { safeEmit } from "../internal/safe-emit.ts";

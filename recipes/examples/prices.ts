@@ -2,7 +2,7 @@
 import * as grpc from "@grpc/grpc-js";
 import { fastify } from "fastify";
 import { createClient } from "nice-grpc";
-import { loadConfig, releases } from "quorate";
+import { loadConfig, releaseSource } from "quorate";
 import { fastifyQuorate } from "quorate/fastify";
 import { z } from "zod";
 import { stockApi } from "./stock-api.ts";
@@ -12,7 +12,7 @@ const schema = z.object({ discountPercent: z.number().min(0).max(100).default(0)
 const app = fastify({ logger: { level: "warn" } });
 
 await app.register(fastifyQuorate, { name: "prices" });
-const settings = await loadConfig({ schema, sources: [releases(app.quorate.client, "config/prices")] });
+const settings = await loadConfig({ schema, sources: [releaseSource(app.quorate.client, "config/prices")] });
 const channel = app.quorate.registry.createGrpcChannel(grpc, "stock", { definition: stockApi });
 app.quorate.addResource(settings);
 app.quorate.addResource(channel);

@@ -1,7 +1,7 @@
 // The shop service, on NestJS. GET /articles/ARTICLE returns the price, and POST /orders/ARTICLE places an order.
 import { BadGatewayException, Controller, Get, Inject, Injectable, Module, Param, Post } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { Client, Counter, gracefulShutdown, json, op, Queue, type ScheduleContext } from "quorate";
+import { Client, Counter, gracefulShutdown, jsonCodec, op, Queue, type ScheduleContext } from "quorate";
 import { ClusterCron, InjectFetch, QuorateModule, WithLock } from "quorate/nestjs";
 import { order } from "./order.ts";
 
@@ -23,7 +23,7 @@ class ShopController {
     await this.#call("POST", `http://stock/sold/${encodeURIComponent(article)}`);
     const number = Number(await new Counter(this.client, "counters/orders").add());
     // Once queued, the order is durable and a worker will ship it.
-    await new Queue(this.client, "queues/orders", { codec: json(order) }).add({ number, article, price });
+    await new Queue(this.client, "queues/orders", { codec: jsonCodec(order) }).add({ number, article, price });
     return { number, price };
   }
 

@@ -1,9 +1,9 @@
 // A worker that ships orders. Any number can run.
-import { clientOptionsFromEnv, connect, gracefulShutdown, json, op, Queue } from "quorate";
+import { clientOptionsFromEnv, connect, gracefulShutdown, jsonCodec, op, Queue } from "quorate";
 import { order } from "./order.ts";
 
 const client = await connect(clientOptionsFromEnv());
-const orders = new Queue(client, "queues/orders", { codec: json(order) });
+const orders = new Queue(client, "queues/orders", { codec: jsonCodec(order) });
 const shipping = orders.consume(async (item) => {
   const { number, article } = item.value;
   // Ship and acknowledge in one transaction, so that no order is shipped twice after a crash.

@@ -1,14 +1,8 @@
 // Group membership: a set of processes that can list each other and publish data about themselves.
 
-import {
-  type Client,
-  type Codec,
-  type SchemaInput,
-  type SchemaOutput,
-  type StandardSchema,
-  validate,
-} from "../../sdk/index.ts";
+import type { Client, Codec, SchemaInput, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { validate } from "../../sdk/internal.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";

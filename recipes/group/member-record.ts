@@ -2,7 +2,8 @@
 //   key    <group>/<id>
 //   value  {"data":...,"member":{"id":"...","epoch":1,"version":1,"since":"2030-01-31T12:00:00.000Z"}}
 // A value without `member` was written by another client library; the whole JSON value is then the member's data.
-import { type Codec, InvalidArgumentError, type StandardSchema, validate } from "../../sdk/index.ts";
+import { type Codec, InvalidArgumentError, type StandardSchema } from "../../sdk/index.ts";
+import { validate } from "../../sdk/internal.ts";
 
 /** Identifies the process that wrote a record. */
 export interface Author {

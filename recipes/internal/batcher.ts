@@ -1,8 +1,9 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
-import { AbortError, type Client, toMs } from "../../sdk/index.ts";
+import { AbortError, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import {
   cleanupTimeoutMs,

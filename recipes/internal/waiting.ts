@@ -1,10 +1,11 @@
 // Deadlines, cancellation and retries shared by the recipes.
 
-import { AbortError, type Client, ClientError, type Duration, toMs } from "../../sdk/index.ts";
+import { AbortError, type Client, ClientError, type Duration } from "../../sdk/index.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { type Clock, keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { type Random, systemRandom } from "../../sdk/internal/random.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError, WaitTimeoutError } from "../errors.ts";
 
 /** A signal that aborts when any of its sources does. */

@@ -12,8 +12,8 @@ import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
-/** The argument of the task passed to {@link once}. */
-export interface OnceContext {
+/** The argument of the task passed to {@link runOnce}. */
+export interface RunOnceContext {
   /** Aborts when the lock is lost and another instance may start the task. */
   readonly signal: AbortSignal;
   /** The lock held while the task runs. Use it to guard intermediate writes. */
@@ -39,18 +39,18 @@ export interface OnceContext {
  *   cluster, and without limit for an instance that is running the task.
  *
  * @example
- * await once(client, "migrations/2026-12-orders", async ({ finish }) => {
+ * await runOnce(client, "migrations/2026-12-orders", async ({ finish }) => {
  *   const { items } = await client.kv.list({ prefix: "order/" });
  *   await finish(client.txn().then(...items.map(({ key, value }) => op.put(`orders/${key.slice(6)}`, value))));
  * });
  */
-export async function once(
+export async function runOnce(
   client: Client,
   name: string,
-  body: (context: OnceContext) => unknown,
+  body: (context: RunOnceContext) => unknown,
   options: MutexOptions & WaitOptions = {},
 ): Promise<boolean> {
-  checkOptions(options, ["session", "label", "signal", "timeout"], "once");
+  checkOptions(options, ["session", "label", "signal", "timeout"], "runOnce");
   const { session, label, ...waitOptions } = options;
   if (await isDone(client, name, waitOptions)) return false;
   const lock = await new Mutex(client, name, { session, label }).acquire(waitOptions);

@@ -6,9 +6,10 @@
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type Client, type Duration, op, toMs } from "../../sdk/index.ts";
+import { type Client, type Duration, op } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { toMs } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
@@ -23,7 +24,7 @@ import {
   type SingletonState,
 } from "./singleton.ts";
 
-/** Options of {@link schedule}. */
+/** Options of {@link startSchedule}. */
 export interface ScheduleOptions extends SingletonOptions {
   /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
   readonly timeZone?: string;
@@ -46,7 +47,7 @@ export interface ScheduleOptions extends SingletonOptions {
   readonly gracePeriod?: Duration;
 }
 
-/** The argument of the job passed to {@link schedule}. */
+/** The argument of the job passed to {@link startSchedule}. */
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
   readonly slot: Date;
@@ -72,7 +73,7 @@ const maxClockDifferenceMs = 60_000;
 /** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
 const maxCrashes = 3;
 
-/** A scheduled job, returned by {@link schedule}. */
+/** A scheduled job, returned by {@link startSchedule}. */
 export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
@@ -89,7 +90,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   #running: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
 
-  /** @internal Use {@link schedule}. */
+  /** @internal Use {@link startSchedule}. */
   constructor(
     client: Client,
     name: string,
@@ -101,7 +102,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     checkOptions(
       options,
       ["timeZone", "missed", "retryInterrupted", "gracePeriod", "session", "label", "restartDelay"],
-      "schedule",
+      "startSchedule",
     );
     const {
       timeZone = "UTC",
@@ -317,11 +318,11 @@ const untilAbort = (signal: AbortSignal): Promise<void> =>
  * @throws {RecipeError} `CONFLICT` if the pattern or time zone is invalid.
  *
  * @example
- * await using nightly = schedule(client, "jobs/report", "0 3 * * *", async ({ slot, signal }) => {
+ * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ slot, signal }) => {
  *   await fetch(`https://reports.example/${slot.toISOString()}`, { method: "POST", signal });
  * }, { timeZone: "Europe/Berlin" });
  */
-export const schedule = (
+export const startSchedule = (
   client: Client,
   name: string,
   pattern: string,

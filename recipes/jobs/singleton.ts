@@ -2,10 +2,11 @@
 // stops, crashes or is partitioned.
 
 import { EventEmitter } from "node:events";
-import { type Client, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
+import type { Client, Duration } from "../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
@@ -23,7 +24,7 @@ import type { SessionInit } from "../session/session-source.ts";
  */
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
-/** Options of {@link singleton}. */
+/** Options of {@link startSingleton}. */
 export interface SingletonOptions extends ElectionOptions {
   /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
@@ -34,7 +35,7 @@ export interface SingletonOptions extends ElectionOptions {
   readonly restartDelay?: Duration;
 }
 
-/** The argument of the task passed to {@link singleton}. */
+/** The argument of the task passed to {@link startSingleton}. */
 export interface SingletonContext {
   /**
    * Aborts when the task must stop: either leadership was lost and another instance may start, or `close()` was called.
@@ -56,7 +57,7 @@ export interface SingletonEvents {
 const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
-/** A task that runs on one instance at a time, returned by {@link singleton}. */
+/** A task that runs on one instance at a time, returned by {@link startSingleton}. */
 export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDisposable {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
@@ -70,7 +71,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   readonly #running: Promise<void>;
   #state: SingletonState = "waiting";
 
-  /** @internal Use {@link singleton}. */
+  /** @internal Use {@link startSingleton}. */
   constructor(
     client: Client,
     name: string,
@@ -78,7 +79,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     options: SingletonOptions = {},
   ) {
     super();
-    checkOptions(options, ["session", "label", "restartDelay"], "singleton");
+    checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
     this.name = name;
     this.#client = client;
     this.#election = new Election(client, name, { session: options.session });
@@ -208,7 +209,7 @@ export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
  *
  * @example
  * import { setTimeout } from "node:timers/promises";
- * await using cleanup = singleton(client, "jobs/cleanup", async ({ signal, leadership }) => {
+ * await using cleanup = startSingleton(client, "jobs/cleanup", async ({ signal, leadership }) => {
  *   while (!signal.aborted) {
  *     await leadership.commit(client.txn().then(op.delete({ prefix: "trash/" })));
  *     await setTimeout(60_000, undefined, { signal });
@@ -216,7 +217,7 @@ export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
  * });
  * cleanup.on("state", (state) => console.log("cleanup is", state));
  */
-export const singleton = (
+export const startSingleton = (
   client: Client,
   name: string,
   body: (context: SingletonContext) => unknown,

@@ -4,7 +4,7 @@ import type { Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "./lockable.ts";
-import { acquireAll, type HeldLocks } from "./multi-lock.ts";
+import { acquireLocks, type HeldLocks } from "./multi-lock.ts";
 import { type LockInspection, Mutex, type MutexOptions } from "./mutex.ts";
 
 /** Options of {@link Locks}. */
@@ -45,9 +45,9 @@ export class Locks {
     return this.mutex(name).acquire(options);
   }
 
-  /** Acquires all of the named locks or none; see {@link acquireAll}. Duplicate names are ignored. */
+  /** Acquires all of the named locks or none; see {@link acquireLocks}. Duplicate names are ignored. */
   acquireAll(names: Iterable<string>, options: WaitOptions = {}): Promise<HeldLocks> {
-    return acquireAll(
+    return acquireLocks(
       [...new Set(names)].map((name) => this.mutex(name)),
       options,
     );

@@ -1,14 +1,6 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
-import {
-  type CallOptions,
-  type Client,
-  type Compare,
-  createDeadlineSignal,
-  type Op,
-  op,
-  type Txn,
-  type TxnResult,
-} from "../../sdk/index.ts";
+import { type CallOptions, type Client, type Compare, type Op, op, type Txn, type TxnResult } from "../../sdk/index.ts";
+import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { type OwnershipLostError, RecipeError } from "../errors.ts";
 import type { ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
@@ -17,7 +9,7 @@ import type { HeldLock, Lockable } from "./lockable.ts";
 
 type Ops = readonly Op<unknown>[];
 
-/** A set of held locks, returned by {@link acquireAll}. If one is lost, the whole set counts as lost. */
+/** A set of held locks, returned by {@link acquireLocks}. If one is lost, the whole set counts as lost. */
 export class HeldLocks implements AsyncDisposable {
   /** The individual locks, in acquisition order. */
   readonly locks: readonly HeldLock[];
@@ -132,10 +124,10 @@ export class HeldLocks implements AsyncDisposable {
  *
  * @example
  * const [from, to] = [new Mutex(client, "locks/accounts/1"), new Mutex(client, "locks/accounts/2")];
- * await using both = await acquireAll([from, to], { timeout: "5s" });
+ * await using both = await acquireLocks([from, to], { timeout: "5s" });
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
-export async function acquireAll(locks: readonly Lockable[], options: WaitOptions = {}): Promise<HeldLocks> {
+export async function acquireLocks(locks: readonly Lockable[], options: WaitOptions = {}): Promise<HeldLocks> {
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
   if (ordered.length === 0) throw new RecipeError("CONFLICT", "invalid locks: expected at least one lock");
@@ -171,9 +163,9 @@ async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: Abo
 
 const isUnconfirmed = (error: unknown): boolean => error instanceof RecipeError && error.code === "UNCONFIRMED";
 
-/** Like {@link Lockable.runExclusive}, but holds several locks; see {@link acquireAll}. */
-export const runWithAll = async <T>(
+/** Like {@link Lockable.runExclusive}, but holds several locks; see {@link acquireLocks}. */
+export const runWithLocks = async <T>(
   locks: readonly Lockable[],
   body: (held: HeldLocks) => Promise<T> | T,
   options: WaitOptions = {},
-): Promise<T> => runOwning(await acquireAll(locks, options), body);
+): Promise<T> => runOwning(await acquireLocks(locks, options), body);

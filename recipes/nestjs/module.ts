@@ -24,7 +24,7 @@ import {
   type ScheduleContext,
   type ServiceOptions,
   type Stoppable,
-  schedule,
+  startSchedule,
 } from "../everything.ts";
 import { type CronJob, cronJobsOf, QUORATE_FETCH } from "./decorators.ts";
 
@@ -126,7 +126,10 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     else if (transport !== undefined) this.#attachToMicroservice(transport);
     else this.#attachToContext(jobs.size > 0);
     for (const [name, { pattern, run, options }] of jobs) {
-      const job = schedule(this.#service.client, name, pattern, run, { session: this.#options.session, ...options });
+      const job = startSchedule(this.#service.client, name, pattern, run, {
+        session: this.#options.session,
+        ...options,
+      });
       job.on("failure", (error) => nestLogger.error(`job ${name} failed: ${error}`, (error as Error)?.stack));
       this.#service.addWorker(job);
     }

@@ -1,8 +1,9 @@
 // A pool of workers that process queue items.
 
 import { EventEmitter, setMaxListeners } from "node:events";
-import { ClosedError, type Duration, toMs } from "../../sdk/index.ts";
+import { ClosedError, type Duration } from "../../sdk/index.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn } from "../internal/safe-emit.ts";
 import {

@@ -1,6 +1,6 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { bytes, type Client, type Codec, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, type Codec, op } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import { retryRead, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
@@ -46,7 +46,7 @@ export async function readDeadLetters(
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly StoredDeadLetter[]> {
-  const list = all.map(({ deadLetters }) => op.list({ prefix: deadLetters }, { limit, codec: bytes }));
+  const list = all.map(({ deadLetters }) => op.list({ prefix: deadLetters }, { limit, codec: bytesCodec }));
   const { responses } = await client
     .txn()
     .then(...list)
@@ -111,7 +111,7 @@ export class DeadLetterQueue<T> {
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
   async retry(id: string, options: WaitOptions = {}): Promise<boolean> {
     const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
-      const stored = await this.#context.client.kv.get(info.key, { codec: bytes, signal });
+      const stored = await this.#context.client.kv.get(info.key, { codec: bytesCodec, signal });
       // If the item is gone, the transaction's condition fails.
       if (stored === undefined) return [];
       const reset = { ...record, failures: 0 };

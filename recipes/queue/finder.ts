@@ -1,6 +1,6 @@
 // Reads the items that are next in a queue. The server counts every key of a range, even with a limit, so consecutive
 // reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
-import { bytes, type Client, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import type { ChangedKey } from "../internal/watch-changes.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
@@ -66,7 +66,7 @@ export class Finder {
     const read = this.#client
       .txn()
       .then(
-        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytes }),
+        op.list({ from: own.ready.from, to: this.#windowEnd ?? own.ready.to }, { limit: count, codec: bytesCodec }),
         ...tails.map((range) => op.keys(range, { limit: segmentSize })),
       );
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
@@ -150,7 +150,7 @@ export class Finder {
 
   async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
     if (entries.length === 0) return [];
-    const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytes })));
+    const read = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytesCodec })));
     const { responses } = await retryRead(deadline, (signal) => read.commit({ signal }));
     // A missing key was claimed by another consumer in the meantime.
     return entries.flatMap(({ record, layout }, index) => {

@@ -3,7 +3,7 @@
 // An expired claim does not show which of a consumer's items caused the crash, so it never dead-letters an item by
 // itself. Instead, items that keep losing their consumer become suspects. A client holds one suspect at a time, across
 // all queues, and a consumer processes no other item beside it. Only a suspect is dead-lettered after a crash.
-import { bytes, type Client, compare, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, compare, op } from "../../sdk/index.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";
 
@@ -60,7 +60,7 @@ export async function requeueAbandoned(
     const text = key.slice(claimed.length);
     const record = layout.recordOf(info);
     if (owned.has(text) || record === undefined) continue;
-    const item = await client.kv.get(key, { codec: bytes, signal });
+    const item = await client.kv.get(key, { codec: bytesCodec, signal });
     if (item?.modRevision !== modRevision) continue;
     const failures = record.failures + 1;
     const isSuspect = record.isSuspect || failures >= Math.min(suspectAfterFailures, maxAttempts - 1);

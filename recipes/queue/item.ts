@@ -1,17 +1,8 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
-import {
-  ClientError,
-  type Compare,
-  compare,
-  createDeadlineSignal,
-  type DeadlineSignal,
-  formatLeaseId,
-  type Op,
-  op,
-  type Txn,
-} from "../../sdk/index.ts";
+import { ClientError, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
+import { createDeadlineSignal, type DeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { LockLostError, RecipeError, reasonOf, UnconfirmedError } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
 import { anySignal, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";

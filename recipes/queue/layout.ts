@@ -14,7 +14,7 @@
 // suspect. Version 0.1 cannot parse `=` or `s` and leaves such items alone, so it never breaks the rules that go with
 // them. The double slash separates the state from the keys of nested queue names.
 import { createHash } from "node:crypto";
-import { bytes, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
+import { bytesCodec, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { type Random, randomUuid } from "../../sdk/internal/random.ts";
 
@@ -142,7 +142,7 @@ export class QueueLayout {
 
   /** Returns the operations that write an item to `key` and keep the ID index up to date. */
   store = (key: string, record: ItemRecord, value: Uint8Array): readonly Op<unknown>[] => [
-    op.put(key, value, { codec: bytes }),
+    op.put(key, value, { codec: bytesCodec }),
     ...(record.hasCustomId ? [op.put(this.idKey(record.id), key)] : []),
   ];
 

@@ -1,6 +1,7 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
-import { type Compare, compare, type Op, op, toMs } from "../../sdk/index.ts";
+import { type Compare, compare, type Op, op } from "../../sdk/index.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";

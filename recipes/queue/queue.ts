@@ -2,18 +2,17 @@
 
 import { inspect } from "node:util";
 import {
-  bytes,
+  bytesCodec,
   type Client,
   type Codec,
   type Duration,
-  encodeValue,
   InvalidArgumentError,
   op,
-  string,
-  toMs,
+  stringCodec,
 } from "../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { encodeValue, toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
@@ -124,11 +123,11 @@ const addOptionNames = ["id", "priority", "delay"];
  * thousand per second. To broadcast messages, use {@link Topic}.
  *
  * @example Producer
- * const mails = new Queue(client, "queues/mails", { codec: json(z.object({ to: z.string() })) });
+ * const mails = new Queue(client, "queues/mails", { codec: jsonCodec(z.object({ to: z.string() })) });
  * await mails.add({ to: "user@example.com" }, { delay: "10m" });
  *
  * @example Consumer
- * const mails = new Queue(client, "queues/mails", { codec: json(z.object({ to: z.string() })) });
+ * const mails = new Queue(client, "queues/mails", { codec: jsonCodec(z.object({ to: z.string() })) });
  * await using consumer = mails.consume(async (item) => {
  *   await fetch("https://mail.example/send", { method: "POST", body: item.value.to, signal: item.signal });
  * }, { concurrency: 4 });
@@ -159,7 +158,7 @@ export class Queue<T = string> implements AsyncDisposable {
       throw new RangeError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
     this.name = checkedName(name);
-    this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
+    this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
     const firstMs = toMs(retryDelay, "retryDelay");
     const retryMs = (failures: number): number =>
       backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
@@ -328,7 +327,7 @@ export class Queue<T = string> implements AsyncDisposable {
 
   #encode(value: T): Uint8Array {
     // Copy the bytes: the write may be delayed, and the caller may reuse its buffer.
-    const encoded = bytes.encode(encodeValue(this.#codec, value, this.name));
+    const encoded = bytesCodec.encode(encodeValue(this.#codec, value, this.name));
     if (encoded.byteLength <= maxValueBytes) return encoded;
     const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
     throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);

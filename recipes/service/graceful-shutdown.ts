@@ -1,9 +1,10 @@
 // Graceful shutdown of a service: deregister, stop accepting connections, finish in-flight requests, then close the
 // remaining resources. It works without the cluster and is bounded by a grace period.
 
-import { Client, type Duration, toMs } from "../../sdk/index.ts";
+import { Client, type Duration } from "../../sdk/index.ts";
 import { nextTurn, sleep, systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { cleanupTimeoutMs } from "../internal/waiting.ts";
 import type { Registration } from "../registry/registration/registration.ts";
 import { pm2KillTimeoutMs, pm2SendsMessage, withinPm2Limit } from "./pm2.ts";

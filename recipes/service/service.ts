@@ -11,10 +11,10 @@ import {
   connect,
   InvalidArgumentError,
   type Logger,
-  toMs,
 } from "../../sdk/index.ts";
 import { sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { toMs } from "../../sdk/internal.ts";
 import type { Config } from "../config/config.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";

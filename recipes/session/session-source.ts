@@ -2,9 +2,10 @@
 // never moved to a new session; after a loss, only new operations get one.
 
 import { inspect } from "node:util";
-import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { backoff, isRetryable, raceAbort, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 

@@ -2,18 +2,17 @@
 // never recovers; open a new one instead.
 
 import { EventEmitter } from "node:events";
-import {
-  type CallOptions,
-  type Client,
-  createDeadlineSignal,
-  type Duration,
-  type DurationString,
-  formatLeaseId,
-  type LeaseHandle,
-  type LeaseLostReason,
-  type LeaseState,
+import type {
+  CallOptions,
+  Client,
+  Duration,
+  DurationString,
+  LeaseHandle,
+  LeaseLostReason,
+  LeaseState,
 } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
+import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
 import { backoff, isRetryable } from "../internal/waiting.ts";

@@ -1,7 +1,8 @@
 // The leases that expire topic messages and the IDs of finished queue items. They are never renewed. Each lease is reused for a quarter of the retention
 // period, across topics, so messages are retained up to 25% longer than requested.
 
-import { type Client, type Duration, toMs } from "../../sdk/index.ts";
+import type { Client, Duration } from "../../sdk/index.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { raceAbort, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {

@@ -4,7 +4,7 @@
 // It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
 
 import {
-  bytes,
+  bytesCodec,
   type Client,
   ClosedError,
   type Codec,
@@ -268,7 +268,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       .then(
         op.get(this.#keyOf("readers"), { codec: lenientText }),
         op.get(this.#keyOf("counts"), { codec: lenientText }),
-        op.get(publishedKey(this.#name), { codec: bytes }),
+        op.get(publishedKey(this.#name), { codec: bytesCodec }),
         op.count({ prefix: countedPrefix(this.#name) }),
       );
     const { responses, revision } = await retryRead(deadline, (signal) => read.commit({ signal }));
@@ -351,7 +351,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       .txn()
       .then(
         op.keys(range, { ...filter, limit: maxListedKeys }),
-        op.get(publishedKey(this.#name), { codec: bytes }),
+        op.get(publishedKey(this.#name), { codec: bytesCodec }),
         op.count({ prefix: countedPrefix(this.#name) }),
       );
     const { responses, revision } = await retryRead(this.#deadline, (signal) => list.commit({ signal }));
@@ -374,12 +374,18 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       this.#queueMissed(Math.max(0, missed));
     }
     if (!isLastPage) return;
-    const watching = { startRevision: revision + 1n, only: "put", resync: "error", codec: bytes, ref: false } as const;
+    const watching = {
+      startRevision: revision + 1n,
+      only: "put",
+      resync: "error",
+      codec: bytesCodec,
+      ref: false,
+    } as const;
     this.#watch = this.#client.watch(range, { ...watching, signal: this.#ending.signal });
   }
 
   async #readListed(): Promise<void> {
-    const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytes }));
+    const gets = this.#listed.slice(0, maxReadMessages).map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec }));
     const read = this.#client.txn().then(...gets);
     const { responses } = await retryRead(this.#deadline, (signal) => read.commit({ signal }));
     for (const [index, info] of this.#listed.splice(0, gets.length).entries()) this.#take(info, responses[index]);

@@ -6,17 +6,17 @@
 // Version 0.3 does not count: it omits `n-`, and writes neither `published/` nor `counts/`.
 
 import {
-  bytes,
+  bytesCodec,
   type Client,
   ClientError,
   type Codec,
   compare,
   type Duration,
-  encodeValue,
   op,
-  string,
+  stringCodec,
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
+import { encodeValue } from "../../sdk/internal.ts";
 import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
 import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
@@ -61,7 +61,7 @@ export class Topic<T = string> {
     checkOptions(options, ["codec", "retention"], "Topic");
     this.name = checkedName(name);
     this.#client = client;
-    this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
+    this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
     this.#leases = RetentionLeases.of(client, toRetentionMs(options.retention ?? "1h", "retention"));
   }
 
@@ -93,7 +93,7 @@ export class Topic<T = string> {
       const publishing = this.#client
         .txn()
         .if(compare(key).missing())
-        .then(op.put(key, value, { codec: bytes, leaseId }), op.put(publishedKey(this.name), ""))
+        .then(op.put(key, value, { codec: bytesCodec, leaseId }), op.put(publishedKey(this.name), ""))
         .else(op.keys(key));
       try {
         const result = await retry(deadline, (signal) => publishing.commit({ signal }));

@@ -2,7 +2,7 @@
 //   <name>                             the value
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
 
-import { bytes, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   backoff,
@@ -42,7 +42,7 @@ export class AtomicValue {
 
   /** Reads the key. Returns `undefined` if it does not exist. */
   read(deadline: WaitDeadline): Promise<Stored> {
-    return retryRead(deadline, (signal) => this.#client.kv.get(this.name, { codec: bytes, signal }));
+    return retryRead(deadline, (signal) => this.#client.kv.get(this.name, { codec: bytesCodec, signal }));
   }
 
   /**
@@ -88,8 +88,8 @@ export class AtomicValue {
     const result = await this.#writer.write(
       {
         conditions: [compare(this.name).modRevision("==", stored?.modRevision ?? 0n)],
-        writes: [op.put(this.name, next, { codec: bytes })],
-        otherwise: [op.get(this.name, { codec: bytes })] as const,
+        writes: [op.put(this.name, next, { codec: bytesCodec })],
+        otherwise: [op.get(this.name, { codec: bytesCodec })] as const,
       },
       deadline,
     );

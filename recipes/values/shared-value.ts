@@ -1,7 +1,8 @@
 // A shared value with atomic updates and change notifications.
 
-import { type Client, type Codec, decodeValue, encodeValue, type KeyValue, string } from "../../sdk/index.ts";
+import { type Client, type Codec, type KeyValue, stringCodec } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { decodeValue, encodeValue } from "../../sdk/internal.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { isRetryable, type WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
@@ -31,7 +32,7 @@ export interface SharedState<T> {
  * value. Writes reject with {@link UnconfirmedError} if their outcome cannot be determined.
  *
  * @example
- * const limit = new SharedValue(client, "limits/uploads", { codec: json(z.number()) });
+ * const limit = new SharedValue(client, "limits/uploads", { codec: jsonCodec(z.number()) });
  * await limit.update((megabytes = 10) => megabytes * 2);
  * for await (const { value } of limit.changes()) console.log("the limit is now", value);
  */
@@ -45,7 +46,7 @@ export class SharedValue<T = string> {
     checkOptions(options, ["codec", "session"], "SharedValue");
     this.#client = client;
     this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
-    this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
+    this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
   }
 
   /** The name given at creation, from which the keys in the store are derived. */

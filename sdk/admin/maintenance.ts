@@ -5,7 +5,7 @@ import {
   AlarmType,
   DowngradeRequest_DowngradeAction,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Method } from "../call/methods.ts";
+import type { RpcMethod } from "../call/methods.ts";
 import { maintenanceMethods } from "../call/methods.ts";
 import { abortError, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
@@ -214,7 +214,7 @@ const maxQueuedMessages = 16;
  */
 async function* streamOf<Request, Response>(
   invoker: UnaryInvoker,
-  method: Method<Request, Response>,
+  method: RpcMethod<Request, Response>,
   request: Request,
   timeoutMs: number,
   options: CallOptions,

@@ -1,4 +1,4 @@
-// Calls with etcd's protobuf messages, for tools that print or forward responses unchanged.
+// Calls with etcd's protobuf messages, for tools that print responses unchanged.
 
 import type { LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
@@ -6,9 +6,9 @@ import {
   clusterMethods,
   kvMethods,
   leaseMethods,
-  type Method,
   maintenanceMethods,
   type ResponseWithHeader,
+  type RpcMethod,
   watchMethod,
 } from "../call/methods.ts";
 import { isTransient, isUnprocessed } from "../call/server-errors.ts";
@@ -25,8 +25,8 @@ import type { CallOptions } from "../options.ts";
 const maxForwardAttempts = 4;
 const forwardConnectTimeoutMs = 5_000;
 
-/** Descriptors of the etcd v3 methods by service, for {@link Raw.call}. */
-export const methods = {
+/** Descriptors of the etcd v3 methods by service, for {@link RawApi.call}. */
+export const rpcMethods = {
   kv: kvMethods,
   lease: leaseMethods,
   cluster: clusterMethods,
@@ -38,9 +38,9 @@ export const methods = {
 /**
  * Calls with etcd's protobuf messages, available as `client.raw`.
  *
- * @example const status = await client.raw.call(methods.maintenance.status, {});
+ * @example const status = await client.raw.call(rpcMethods.maintenance.status, {});
  */
-export class Raw {
+export class RawApi {
   readonly #invoker: UnaryInvoker;
 
   /** @internal */
@@ -52,7 +52,7 @@ export class Raw {
    * Makes a unary call with the usual load balancing, timeout, retries and store checks. The namespace does not apply.
    */
   call<Request, Response extends ResponseWithHeader>(
-    method: Method<Request, Response>,
+    method: RpcMethod<Request, Response>,
     request: Request,
     options: CallOptions = {},
   ): Promise<Response> {
@@ -66,8 +66,8 @@ export class Raw {
   }
 
   /**
-   * Forwards an encoded request with the given metadata and without this client's token. Retries on another member only
-   * if the request was provably not processed.
+   * @internal For the gRPC proxy. Forwards an encoded request with the given metadata and without this client's token.
+   * Retries on another member only if the request was provably not processed.
    *
    * @throws {CallFailure} With the server's status and message, if it returned one.
    */
@@ -90,7 +90,7 @@ export class Raw {
   }
 
   /**
-   * Opens a bidirectional stream of encoded messages with the given metadata.
+   * @internal For the gRPC proxy. Opens a bidirectional stream of encoded messages with the given metadata.
    *
    * @throws {CallFailure} If no member is reachable within 5 s.
    */

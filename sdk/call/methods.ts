@@ -15,8 +15,8 @@ import type { CallKind } from "./server-errors.ts";
 
 export type ResponseWithHeader = { readonly header?: ResponseHeader | undefined };
 
-/** Descriptor of a gRPC method. See {@link methods}. */
-export interface Method<Request, Response> {
+/** Descriptor of a gRPC method. See {@link rpcMethods}. */
+export interface RpcMethod<Request, Response> {
   readonly path: string;
   readonly kind: CallKind;
   readonly request: MessageType<Request>;
@@ -34,7 +34,7 @@ export function method<Request, Response>(
   service: { readonly fullName: string },
   definition: Definition<Request, Response>,
   kind: CallKind,
-): Method<Request, Response> {
+): RpcMethod<Request, Response> {
   const { name, requestType: request, responseType: response } = definition;
   return { path: `/${service.fullName}/${name}`, kind, request, response };
 }
@@ -106,8 +106,8 @@ export const authMethods = {
 /** Only Quorate implements this method. */
 export const lineageMethod = method(LineageDefinition, LineageDefinition.methods.get, "read");
 
-export const methodsByPath: ReadonlyMap<string, Method<unknown, unknown>> = new Map(
+export const methodsByPath: ReadonlyMap<string, RpcMethod<unknown, unknown>> = new Map(
   [kvMethods, { watchMethod, lineageMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
-    .flatMap((methods): Method<unknown, unknown>[] => Object.values(methods))
+    .flatMap((methods): RpcMethod<unknown, unknown>[] => Object.values(methods))
     .map((entry) => [entry.path, entry]),
 );

@@ -16,7 +16,7 @@ import { callOptionNames, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
-import type { Method, ResponseWithHeader } from "./methods.ts";
+import type { ResponseWithHeader, RpcMethod } from "./methods.ts";
 import type { ProcessRef } from "./process-ref.ts";
 import { permissionsOfRequest } from "./required-permissions.ts";
 import {
@@ -148,7 +148,7 @@ export class UnaryInvoker {
 
   /** Makes the call. Every failure is reported as a {@link ClientError}. */
   async unary<Request, Response extends ResponseWithHeader>(
-    method: Method<Request, Response>,
+    method: RpcMethod<Request, Response>,
     request: Request,
     options: CallOptions = {},
     policy: UnaryPolicy = {},
@@ -164,7 +164,7 @@ const slowCallMs = 500;
 /** One call, including its retries. */
 class UnaryCall<Request, Response extends ResponseWithHeader> {
   readonly #invoker: InvokerOptions;
-  readonly #method: Method<Request, Response>;
+  readonly #method: RpcMethod<Request, Response>;
   readonly #message: Uint8Array;
   readonly #options: CallOptions;
   readonly #policy: UnaryPolicy;
@@ -179,7 +179,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
 
   constructor(
     invoker: InvokerOptions,
-    method: Method<Request, Response>,
+    method: RpcMethod<Request, Response>,
     request: Request,
     options: CallOptions,
     policy: UnaryPolicy,
@@ -382,7 +382,7 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
 }
 
 /** Encoding fails only for numbers outside the range of their protobuf type. */
-function encodeRequest<Request>(method: Method<Request, unknown>, request: Request): Uint8Array {
+function encodeRequest<Request>(method: RpcMethod<Request, unknown>, request: Request): Uint8Array {
   try {
     return method.request.encode(request).finish();
   } catch (cause) {

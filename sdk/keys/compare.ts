@@ -4,7 +4,7 @@ import {
   Compare_CompareTarget,
   type Compare as WireCompare,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Codec, encodeValue, string } from "./codec.ts";
+import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyBytes, keyText, toWireRange } from "./keys.ts";
 import type { OpContext } from "./op.ts";
 
@@ -74,7 +74,7 @@ export function compare(keys: KeyOrRange): CompareBuilder {
     createRevision,
     value: <In>(operator: CompareOperator, value: In, options?: { readonly codec: Codec<unknown, In> }) => {
       const name = isRange(keys) ? "a range" : keyText(keyBytes(keys));
-      const bytes = encodeValue(options?.codec ?? (string as Codec<unknown>), value, name);
+      const bytes = encodeValue(options?.codec ?? (stringCodec as Codec<unknown>), value, name);
       return make(Compare_CompareTarget.VALUE, operator, { $case: "value", value: bytes });
     },
     version: (operator, value) => make(Compare_CompareTarget.VERSION, operator, { $case: "version", value }),

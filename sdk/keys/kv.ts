@@ -9,7 +9,7 @@ import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import type { CallOptions } from "../options.ts";
-import { type Codec, encodeValue, string } from "./codec.ts";
+import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys.ts";
@@ -96,7 +96,7 @@ const updateAttempts = 16;
  * const greeting = await client.kv.get("greeting");
  * console.log(greeting?.value, greeting?.modRevision);
  *
- * const port = json(z.number());
+ * const port = jsonCodec(z.number());
  * await client.kv.put("port", 8080, { codec: port });
  */
 export class Kv {
@@ -160,7 +160,7 @@ export class Kv {
     value: In,
     options: Partial<PutOptions<Out, In>> & CallOptions = {},
   ): Promise<PutResult<Out>> {
-    const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
+    const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
     const encoded = encodeValue(codec, value, keyText(keyBytes(key)));
     return this.#put(
       putRequest(key, encoded, options, this.#context),
@@ -171,7 +171,7 @@ export class Kv {
 
   /** Attaches an existing key to `leaseId`, or detaches it with `0n`, and keeps its value. */
   async setLease(key: Key, leaseId: bigint, options: CallOptions = {}): Promise<PutResult<string>> {
-    return this.#put(putRequest(key, undefined, { leaseId }, this.#context), string, options);
+    return this.#put(putRequest(key, undefined, { leaseId }, this.#context), stringCodec, options);
   }
 
   async #put<Out>(
@@ -215,7 +215,7 @@ export class Kv {
     value: In,
     options: { readonly leaseId?: bigint; readonly codec?: Codec<Out, In> } & CallOptions = {},
   ): Promise<CreateResult<Out>> {
-    const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
+    const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
     const call = checkCallOptions(options, ["codec", "leaseId"]);
     const result = await new Txn(this.#invoker, this.#context)
       .if(compare(key).missing())
@@ -254,7 +254,7 @@ export class Kv {
   ): Promise<UpdateResult<In>> {
     checkCallOptions(options, ["codec", "leaseId", "maxAttempts"]);
     const own = copyOfKeys(key);
-    const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
+    const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
     const { signal, maxAttempts = updateAttempts, leaseId } = options;
     if (!(maxAttempts >= 1))
       throw new InvalidArgumentError(`invalid maxAttempts: expected at least 1, got ${maxAttempts}`);

@@ -12,7 +12,7 @@ import {
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { ClientError, InvalidArgumentError } from "../errors.ts";
 import { checkOptions } from "../internal/options.ts";
-import { type Codec, encodeValue, string } from "./codec.ts";
+import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, toWireRange } from "./keys.ts";
 
@@ -148,7 +148,7 @@ export function unwrapResponse<C extends Case>(response: ResponseOp, expected: C
 }
 
 export const readContext = <T>(codec: Codec<T, never> | undefined, context: OpContext) => ({
-  codec: (codec ?? string) as Codec<T, never>,
+  codec: (codec ?? stringCodec) as Codec<T, never>,
   namespaceLength: context.namespace.length,
 });
 
@@ -217,7 +217,7 @@ function putOp(key: Key, value: string, options?: PutFlags): Op<PutResult<string
 function putOp<Out, In>(key: Key, value: NoInfer<In>, options: PutOptions<Out, In>): Op<PutResult<Out>>;
 function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In>> = {}): Op<PutResult<Out>> {
   checkOptions(options, opOptionNames.put);
-  const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
+  const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);
   // Encode now, so that an invalid value throws here and later mutations have no effect.
   const encoded = encodeValue(codec, value, keyText(keyBytes(key)));

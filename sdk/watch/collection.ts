@@ -36,7 +36,7 @@ export interface CollectionEvents<T> {
  * state. While disconnected it keeps its entries, and {@link staleForMs} reports for how long.
  *
  * @example
- * await using users = client.collection({ prefix: "users/" }, { codec: json(userSchema) });
+ * await using users = client.collection({ prefix: "users/" }, { codec: jsonCodec(userSchema) });
  * await users.ready;
  * users.on("change", ({ differences }) => console.log(differences.length, "users changed"));
  * console.log(users.get("users/7")?.value.name);

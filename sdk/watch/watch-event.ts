@@ -1,7 +1,7 @@
 // The public types of watch events, and their conversion from protobuf messages.
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { CodecError } from "../errors.ts";
-import { bytes, type Codec } from "../keys/codec.ts";
+import { bytesCodec, type Codec } from "../keys/codec.ts";
 import { type Header, type KeyValue, toKeyValue } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { BatchKind, RawBatch } from "./watch-buffer.ts";
@@ -86,7 +86,7 @@ async function toWatchEvent<T>(event: Event, codec: Codec<T, never>, namespaceLe
   if (event.type === Event_EventType.DELETE) return { ...base, type: "delete", previous: known };
   const kv = await decoded(wire, codec, namespaceLength);
   if (kv instanceof CodecError) {
-    const raw = await toKeyValue(wire, { codec: bytes, namespaceLength });
+    const raw = await toKeyValue(wire, { codec: bytesCodec, namespaceLength });
     return { ...base, type: "invalid", kv: raw, error: kv };
   }
   return { ...base, type: "put", kv, isCreate: wire.createRevision === wire.modRevision, previous: known };

@@ -13,7 +13,7 @@ import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflo
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
-import { type Codec, string } from "../keys/codec.ts";
+import { type Codec, stringCodec } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
 import type { OpContext } from "../keys/op.ts";
@@ -91,7 +91,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#staleness = new Staleness(host.invoker.clock);
     this.#keys = copyOfKeys(keys);
     this.#options = options;
-    this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T, never>);
+    this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T, never>);
     const wire = toWireRange(keys, host.context.namespace);
     this.#name = keyText(wire.key) + (isRange(keys) ? "*" : "");
     this.#buffer = new WatchBuffer(options.maxBufferedEvents ?? defaultMaxBufferedEvents);

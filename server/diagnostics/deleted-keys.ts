@@ -1,7 +1,7 @@
 // Finds recently deleted keys. A read at a past revision requires knowing when the key existed, so the deletions are
 // collected with a watch that starts in the past.
 import {
-  bytes,
+  bytesCodec,
   type Client,
   CompactedError,
   type KeyOrRange,
@@ -86,7 +86,7 @@ async function scanDeletions(
   { until, maxRevisions = 10_000n, maxDepartures = 100 }: DeparturesOptions,
   signal: AbortSignal,
 ): Promise<Departures> {
-  const last = until ?? (await client.kv.list(keys, { limit: 1, codec: bytes, signal })).revision;
+  const last = until ?? (await client.kv.list(keys, { limit: 1, codec: bytesCodec, signal })).revision;
   const since = last >= maxRevisions ? last - maxRevisions + 1n : 1n;
   try {
     return { ...(await collect(client, keys, since, last, maxDepartures, signal)), isCompactedBefore: false };
@@ -135,7 +135,7 @@ export async function replayEvents(
   { first, last, ...filters }: ReplayOptions,
   onEvent: (event: WatchEvent<Uint8Array>) => void,
 ): Promise<void> {
-  const options = { ...filters, codec: bytes, startRevision: first, progress: true, resync: "error" } as const;
+  const options = { ...filters, codec: bytesCodec, startRevision: first, progress: true, resync: "error" } as const;
   await using watch = client.watch<Uint8Array>(keys, options);
   void pollProgress(watch, filters.signal);
   for await (const { revision, events } of watch) {

@@ -1,7 +1,8 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
 
-import { type Client, readTls } from "../../sdk/index.ts";
+import type { Client } from "../../sdk/index.ts";
 import { sleep, systemClock } from "../../sdk/internal/clock.ts";
+import { readTls } from "../../sdk/internal.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkCertificates } from "./doctor/certificates.ts";
 import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";

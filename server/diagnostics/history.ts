@@ -1,6 +1,7 @@
 // Reads the history of a key, back to the last compaction. The result is JSON-serializable.
 
-import { bytes, type Client, CompactedError, formatLeaseId, type Key, type KeyValue } from "../../sdk/index.ts";
+import { bytesCodec, type Client, CompactedError, type Key, type KeyValue } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { type Attribution, withAttributions } from "./attribution.ts";
 import { type Departure, readDepartures } from "./deleted-keys.ts";
 
@@ -76,7 +77,7 @@ async function readVersions(client: Client, key: Key, options: HistoryOptions): 
   };
 
   const { items, revision } = await client.kv.list(key, {
-    codec: bytes,
+    codec: bytesCodec,
     signal,
     ...(until ? { revision: until } : {}),
   });
@@ -131,7 +132,7 @@ async function readAt(
   signal: AbortSignal | undefined,
 ): Promise<KeyValue<Uint8Array> | undefined> {
   try {
-    return await client.kv.get(key, { codec: bytes, revision, signal });
+    return await client.kv.get(key, { codec: bytesCodec, revision, signal });
   } catch (error) {
     if (error instanceof CompactedError) return undefined;
     throw error;

@@ -2,7 +2,7 @@
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
 
 import type { KeyWithLease } from "../../recipes/internal/ownership/waiter-spec.ts";
-import { bytes, type Client, compare, type KeyInfo, type KeyOrRange, type LeaseInfo } from "../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, type LeaseInfo } from "../../sdk/index.ts";
 import { isDenied } from "./explain/explanation.ts";
 
 const maxKeysPerRead = 64;
@@ -26,7 +26,7 @@ export async function listKeyLeases(
     const { succeeded } = await client.txn().if(compare(span).leaseId("==", 0n)).commit({ signal });
     if (succeeded) return keys.map((info) => ({ ...info, leaseId: 0n }));
     if (keys.length <= maxKeysPerRead) {
-      const { items } = await client.kv.list(span, { codec: bytes, signal });
+      const { items } = await client.kv.list(span, { codec: bytesCodec, signal });
       return items.map(({ value: _, ...info }) => info);
     }
     const half = keys.length >> 1;

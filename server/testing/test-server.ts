@@ -1,6 +1,7 @@
 // An in-process server for tests, with control over time and injected faults.
 
-import { type Clock, type Duration, toMs } from "../../sdk/index.ts";
+import type { Clock, Duration } from "../../sdk/index.ts";
+import { toMs } from "../../sdk/internal.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { ConfigError, cluster, defaults, env, file, loadConfig } from "../../recipes/index.ts";
+import { ConfigError, clusterSource, defaultsSource, envSource, fileSource, loadConfig } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
 import { eachTarget as eachServer, rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -27,11 +27,11 @@ test("text that looks like JSON is a string where the schema expects one", async
     z.union([strings, z.object({ other: z.number() })]),
     v.object({ pin: v.string(), flag: v.string(), nil: v.string(), blob: v.string(), port: v.number() }),
   ]) {
-    await using config = await loadConfig({ schema, sources: [env({ prefix: "A_", variables })] });
+    await using config = await loadConfig({ schema, sources: [envSource({ prefix: "A_", variables })] });
     assert.deepEqual(config.current, expected);
   }
   const schema = z.object({ pin: z.string(), port: z.number().max(10) });
-  const error = await rejection(loadConfig({ schema, sources: [env({ prefix: "A_", variables })] }));
+  const error = await rejection(loadConfig({ schema, sources: [envSource({ prefix: "A_", variables })] }));
   assert.match(error.message, /^port: Too big[^;]*$/);
 });
 
@@ -39,7 +39,7 @@ test("file() reads YAML, and a syntax error does not quote the file", async () =
   const path = join(dir, "app.yaml");
   const schema = z.object({ id: z.string(), pin: z.string(), ratio: z.number() });
   writeFileSync(path, "id: 12345678901234567890\npin: 007\nratio: 1.50\n");
-  await using config = await loadConfig({ schema, sources: [file(path)] });
+  await using config = await loadConfig({ schema, sources: [fileSource(path)] });
   assert.deepEqual(config.current, { id: "12345678901234567890", pin: "007", ratio: 1.5 });
   for (const text of ['pin: "hunter2\nid: [', '{"pin": hunter2}']) {
     writeFileSync(path, text);
@@ -60,7 +60,7 @@ eachServer(
       await write(0);
       await using config = await loadConfig({
         schema: z.object({ a: z.number(), b: z.number() }),
-        sources: [cluster(client, { prefix: shared }), cluster(client, { key: own })],
+        sources: [clusterSource(client, { prefix: shared }), clusterSource(client, { key: own })],
       });
       const seen: { a: number; b: number }[] = [];
       config.on("change", (next) => seen.push(next));
@@ -81,7 +81,7 @@ eachServer(
       await proxied.client.kv.put(`${prefix}db/password`, "483920");
       const options = {
         schema: z.object({ db: z.object({ password: z.string() }) }),
-        sources: [cluster(proxied.client, { prefix })],
+        sources: [clusterSource(proxied.client, { prefix })],
         lastGood: join(dir, `${world.target.name}-digits.json`),
         logger,
       };
@@ -105,8 +105,16 @@ eachServer(
       const prefix = world.prefix();
       await client.kv.put(`${prefix}db`, "# primary\nport: 5432\npassword: hunter2\n");
       const db = z.object({ port: z.number(), password: z.string() });
-      await using whole = await loadConfig({ schema: db, sources: [cluster(client, { key: `${prefix}db` })], logger });
-      await using part = await loadConfig({ schema: z.object({ db }), sources: [cluster(client, { prefix })], logger });
+      await using whole = await loadConfig({
+        schema: db,
+        sources: [clusterSource(client, { key: `${prefix}db` })],
+        logger,
+      });
+      await using part = await loadConfig({
+        schema: z.object({ db }),
+        sources: [clusterSource(client, { prefix })],
+        logger,
+      });
       const expected = { port: 5432, password: "hunter2" };
       assert.deepEqual([whole.current, part.current.db], [expected, expected]);
       await client.kv.put(`${prefix}db`, 'port: 1\npassword: "hunter3');
@@ -120,7 +128,7 @@ eachServer(
       const schema = z.object({ port: z.number() });
       const lastGood = join(dir, `${world.target.name}-auth.json`);
       await (
-        await loadConfig({ schema, sources: [defaults({ port: 1 }), cluster(admin, { prefix })], lastGood })
+        await loadConfig({ schema, sources: [defaultsSource({ port: 1 }), clusterSource(admin, { prefix })], lastGood })
       ).close();
       await admin.auth.users.add("root", "root");
       await admin.auth.users.grantRole("root", "root");
@@ -134,7 +142,7 @@ eachServer(
       ] as const) {
         await using client = await world.connect({ ...login, lazy: true });
         for (const cache of [{}, { lastGood }]) {
-          const sources = [defaults({ port: 1 }), cluster(client, { prefix })];
+          const sources = [defaultsSource({ port: 1 }), clusterSource(client, { prefix })];
           const error = await rejection(loadConfig({ schema, sources, logger, timeout: "1m", ...cache }));
           assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
           assert.match(error.message, cause);

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
-import { ConfigError, cluster, defaults, loadConfig } from "../../recipes/index.ts";
+import { ConfigError, clusterSource, defaultsSource, loadConfig } from "../../recipes/index.ts";
 import { AbortError, type Logger } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -35,7 +35,7 @@ eachTarget((world) => {
     await waitFor("the client is disconnected", () => cut.client.status !== "connected");
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ port: 80 }), cluster(cut.client, { prefix })],
+      sources: [defaultsSource({ port: 80 }), clusterSource(cut.client, { prefix })],
       lastGood,
       logger,
       timeout: "300ms",
@@ -63,7 +63,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     await waitFor("the client is disconnected", () => cut.client.status !== "connected");
     const logger = memoryLogger();
-    const options = { schema, sources: [cluster(cut.client, { prefix })], logger };
+    const options = { schema, sources: [clusterSource(cut.client, { prefix })], logger };
     const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));
     assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
     assert.match(error.message, /no response from cluster .*127\.0\.0\.1.*not sufficient: port/);

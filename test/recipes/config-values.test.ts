@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
 import { ConfigError } from "../../recipes/config/config-error.ts";
-import { cluster, defaults, env, file, loadConfig, parseConfigDocument } from "../../recipes/index.ts";
+import { clusterSource, defaultsSource, envSource, fileSource, loadConfig } from "../../recipes/index.ts";
+import { parseConfigDocument } from "../../recipes/internal.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -40,7 +41,7 @@ const meanings: readonly (readonly [text: string, value: unknown])[] = [
 
 test("env: only numbers that round-trip are parsed, without loss of digits", async () => {
   const variables = Object.fromEntries(meanings.map(([text], index) => [`APP_V${index}`, text]));
-  await using config = await loadConfig({ schema: anything, sources: [env({ prefix: "APP_", variables })] });
+  await using config = await loadConfig({ schema: anything, sources: [envSource({ prefix: "APP_", variables })] });
   for (const [index, [text, value]] of meanings.entries()) {
     assert.deepEqual(config.current[`v${index}`], value, text);
   }
@@ -51,11 +52,11 @@ test("file: a byte order mark is ignored and long numbers keep their digits", as
   try {
     const path = join(folder, "app.json");
     writeFileSync(path, '\uFEFF{"id": 12345678901234567890, "port": 80}');
-    await using config = await loadConfig({ schema: anything, sources: [file(path)] });
+    await using config = await loadConfig({ schema: anything, sources: [fileSource(path)] });
     assert.deepEqual(config.current, { id: "12345678901234567890", port: 80 });
     const parse = (text: string): unknown => Object.fromEntries([text.split("=")]);
     writeFileSync(path, "\uFEFFport=80");
-    await using other = await loadConfig({ schema: anything, sources: [file(path, { parse })] });
+    await using other = await loadConfig({ schema: anything, sources: [fileSource(path, { parse })] });
     assert.deepEqual(other.current, { port: "80" });
   } finally {
     rmSync(folder, { recursive: true });
@@ -89,7 +90,7 @@ test("file: a number keeps its text, unless the schema requires a number", async
   const path = join(tempDir(t), "app");
   const load = async (text: string, value: z.ZodType): Promise<unknown> => {
     writeFileSync(path, text);
-    await using config = await loadConfig({ schema: z.object({ a: value }), sources: [file(path)] });
+    await using config = await loadConfig({ schema: z.object({ a: value }), sources: [fileSource(path)] });
     return config.current.a;
   };
   for (const text of lossyNumbers) assert.equal(await load(`b: &b ${text}\na: *b`, z.unknown()), text);
@@ -107,22 +108,25 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const [index, [text]] of meanings.entries()) await client.kv.put(`${prefix}v${index}`, text);
-    await using config = await loadConfig({ schema: anything, sources: [cluster(client, { prefix })] });
+    await using config = await loadConfig({ schema: anything, sources: [clusterSource(client, { prefix })] });
     for (const [index, [text, value]] of meanings.entries()) {
       assert.deepEqual(config.current[`v${index}`], value, text);
     }
     const key = `${world.prefix()}document`;
     await client.kv.put(key, '{"id": 12345678901234567890}');
-    await using document = await loadConfig({ schema: anything, sources: [cluster(client, { key })] });
+    await using document = await loadConfig({ schema: anything, sources: [clusterSource(client, { key })] });
     assert.deepEqual(document.current, { id: "12345678901234567890" });
   });
 
   test("a prefix without a trailing slash is rejected", async () => {
     const client = await world.connect();
-    assert.throws(() => cluster(client, { prefix: "config/app" }), /expected a trailing slash, as in "config\/app\/"/);
+    assert.throws(
+      () => clusterSource(client, { prefix: "config/app" }),
+      /expected a trailing slash, as in "config\/app\/"/,
+    );
     const own = await world.connect({ namespace: world.prefix() });
     await own.kv.put("port", "80");
-    await using all = await loadConfig({ schema: anything, sources: [cluster(own, { prefix: "" })] });
+    await using all = await loadConfig({ schema: anything, sources: [clusterSource(own, { prefix: "" })] });
     assert.deepEqual(all.current, { port: 80 });
   });
 
@@ -134,7 +138,7 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}http/port`, "80");
     await using config = await loadConfig({
       schema: anything,
-      sources: [defaults({ mode: "safe" }), cluster(client, { prefix })],
+      sources: [defaultsSource({ mode: "safe" }), clusterSource(client, { prefix })],
     });
     assert.deepEqual(config.current, { mode: "safe", http: { port: 80 } });
     const refused: string[] = [];

@@ -11,10 +11,10 @@ import {
   type ConfigChange,
   ConfigError,
   type ConfigRejection,
-  cluster,
-  defaults,
-  env,
-  file,
+  clusterSource,
+  defaultsSource,
+  envSource,
+  fileSource,
   loadConfig,
 } from "../../recipes/index.ts";
 import { type Logger, op, type StandardSchema } from "../../sdk/index.ts";
@@ -60,11 +60,11 @@ eachTarget((world) => {
     await using config = await loadConfig({
       schema,
       sources: [
-        defaults({ http: { port: 1, timeoutMs: 1 } }),
-        file(path),
-        file(join(folder, "absent.json"), { optional: true }),
-        env({ prefix: "APP_", variables: { APP_HTTP__PORT: "3", APP_HTTP__TIMEOUT_MS: "3", OTHER: "x" } }),
-        cluster(client, { prefix }),
+        defaultsSource({ http: { port: 1, timeoutMs: 1 } }),
+        fileSource(path),
+        fileSource(join(folder, "absent.json"), { optional: true }),
+        envSource({ prefix: "APP_", variables: { APP_HTTP__PORT: "3", APP_HTTP__TIMEOUT_MS: "3", OTHER: "x" } }),
+        clusterSource(client, { prefix }),
       ],
     });
     const port: number = config.current.http.port;
@@ -80,7 +80,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 } }), cluster(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
       restartRequired: ["http.port"],
       logger: memoryLogger(),
     });
@@ -127,7 +127,7 @@ eachTarget((world) => {
     const pair = z.object({ a: z.number(), b: z.number() }).refine(({ a, b }) => a === b, "a and b belong together");
     await using config = await loadConfig({
       schema: pair,
-      sources: [defaults({ a: 0, b: 0 }), cluster(client, { prefix })],
+      sources: [defaultsSource({ a: 0, b: 0 }), clusterSource(client, { prefix })],
       logger: memoryLogger(),
     });
     const { rejections, changes } = record(config);
@@ -155,7 +155,7 @@ eachTarget((world) => {
     const logger = memoryLogger();
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 } }), cluster(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
       logger,
     });
     const { changes, rejections } = record(config);
@@ -214,7 +214,7 @@ eachTarget((world) => {
     };
     await using config = await loadConfig({
       schema: slow,
-      sources: [defaults({ n: -1 }), cluster(client, { prefix })],
+      sources: [defaultsSource({ n: -1 }), clusterSource(client, { prefix })],
       logger: memoryLogger(),
     });
     const seen: number[] = [];
@@ -232,7 +232,7 @@ eachTarget((world) => {
     const key = `${world.prefix()}app`;
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 } }), cluster(client, { key })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { key })],
       logger: memoryLogger(),
     });
     await client.kv.put(key, JSON.stringify({ http: { port: 7 } }));
@@ -250,7 +250,10 @@ eachTarget((world) => {
     const logger = memoryLogger();
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 }, db: { password: "hunter2-hunter2" } }), cluster(client, { prefix })],
+      sources: [
+        defaultsSource({ http: { port: 1 }, db: { password: "hunter2-hunter2" } }),
+        clusterSource(client, { prefix }),
+      ],
       secrets: ["db.password"],
       logger,
     });
@@ -278,7 +281,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 } }), cluster(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
     });
     const port = config.select(({ http }) => http.port);
     const http = config.select((state) => state.http);
@@ -308,7 +311,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const lastGood = join(folder, `dir${++files}`, "app.json");
     const logger = memoryLogger();
-    const sources = [defaults({ http: { port: 1 } }), cluster(cut.client, { prefix })];
+    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(cut.client, { prefix })];
     const options = { schema, sources, lastGood, logger, timeout: "300ms" } as const;
     await direct.kv.put(`${prefix}http/port`, "7");
     // A long timeout prevents a fallback on a slow machine.
@@ -341,7 +344,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const lastGood = fresh();
     const logger = memoryLogger();
-    const sources = [defaults({ http: { port: 1 } }), cluster(client, { prefix })];
+    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })];
     await client.kv.put(`${prefix}http/port`, "7");
     await (await loadConfig({ schema, sources, lastGood, logger })).close();
     await client.kv.put(`${prefix}http/port`, "nonsense");
@@ -376,7 +379,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const lastGood = fresh();
     const logger = memoryLogger();
-    const sources = [defaults({ http: { port: 1 } }), cluster(client, { prefix })];
+    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })];
     await client.kv.put(`${prefix}http/port`, "7");
     await (await loadConfig({ schema, sources, lastGood, logger })).close();
     // Simulate a file from an earlier run: same cluster, higher revision.
@@ -403,7 +406,7 @@ eachTarget((world) => {
     writeFileSync(lastGood, text);
     await using config = await loadConfig({
       schema: z.object({ port: z.number() }),
-      sources: [cluster(client, { prefix })],
+      sources: [clusterSource(client, { prefix })],
       lastGood,
       logger: memoryLogger(),
       timeout: "1m",
@@ -423,7 +426,7 @@ eachTarget((world) => {
     writeFileSync(path, JSON.stringify({ http: { port: 2 } }));
     await using config = await loadConfig({
       schema,
-      sources: [file(path), cluster(client, { prefix })],
+      sources: [fileSource(path), clusterSource(client, { prefix })],
       logger: memoryLogger(),
     });
     writeFileSync(path, JSON.stringify({ http: { port: 3 } }));
@@ -435,7 +438,7 @@ eachTarget((world) => {
     await config.reload();
     assert.equal(config.rejected?.source, `file ${path}`);
     assert.equal(config.current.http.port, 3);
-    const missing = loadConfig({ schema, sources: [file(join(folder, "absent.json"))] });
+    const missing = loadConfig({ schema, sources: [fileSource(join(folder, "absent.json"))] });
     assert.equal(((await rejection(missing)) as ConfigError).code, "CONFIG_UNAVAILABLE");
   });
 });
@@ -450,7 +453,7 @@ eachTarget((world) => {
     await direct.kv.put(`${prefix}mode`, "fast");
     await using config = await loadConfig({
       schema,
-      sources: [defaults({ http: { port: 1 } }), cluster(cut.client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(cut.client, { prefix })],
     });
     await cut.proxy.refuse();
     await direct.kv.delete(`${prefix}mode`);

@@ -10,7 +10,8 @@ import {
   RecipeError,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { formatLeaseId, op } from "../../sdk/index.ts";
+import { op } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import {

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import { Election, Mutex, once, Queue, ReadWriteLock, Semaphore } from "../../recipes/index.ts";
-import { type Client, formatLeaseId, op } from "../../sdk/index.ts";
+import { Election, Mutex, Queue, ReadWriteLock, runOnce, Semaphore } from "../../recipes/index.ts";
+import { type Client, op } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { eachTarget } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 
@@ -100,7 +101,7 @@ eachTarget((world) => {
       runs += 1;
       await waitFor("both contend", async () => runs > 1 || (await a.kv.count({ prefix: `${name}/` })) === 2);
     };
-    await Promise.all([once(a, name, body), once(b, name, body)]);
+    await Promise.all([runOnce(a, name, body), runOnce(b, name, body)]);
     assert.equal(runs, 1);
   });
 

@@ -16,7 +16,13 @@ import { buffer, text } from "node:stream/consumers";
 import { test } from "node:test";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import axios from "axios";
-import { type FetchOptions, leastPending, Registry, ServiceFetchError, sticky } from "../../recipes/index.ts";
+import {
+  type FetchOptions,
+  leastPendingStrategy,
+  Registry,
+  ServiceFetchError,
+  stickyStrategy,
+} from "../../recipes/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
@@ -158,7 +164,7 @@ eachTarget((world) => {
       { maxAttempts: 0 },
       { attemptTimeout: 0 },
       { backoff: { maxEjectionPercent: 101 } },
-      { strategy: leastPending() as never },
+      { strategy: leastPendingStrategy() as never },
     ]) {
       assert.throws(() => registry.createFetch(options), InvalidArgumentError);
     }
@@ -236,7 +242,7 @@ eachTarget((world) => {
     };
     assert.deepEqual(await sharesWith({ near: { zone: "eu-1" } }), { c: 4 });
     assert.deepEqual(await sharesWith({ portName: "admin" }), { b: 4 });
-    assert.deepEqual(Object.values(await sharesWith({ strategy: sticky })), [4]);
+    assert.deepEqual(Object.values(await sharesWith({ strategy: stickyStrategy })), [4]);
     c.close();
   });
 

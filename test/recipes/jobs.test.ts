@@ -4,14 +4,14 @@ import { once as nextEvent } from "node:events";
 import { test } from "node:test";
 import {
   LockLostError,
-  once,
   openSession,
   RecipeError,
+  runOnce,
   type ScheduleContext,
   type ScheduleOptions,
   type SingletonContext,
-  schedule,
-  singleton,
+  startSchedule,
+  startSingleton,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
@@ -41,7 +41,7 @@ eachTarget((world) => {
           running.splice(running.indexOf(id), 1);
         }
       };
-      return { id, session, job: singleton(client, name, body, { session, restartDelay: 50 }) };
+      return { id, session, job: startSingleton(client, name, body, { session, restartDelay: 50 }) };
     };
     const jobs = await Promise.all(clients.map((client, index) => start(client, `instance ${index}`)));
     await waitFor("all campaign", async () => (await clients[0]!.kv.count({ prefix: `${name}/` })) === jobs.length);
@@ -80,7 +80,7 @@ eachTarget((world) => {
       return txn();
     });
     const failures: unknown[] = [];
-    const job = singleton(client, `${world.prefix()}cleanup`, untilAborted);
+    const job = startSingleton(client, `${world.prefix()}cleanup`, untilAborted);
     job.on("failure", (error) => failures.push(error));
     await waitFor("the singleton is closed", () => job.state === "closed");
     assert.deepEqual(failures, []);
@@ -96,13 +96,13 @@ eachTarget((world) => {
     };
     const results = await Promise.all(
       clients.map(async (client) => {
-        const wasHere = await once(client, name, work);
+        const wasHere = await runOnce(client, name, work);
         assert.equal(times, 1);
         return wasHere;
       }),
     );
     assert.equal(results.filter((wasHere) => wasHere).length, 1);
-    assert.equal(await once(clients[0]!, name, work), false);
+    assert.equal(await runOnce(clients[0]!, name, work), false);
     assert.equal(times, 1);
   });
 
@@ -112,12 +112,12 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const name = `${prefix}migration`;
     await assert.rejects(
-      once(client, name, () => Promise.reject(new Error("no disk"))),
+      runOnce(client, name, () => Promise.reject(new Error("no disk"))),
       /no disk/,
     );
     const counter = `${prefix}written`;
     await client.kv.put(counter, "0");
-    const wasHere = await once(client, name, async ({ finish }) => {
+    const wasHere = await runOnce(client, name, async ({ finish }) => {
       // Drop the response: the transaction must not be applied twice.
       cut.proxy.cutNext("toClient");
       await finish(client.txn().then(op.put(counter, "1")));
@@ -127,7 +127,7 @@ eachTarget((world) => {
     // Hide the deletion from the lock's watch, so that only the server can reject the transaction.
     const watch = client.watch.bind(client);
     t.mock.method(client, "watch", (_: unknown, options: never) => watch(`${prefix}unrelated`, options));
-    const lost = once(client, `${name}2`, async ({ lock, finish }) => {
+    const lost = runOnce(client, `${name}2`, async ({ lock, finish }) => {
       await client.kv.delete(lock.key);
       await finish(client.txn().then(op.put(counter, "2")));
     });
@@ -143,9 +143,9 @@ eachTarget((world) => {
     const ended = new Promise<void>((resolve) => {
       end = resolve;
     });
-    const working = once(client, name, () => ended);
+    const working = runOnce(client, name, () => ended);
     await waitFor("it has begun", async () => (await client.kv.keys({ prefix: `${name}/` })).length > 0);
-    const error = await rejection(once(client, name, () => undefined, { timeout: 50 }));
+    const error = await rejection(runOnce(client, name, () => undefined, { timeout: 50 }));
     assert(error instanceof WaitTimeoutError);
     end();
     assert.equal(await working, true);
@@ -157,7 +157,11 @@ eachTarget((world) => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const jobs = clients.map((client) => {
       const body = ({ slot }: { readonly slot: Date }): unknown => slots.push(slot.getTime());
-      return schedule(client, name, "* * * * * *", body, { restartDelay: 10, missed: "all", session: { ttl: "60s" } });
+      return startSchedule(client, name, "* * * * * *", body, {
+        restartDelay: 10,
+        missed: "all",
+        session: { ttl: "60s" },
+      });
     });
     for (let handOvers = 0; handOvers < 2; handOvers++) {
       const { length } = slots;
@@ -186,7 +190,13 @@ eachTarget((world) => {
     const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
       await client.kv.put(prefix + name, record(outcome));
       const runs: number[] = [];
-      await using job = schedule(client, prefix + name, "0 0 * * *", ({ slot }) => runs.push(slot.getTime()), options);
+      await using job = startSchedule(
+        client,
+        prefix + name,
+        "0 0 * * *",
+        ({ slot }) => runs.push(slot.getTime()),
+        options,
+      );
       await waitFor("it is ready", () => job.state === "running");
       const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.retryInterrupted ? 1 : 0);
       await waitFor("it has run", () => runs.length >= expected);
@@ -216,7 +226,7 @@ eachTarget((world) => {
     for (const [name, record] of Object.entries(records)) {
       await client.kv.put(prefix + name, JSON.stringify(record));
       let runs = 0;
-      await using job = schedule(client, prefix + name, pattern, () => runs++, { missed: "all" });
+      await using job = startSchedule(client, prefix + name, pattern, () => runs++, { missed: "all" });
       await waitFor("the leader's first write", async () => (await client.kv.get(prefix + name))!.version > 1n);
       await job.close();
       assert.equal(runs, 0, name);
@@ -229,14 +239,14 @@ eachTarget((world) => {
     const name = `${world.prefix()}job`;
     const slot = new Date((Math.floor(Date.now() / 1000) + 3600) * 1000);
     const pattern = `${slot.getUTCSeconds()} ${slot.getUTCMinutes()} ${slot.getUTCHours()} * * *`;
-    await using first = schedule(client, name, pattern, () => assert.fail("no slot is due"));
+    await using first = startSchedule(client, name, pattern, () => assert.fail("no slot is due"));
     await waitFor("the record", async () => (await client.kv.get(name)) !== undefined);
     await first.close();
     assert.equal(await first.last(), undefined);
     // Move the first deploy one day into the past.
     const record = JSON.parse((await client.kv.get(name))!.value);
     await client.kv.put(name, JSON.stringify({ ...record, since: new Date(Date.parse(record.since) - 86_400_000) }));
-    await using second = schedule(client, name, pattern, () => undefined);
+    await using second = startSchedule(client, name, pattern, () => undefined);
     const [run] = await nextEvent(second, "run");
     assert.equal(run.slot.getTime(), slot.getTime() - 86_400_000);
   });
@@ -249,7 +259,10 @@ eachTarget((world) => {
       signals.push(signal);
       return new Promise((resolve) => (finish = resolve));
     };
-    const job = schedule(client, `${world.prefix()}job`, "* * * * * *", body, { gracePeriod: "5m", missed: "all" });
+    const job = startSchedule(client, `${world.prefix()}job`, "* * * * * *", body, {
+      gracePeriod: "5m",
+      missed: "all",
+    });
     await waitFor("a run", () => signals.length > 0);
     await assert.rejects(job.close({ timeout: 1100 }), /timed out after 1100 ms waiting for job .* to stop/);
     assert.equal(signals[0]!.aborted, false);
@@ -270,14 +283,14 @@ eachTarget((world) => {
         await untilAborted(context);
         if (reaction === "throws") context.signal.throwIfAborted();
       };
-      const first = schedule(client, name, "* * * * * *", body, options);
+      const first = startSchedule(client, name, "* * * * * *", body, options);
       const failures: unknown[] = [];
       first.on("failure", (error) => failures.push(error));
       await waitFor("a run", () => slots.length > 0);
       await first.close();
       assert.equal((await first.last())?.outcome, "interrupted");
       assert.deepEqual(failures, []);
-      await using second = schedule(client, name, "* * * * * *", () => undefined, options);
+      await using second = startSchedule(client, name, "* * * * * *", () => undefined, options);
       const [run] = await nextEvent(second, "run");
       assert.deepEqual([run.slot, run.outcome], [slots[0], "done"]);
     });
@@ -294,7 +307,7 @@ eachTarget((world) => {
       await client.kv.delete(leadership.key);
       if (!signal.aborted) await untilAborted({ signal });
     };
-    await using job = schedule(client, name, "0 0 29 2 *", body, { retryInterrupted: true, restartDelay: 1 });
+    await using job = startSchedule(client, name, "0 0 29 2 *", body, { retryInterrupted: true, restartDelay: 1 });
     const [error] = await nextEvent(job, "failure");
     assert.match(String(error), /crashed or lost leadership 3 times/);
     assert.equal(runs, 2);
@@ -309,27 +322,27 @@ eachTarget((world) => {
       runs += 1;
       if (runs === 1) throw new Error("no paper");
     };
-    const job = schedule(client, name, "* * * * * *", body);
+    const job = startSchedule(client, name, "* * * * * *", body);
     const failures: unknown[] = [];
     job.on("failure", (error) => failures.push(error));
     await waitFor("it has failed", () => failures.length === 1);
     await waitFor("it has run again", () => runs > 1);
     await job.close();
     assert.throws(
-      () => schedule(client, name, "61 * * * *", body),
+      () => startSchedule(client, name, "61 * * * *", body),
       (error) => {
         assert(error instanceof RecipeError);
         return /invalid cron pattern.* got "61 \* \* \* \*" in UTC/.test(error.message);
       },
     );
-    assert.throws(() => schedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), RecipeError);
+    assert.throws(() => startSchedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), RecipeError);
   });
 
   test("once: a second finish() is rejected", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}migration`;
     const put = (value: string) => client.txn().then(op.put(`${name}-data`, value));
-    await once(client, name, async ({ finish }) => {
+    await runOnce(client, name, async ({ finish }) => {
       await finish(put("1"));
       const error = await rejection(finish(put("2")));
       assert(error instanceof RecipeError && error.code === "CONFLICT", String(error));

@@ -1,7 +1,7 @@
 // Creating a recipe object per request must not leak leases or keys.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Barrier, Counter, Mutex, once, Queue, SharedValue, Topic } from "../../recipes/index.ts";
+import { Barrier, Counter, Mutex, Queue, runOnce, SharedValue, Topic } from "../../recipes/index.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectTwoWays, countCalls, eachTarget, holdNextWrite, keysBelow, passes } from "./support.ts";
 
@@ -16,7 +16,7 @@ eachTarget(
       const each: { readonly [what: string]: (index: number) => Promise<unknown> } = {
         mutex: (index) => new Mutex(client, `${name}lock-${index}`, { session }).runExclusive(() => undefined),
         barrier: (index) => new Barrier(client, `${name}barrier-${index}`).hold({ session }),
-        once: (index) => once(client, `${name}once-${index}`, () => undefined, { session }),
+        once: (index) => runOnce(client, `${name}once-${index}`, () => undefined, { session }),
         topic: (index) => new Topic(client, `${name}topic-${index}`).publish("news"),
         queue: (index) => new Queue(client, `${name}queue-${index}`, { session }).add("work"),
       };

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError } from "../../recipes/index.ts";
-import { AbortError, formatLeaseId, op } from "../../sdk/index.ts";
+import { AbortError, op } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import {

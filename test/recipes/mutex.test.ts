@@ -13,7 +13,8 @@ import {
   SessionLostError,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { AbortError, type Client, compare, formatLeaseId, op } from "../../sdk/index.ts";
+import { AbortError, type Client, compare, op } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";

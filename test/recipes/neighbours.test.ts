@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
-import { formatLeaseId } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 

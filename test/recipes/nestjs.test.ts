@@ -9,7 +9,7 @@ import { NestFactory } from "@nestjs/core";
 import { z } from "zod";
 import {
   Config,
-  cluster,
+  clusterSource,
   Locks,
   loadConfig,
   QuorateService,
@@ -64,7 +64,7 @@ eachTarget((world) => {
         config: (client) =>
           loadConfig({
             schema: z.object({ greeting: z.string() }),
-            sources: [cluster(client, { prefix: `${prefix}config/` })],
+            sources: [clusterSource(client, { prefix: `${prefix}config/` })],
           }),
       }),
     });

@@ -9,11 +9,11 @@ import {
   Election,
   Group,
   Mutex,
-  once,
   ReadWriteLock,
+  runOnce,
   Semaphore,
   SharedValue,
-  schedule,
+  startSchedule,
 } from "../../recipes/index.ts";
 import { type Client, compare, op } from "../../sdk/index.ts";
 import { eachTarget } from "./support.ts";
@@ -38,12 +38,12 @@ const recipes: readonly (readonly [string, readonly Range[], (client: Client, na
   ],
   ["Counter", ["key", "prefix"], (client, name) => new Counter(client, name).add()],
   ["SharedValue", ["key", "prefix"], (client, name) => new SharedValue(client, name).set("a")],
-  ["once", ["key", "prefix"], (client, name) => once(client, name, () => undefined)],
+  ["once", ["key", "prefix"], (client, name) => runOnce(client, name, () => undefined)],
   [
     "schedule",
     ["key", "prefix"],
     async (client, name) => {
-      await using job = schedule(client, name, "* * * * * *", () => undefined);
+      await using job = startSchedule(client, name, "* * * * * *", () => undefined);
       await nextEvent(job, "run");
     },
   ],

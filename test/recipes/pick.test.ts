@@ -2,28 +2,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  type Candidate,
-  leastPending,
+  leastPendingStrategy,
+  type PickCandidate,
   type PickStrategy,
-  random,
-  roundRobin,
-  sticky,
-  weighted,
+  randomStrategy,
+  roundRobinStrategy,
+  stickyStrategy,
+  weightedStrategy,
 } from "../../recipes/index.ts";
 import { OutlierDetector, type Verdict } from "../../recipes/registry/resolver/outlier-detection.ts";
 import { systemRandom } from "../../sdk/internal/random.ts";
 
-const candidate = (key: string, weight = 1, pending = 0): Candidate => ({ key, weight, pending });
+const candidate = (key: string, weight = 1, pending = 0): PickCandidate => ({ key, weight, pending });
 
 /** How often each was chosen. */
-function tally(strategy: PickStrategy, candidates: readonly Candidate[], times: number): Record<string, number> {
+function tally(strategy: PickStrategy, candidates: readonly PickCandidate[], times: number): Record<string, number> {
   const counts: Record<string, number> = Object.fromEntries(candidates.map(({ key }) => [key, 0]));
   for (let index = 0; index < times; index++) counts[strategy.pick(candidates, undefined).key]! += 1;
   return counts;
 }
 
 test("round robin: each in turn, also when the list changes under it", () => {
-  const strategy = roundRobin();
+  const strategy = roundRobinStrategy();
   const three = [candidate("a"), candidate("b"), candidate("c")];
   assert.deepEqual(tally(strategy, three, 9), { a: 3, b: 3, c: 3 });
   assert.deepEqual(tally(strategy, three.slice(0, 2), 4), { a: 2, b: 2 });
@@ -31,12 +31,12 @@ test("round robin: each in turn, also when the list changes under it", () => {
 });
 
 test("random: each is reached", () => {
-  const counts = tally(random(), [candidate("a"), candidate("b"), candidate("c")], 600);
+  const counts = tally(randomStrategy(), [candidate("a"), candidate("b"), candidate("c")], 600);
   for (const count of Object.values(counts)) assert(count > 100);
 });
 
 test("leastPending picks the lowest load per weight and rotates among ties", () => {
-  const strategy = leastPending();
+  const strategy = leastPendingStrategy();
   const busy = [candidate("a", 1, 3), candidate("b", 1, 1), candidate("c", 1, 2)];
   assert.deepEqual(tally(strategy, busy, 4), { a: 0, b: 4, c: 0 });
   // Three calls on a weight of ten are less than one on a weight of one.
@@ -46,13 +46,13 @@ test("leastPending picks the lowest load per weight and rotates among ties", () 
 });
 
 test("weighted: in exact proportion, evenly spread, and nothing for weight 0", () => {
-  const strategy = weighted();
+  const strategy = weightedStrategy();
   const three = [candidate("a", 5), candidate("b", 1), candidate("c", 1)];
   const order = Array.from({ length: 7 }, () => strategy.pick(three, undefined).key).join("");
   assert.match(order, /^aa(bac|cab)aa$/);
   assert.deepEqual(tally(strategy, three, 70), { a: 50, b: 10, c: 10 });
-  assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
-  assert.deepEqual(tally(weighted(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });
+  assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
+  assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });
   // Endpoint churn must not leak state or skew the shares.
   for (let index = 0; index < 1000; index++) strategy.pick([candidate(`x${index}`), candidate("a", 5)], undefined);
   const counts = tally(strategy, [candidate("a", 5), candidate("b", 1)], 60);
@@ -60,7 +60,7 @@ test("weighted: in exact proportion, evenly spread, and nothing for weight 0", (
 });
 
 test("sticky is stable per affinity, remaps minimally and honors weights", () => {
-  const strategy = sticky();
+  const strategy = stickyStrategy();
   const list = ["a", "b", "c", "d"].map((key) => candidate(key));
   const names = Array.from({ length: 400 }, (_, index) => `customer-${index}`);
   const before = new Map(names.map((name) => [name, strategy.pick(list, name).key]));

@@ -11,7 +11,7 @@ const packageUrl = pathToFileURL(join(repositoryRoot, "dist", "recipes", "everyt
 
 /** Runs a program that must exit without being killed. */
 function run(program: string, endpoint: string) {
-  const source = `import { connect, Queue, schedule, singleton } from ${JSON.stringify(packageUrl)};
+  const source = `import { connect, Queue, startSchedule, startSingleton } from ${JSON.stringify(packageUrl)};
     const client = await connect({ endpoints: ${JSON.stringify(endpoint)}, electionTimeout: 100 });
     ${program}`;
   const options = { encoding: "utf8", timeout: 60_000, killSignal: "SIGKILL" } as const;
@@ -22,8 +22,8 @@ function run(program: string, endpoint: string) {
 eachTarget((world) => {
   test("closing the client ends a program, whatever its jobs wait for", () => {
     const program = `
-      const paused = singleton(client, "paused", () => undefined, { restartDelay: "1h" });
-      const never = schedule(client, "never", "0 0 1 1 *", () => undefined);
+      const paused = startSingleton(client, "paused", () => undefined, { restartDelay: "1h" });
+      const never = startSchedule(client, "never", "0 0 1 1 *", () => undefined);
       const queue = new Queue(client, "jobs");
       // An acknowledgement that the close interrupts would print a warning.
       queue.consume(() => new Promise(() => {}));
@@ -37,7 +37,7 @@ eachTarget((world) => {
 
   test("a job keeps the program alive until it is closed, whichever instance runs it", () => {
     const program = `
-      const job = singleton(client, "job", ({ signal }) =>
+      const job = startSingleton(client, "job", ({ signal }) =>
         new Promise((resolve) => signal.addEventListener("abort", () => resolve(console.log("stopped")))));
       job.on("state", (state) => state === "running" && setTimeout(() => job.close(), 300).unref());`;
     assert.deepEqual(run(program, world.server.endpoint), [0, "stopped\n"]);

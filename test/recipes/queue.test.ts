@@ -11,7 +11,7 @@ import {
   type WaitOptions,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { type Client, ClosedError, CodecError, compare, json, op } from "../../sdk/index.ts";
+import { type Client, ClosedError, CodecError, compare, jsonCodec, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
@@ -284,7 +284,7 @@ eachTarget((world) => {
   test("an invalid value is rejected on add and dead-lettered on take", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    const codec = json(z.object({ to: z.string() }));
+    const codec = jsonCodec(z.object({ to: z.string() }));
     await using queue = new Queue(client, name, { codec, maxAttempts: 1 });
     await client.kv.put(`${name}/00100/0000000000000000`, "not json");
     const taking = queue.take({ timeout: "30s" });
@@ -300,7 +300,7 @@ eachTarget((world) => {
     const again = await queue.take();
     assert.deepEqual([again.id, again.attempt], [item.id, 1]);
     await again.done();
-    await using numbers = new Queue(client, `${name}2`, { codec: json() });
+    await using numbers = new Queue(client, `${name}2`, { codec: jsonCodec() });
     assert((await rejection(numbers.add(undefined))) instanceof CodecError);
   });
 

@@ -2,7 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigError, cluster, loadConfig, openSession, Registry, WaitTimeoutError } from "../../recipes/index.ts";
+import {
+  ConfigError,
+  clusterSource,
+  loadConfig,
+  openSession,
+  Registry,
+  WaitTimeoutError,
+} from "../../recipes/index.ts";
 import { AuthError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -122,7 +129,7 @@ eachTarget((world) => {
       message: /needs readwrite permission on prefix "s\/"$/,
     });
     const schema = z.object({ port: z.number() });
-    const sources = [cluster(guest, { prefix: "config/" })];
+    const sources = [clusterSource(guest, { prefix: "config/" })];
     const refusal = await rejection(loadConfig({ schema, sources }));
     assert(refusal instanceof ConfigError && refusal.code === "CONFIG_UNAVAILABLE", String(refusal));
     assert.match(refusal.message, /failed to read cluster config\/\*: .*permission denied/);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, cluster, generateConfigKey, loadConfig } from "../../recipes/index.ts";
+import { ConfigReleases, type ConfigTree, clusterSource, generateConfigKey, loadConfig } from "../../recipes/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { eachTarget } from "./support.ts";
@@ -68,7 +68,7 @@ eachTarget((world) => {
     const [client, prefix] = [await world.connect(), world.prefix()];
     await client.kv.put(`${prefix}n`, "1");
     const schema = z.object({ n: z.number() });
-    await using config = await loadConfig({ schema, sources: [cluster(client, { prefix })], logger: silent });
+    await using config = await loadConfig({ schema, sources: [clusterSource(client, { prefix })], logger: silent });
     const events: string[] = [];
     for (const event of ["change", "rejected", "recovered"] as const) config.on(event, () => events.push(event));
     for (const value of ["x", "y", "1", "2"]) await client.kv.put(`${prefix}n`, value);

@@ -7,7 +7,7 @@ import {
   loadConfig,
   type ReleaseSourceOptions,
   type ReleaseStatus,
-  releases,
+  releaseSource,
 } from "../../recipes/index.ts";
 import type { Client, Logger, StandardSchema } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -36,7 +36,7 @@ export const startWith = <S extends StandardSchema>(
   name: string,
   options: ReleaseSourceOptions = {},
   config: Partial<ConfigOptions<S>> = {},
-) => loadConfig({ schema, sources: [releases(client, name, options)], logger: silent, timeout: "1m", ...config });
+) => loadConfig({ schema, sources: [releaseSource(client, name, options)], logger: silent, timeout: "1m", ...config });
 
 export async function waitForStatus(
   publisher: ConfigReleases,

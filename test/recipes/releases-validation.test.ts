@@ -7,7 +7,14 @@ import { after, test } from "node:test";
 import { inspect } from "node:util";
 import * as v from "valibot";
 import { z } from "zod";
-import { ConfigReleases, type ConfigTree, defaults, env, generateConfigKey, releases } from "../../recipes/index.ts";
+import {
+  ConfigReleases,
+  type ConfigTree,
+  defaultsSource,
+  envSource,
+  generateConfigKey,
+  releaseSource,
+} from "../../recipes/index.ts";
 import { eachTarget as eachServer } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
@@ -138,9 +145,9 @@ eachServer(
       await shop.publish(values);
       const variables = { A_STORE__TOKEN: "hunter2" };
       const sources = [
-        defaults({ read: { size: 9, idleMs: 5 } }),
-        releases(client, name),
-        env({ prefix: "A_", variables }),
+        defaultsSource({ read: { size: 9, idleMs: 5 } }),
+        releaseSource(client, name),
+        envSource({ prefix: "A_", variables }),
       ];
       await using _config = await startWith(schema, client, name, {}, { sources });
       assert.deepEqual(await issuesOf(shop, { ...values, since: "2020-01-01", region: "EU-west" }), []);

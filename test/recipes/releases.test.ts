@@ -7,12 +7,12 @@ import { after, test } from "node:test";
 import { z } from "zod";
 import {
   ConfigReleases,
-  cluster,
+  clusterSource,
   generateConfigKey,
   listConfigs,
   loadConfig,
   openSession,
-  releases,
+  releaseSource,
   sharedSession,
 } from "../../recipes/index.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
@@ -121,7 +121,7 @@ eachTarget((world) => {
     assert.deepEqual((await shop.status()).instances, []);
     await assertFails(shop.publish({ n: Number.NaN }), "INVALID_ARGUMENT", /invalid value at n/);
     await assertFails(shop.publish({ text: "x".repeat(300_000) }), "CONFIG_INVALID", /the limit is 262144/);
-    const sources = [cluster(client, { prefix: `${name}/` }), releases(client, name)];
+    const sources = [clusterSource(client, { prefix: `${name}/` }), releaseSource(client, name)];
     await assertFails(loadConfig({ schema: z.object({}), sources }), "INVALID_ARGUMENT", /covers the keys/);
   });
 

@@ -4,13 +4,13 @@ import { test } from "node:test";
 import { z } from "zod";
 import {
   type Endpoint,
-  leastPending,
+  leastPendingStrategy,
   openSession,
   RecipeError,
   type Registration,
   Registry,
   type Resolver,
-  weighted,
+  weightedStrategy,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
@@ -266,11 +266,11 @@ eachTarget((world) => {
     const registry = new Registry(client);
     const heavy = await registry.register({ service, address: "heavy:1", weight: 3 });
     const light = await registry.register({ service, address: "light:1", weight: 1 });
-    await using shares = await registry.resolve(service, { strategy: weighted() });
+    await using shares = await registry.resolve(service, { strategy: weightedStrategy() });
     const counts = { "heavy:1": 0, "light:1": 0 } as Record<string, number>;
     for (let index = 0; index < 40; index++) counts[await shares.run(async ({ address }) => address)]! += 1;
     assert.deepEqual(counts, { "heavy:1": 30, "light:1": 10 });
-    await using least = await registry.resolve(service, { strategy: leastPending() });
+    await using least = await registry.resolve(service, { strategy: leastPendingStrategy() });
     const open = Array.from({ length: 4 }, () => least.pick());
     assert.deepEqual(open.map(({ endpoint }) => endpoint.address).sort(), ["heavy:1", "heavy:1", "heavy:1", "light:1"]);
     await heavy.update({ metadata: "changed" });

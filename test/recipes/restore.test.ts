@@ -5,7 +5,7 @@ import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
-import { cluster, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
+import { clusterSource, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
 import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
 import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
@@ -17,7 +17,7 @@ const bump = ["--bump-revision=1000000", "--mark-compacted"];
 const credentials = { username: "root", password: "secret" };
 const schema: StandardSchema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
 const configOf = (client: Client) =>
-  loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], timeout: "1m" });
+  loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })], timeout: "1m" });
 const shows = (config: object, color: string) => () => JSON.stringify(config) === JSON.stringify({ color });
 
 async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {

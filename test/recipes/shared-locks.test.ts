@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  acquireAll,
+  acquireLocks,
   type HeldLock,
   type Lockable,
   LockLostError,
@@ -11,7 +11,7 @@ import {
   openSession,
   ReadWriteLock,
   RecipeError,
-  runWithAll,
+  runWithLocks,
   Semaphore,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
@@ -204,7 +204,7 @@ eachTarget((world) => {
     const names = ["a", "b", "c"];
     let inside = 0;
     const work = (client: Client, order: readonly string[]) =>
-      runWithAll(
+      runWithLocks(
         order.map((name) => new Mutex(client, prefix + name)),
         async (held) => {
           inside += 1;
@@ -236,8 +236,8 @@ eachTarget((world) => {
     assert((await canceled) instanceof AbortError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     await taken.release();
-    await assert.rejects(acquireAll([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /listed twice/);
-    await assert.rejects(acquireAll([]), RecipeError);
+    await assert.rejects(acquireLocks([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /listed twice/);
+    await assert.rejects(acquireLocks([]), RecipeError);
   });
 
   test("losing one of several locks loses the set and rejects its writes", async () => {

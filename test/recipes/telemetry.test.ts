@@ -9,7 +9,15 @@ import * as openTelemetry from "@opentelemetry/api";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 import * as prometheus from "prom-client";
 import { z } from "zod";
-import { cluster, collectMetrics, defaults, loadConfig, Mutex, Registry, traceSpans } from "../../recipes/index.ts";
+import {
+  clusterSource,
+  collectMetrics,
+  defaultsSource,
+  loadConfig,
+  Mutex,
+  Registry,
+  traceSpans,
+} from "../../recipes/index.ts";
 import { ClientError, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
@@ -99,7 +107,7 @@ eachTarget(
       const schema = z.object({ level: z.enum(["info", "debug"]) });
       const config = await loadConfig({
         schema,
-        sources: [defaults({ level: "info" }), cluster(client, { prefix: `${prefix}conf/` })],
+        sources: [defaultsSource({ level: "info" }), clusterSource(client, { prefix: `${prefix}conf/` })],
       });
 
       assert.equal(await value('quorate_calls_total{method="etcdserverpb.KV/Put",code="OK"}'), 1);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  acquireAll,
+  acquireLocks,
   Barrier,
   Counter,
   DoubleBarrier,
@@ -10,13 +10,13 @@ import {
   Group,
   Locks,
   Mutex,
-  once,
   Queue,
   ReadWriteLock,
+  runOnce,
   Semaphore,
   SharedValue,
-  schedule,
   sharedSession,
+  startSchedule,
   Topic,
   type WaitOptions,
 } from "../../recipes/index.ts";
@@ -53,10 +53,10 @@ const waitsForCluster: Calls = {
   "DeadLetterQueue.discard": (client, options) => new Queue(client, "n").deadLetters.discard("id", options),
   "Topic.publish": (client, options) => new Topic(client, "n").publish("v", options),
   "Topic.read": (client, options) => new Topic(client, "n").read(options).ready,
-  once: (client, options) => once(client, "n", () => undefined, options),
+  once: (client, options) => runOnce(client, "n", () => undefined, options),
   sharedSession: (client, options) => sharedSession(client, options),
   "Schedule.last": async (client, options) => {
-    const job = schedule(client, "n", "0 3 * * *", () => undefined);
+    const job = startSchedule(client, "n", "0 3 * * *", () => undefined);
     await job.close();
     return job.last(options);
   },
@@ -64,7 +64,7 @@ const waitsForCluster: Calls = {
 
 const waitsForOthers: Calls = {
   "Mutex.acquire": (client, options) => new Mutex(client, "n").acquire(options),
-  acquireAll: (client, options) => acquireAll([new Mutex(client, "n")], options),
+  acquireAll: (client, options) => acquireLocks([new Mutex(client, "n")], options),
   "Election.campaign": (client, options) => new Election(client, "n").campaign("v", options),
   "Queue.take": (client, options) => new Queue(client, "n").take(options),
   "Barrier.wait": (client, options) => new Barrier(client, "n").wait(options),

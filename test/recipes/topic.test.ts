@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Topic, type TopicReader } from "../../recipes/index.ts";
-import { json } from "../../sdk/index.ts";
+import { jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
@@ -89,7 +89,7 @@ eachTarget((world) => {
   test("messages expire, and undecodable ones are reported and skipped", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}prices`;
-    const topic = new Topic(client, name, { codec: json(z.object({ article: z.number() })), retention: "10s" });
+    const topic = new Topic(client, name, { codec: jsonCodec(z.object({ article: z.number() })), retention: "10s" });
     const place = await topic.publish({ article: 1 });
     const [message] = (await client.kv.list({ prefix: `${name}/messages/` })).items;
     assert.equal(message?.createRevision, place);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Counter, SharedValue } from "../../recipes/index.ts";
-import { CodecError, json } from "../../sdk/index.ts";
+import { CodecError, jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import {
@@ -86,8 +86,8 @@ eachTarget((world) => {
   test("SharedValue supports compare-and-set and reports changes", async () => {
     const [mine, other] = [await world.connect(), await world.connect()];
     const name = `${world.prefix()}limit`;
-    const limit = new SharedValue(mine, name, { codec: json(schema) });
-    const theirs = new SharedValue(other, name, { codec: json(schema) });
+    const limit = new SharedValue(mine, name, { codec: jsonCodec(schema) });
+    const theirs = new SharedValue(other, name, { codec: jsonCodec(schema) });
     const seen: (number | undefined)[] = [];
     const ending = new AbortController();
     const following = (async () => {
@@ -134,7 +134,7 @@ eachTarget((world) => {
 
   test("update() detects in-place mutation and skips unchanged values", async () => {
     const client = await world.connect();
-    const list = new SharedValue(client, `${world.prefix()}list`, { codec: json(z.array(z.string())) });
+    const list = new SharedValue(client, `${world.prefix()}list`, { codec: jsonCodec(z.array(z.string())) });
     const push = (names: string[] = []): string[] => {
       names.push("a");
       return names;

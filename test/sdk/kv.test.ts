@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import {
-  bytes,
+  bytesCodec,
   ClientError,
   type Codec,
   CodecError,
@@ -12,7 +12,7 @@ import {
   ContentionError,
   compare,
   InvalidArgumentError,
-  json,
+  jsonCodec,
   op,
   SchemaError,
 } from "../../sdk/index.ts";
@@ -64,9 +64,9 @@ eachTarget((world) => {
     const { kv } = await world.connect();
     const key = Uint8Array.of(...Buffer.from(world.prefix()), 0, 0xff, 0xc3);
     const value = Uint8Array.of(0, 1, 0xff, 0xfe);
-    await kv.put(key, value, { codec: bytes });
-    assert.deepEqual((await kv.get(key, { codec: bytes }))?.value, value);
-    assert.deepEqual((await kv.get(key, { codec: bytes }))?.keyBytes, key);
+    await kv.put(key, value, { codec: bytesCodec });
+    assert.deepEqual((await kv.get(key, { codec: bytesCodec }))?.value, value);
+    assert.deepEqual((await kv.get(key, { codec: bytesCodec }))?.keyBytes, key);
     const error = await rejection(kv.get(key));
     assert(error instanceof CodecError);
     assert.equal(error.code, "CODEC");
@@ -81,8 +81,8 @@ eachTarget((world) => {
     const client = await world.connect();
     const { kv } = client;
     const prefix = world.prefix();
-    for (const name of ["a", "b", "c"]) await kv.put(prefix + name, Buffer.from(name.repeat(9)), { codec: bytes });
-    const { items } = await kv.list({ prefix }, { codec: bytes });
+    for (const name of ["a", "b", "c"]) await kv.put(prefix + name, Buffer.from(name.repeat(9)), { codec: bytesCodec });
+    const { items } = await kv.list({ prefix }, { codec: bytesCodec });
     items[1]!.value.fill(0);
     items[1]!.keyBytes.fill(0);
     assert.equal(Buffer.from(items[0]!.value).toString(), "aaaaaaaaa");
@@ -90,7 +90,7 @@ eachTarget((world) => {
     assert.equal(items[2]!.key, `${prefix}c`);
     const own = Buffer.from(`${prefix}own`);
     const value = Buffer.from("before");
-    const txn = client.txn().then(op.put(own, value, { codec: bytes }));
+    const txn = client.txn().then(op.put(own, value, { codec: bytesCodec }));
     const listing = kv.list({ prefix: own });
     assert.equal(own.toString(), `${prefix}own`);
     value.fill("x");
@@ -103,7 +103,7 @@ eachTarget((world) => {
   test("the json codec validates values with a schema and infers their type", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}user`;
-    const user = json(z.object({ name: z.string(), age: z.number().default(0) }));
+    const user = jsonCodec(z.object({ name: z.string(), age: z.number().default(0) }));
     await kv.put(key, { name: "Ada" }, { codec: user });
     const stored = await kv.get(key, { codec: user });
     const age: number = stored!.value.age;
@@ -114,7 +114,7 @@ eachTarget((world) => {
     assert.match(error.message, /name/);
     await kv.put(key, "{");
     await assert.rejects(kv.get(key, { codec: user }), CodecError);
-    const slow = json(z.object({ name: z.string() }).refine(async ({ name }) => name !== "Eve"));
+    const slow = jsonCodec(z.object({ name: z.string() }).refine(async ({ name }) => name !== "Eve"));
     await kv.put(key, { name: "Ada" }, { codec: slow });
     assert.equal((await kv.get(key, { codec: slow }))?.value.name, "Ada");
     await kv.put(key, { name: "Eve" }, { codec: slow });
@@ -125,11 +125,11 @@ eachTarget((world) => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}user`;
     const schema = z.object({ name: z.string() }) as unknown as Codec<unknown>;
-    await assert.rejects(kv.put(key, { name: "Ada" }, { codec: schema }), /use `codec: json\(schema\)`/);
+    await assert.rejects(kv.put(key, { name: "Ada" }, { codec: schema }), /use `codec: jsonCodec\(schema\)`/);
     assert.equal(await kv.get(key), undefined);
     await kv.put(key, "{}");
-    await assert.rejects(kv.get(key, { codec: schema }), /use `codec: json\(schema\)`/);
-    const careless = { ...json(), encode: () => undefined as unknown as Uint8Array };
+    await assert.rejects(kv.get(key, { codec: schema }), /use `codec: jsonCodec\(schema\)`/);
+    const careless = { ...jsonCodec(), encode: () => undefined as unknown as Uint8Array };
     await assert.rejects(
       kv.put(key, 1, { codec: careless }),
       /expected the codec to return a Uint8Array, got undefined/,
@@ -266,7 +266,7 @@ eachTarget((world) => {
   test("txn: the executed branch determines the responses and their types", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    const port = json(z.number());
+    const port = jsonCodec(z.number());
     const run = () =>
       client
         .txn()

@@ -7,7 +7,8 @@ import {
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Client, ClientError, connect, formatLeaseId, type LeaseHandle, LeaseLostError } from "../../sdk/index.ts";
+import { type Client, ClientError, connect, type LeaseHandle, LeaseLostError } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, fastArgs, fastClient, lenientLiveness, rejection, type World } from "./harness.ts";

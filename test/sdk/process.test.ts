@@ -5,13 +5,8 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import {
-  type CallDiagnostics,
-  type ConnectionDiagnostics,
-  formatLeaseId,
-  type LeaseDiagnostics,
-  type WatchDiagnostics,
-} from "../../sdk/index.ts";
+import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
+import { formatLeaseId } from "../../sdk/internal.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";

@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import {
-  bytes,
+  bytesCodec,
   type Client,
   type Collection,
   compare,
   type DeleteResult,
   type Duration,
-  json,
+  jsonCodec,
   type KeyValue,
   type ListResult,
   op,
@@ -22,18 +22,18 @@ import {
 type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 const same = <A, B>(_equal: Equal<A, B>): void => undefined;
 
-const user = json(z.object({ name: z.string(), age: z.number().default(1) }));
+const user = jsonCodec(z.object({ name: z.string(), age: z.number().default(1) }));
 type User = { name: string; age: number };
 
 /** Never called: its body is what is tested. */
 export async function inferred(client: Client): Promise<void> {
   const text = await client.kv.get("k");
   same<typeof text, KeyValue<string> | undefined>(true);
-  const raw = await client.kv.get("k", { codec: bytes });
+  const raw = await client.kv.get("k", { codec: bytesCodec });
   same<typeof raw, KeyValue<Uint8Array> | undefined>(true);
   const typed = await client.kv.get("k", { codec: user });
   same<typeof typed, KeyValue<User> | undefined>(true);
-  const unknown = await client.kv.get("k", { codec: json() });
+  const unknown = await client.kv.get("k", { codec: jsonCodec() });
   same<typeof unknown, KeyValue<unknown> | undefined>(true);
   const put = await client.kv.put("k", { name: "Ada" }, { codec: user });
   same<typeof put, PutResult<User>>(true);
@@ -43,7 +43,7 @@ export async function inferred(client: Client): Promise<void> {
     .txn()
     .if(compare("a").value("==", { name: "Ada" }, { codec: user }))
     .then(op.put("a", "1"), op.get("b", { codec: user }), op.count({ prefix: "c" }))
-    .then(op.delete("d", { codec: bytes, previous: true }))
+    .then(op.delete("d", { codec: bytesCodec, previous: true }))
     .else(op.list({ prefix: "e" }))
     .commit();
   if (result.succeeded) {

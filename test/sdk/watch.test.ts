@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { z } from "zod";
 import {
   AbortError,
-  bytes,
+  bytesCodec,
   CodecError,
   CompactedError,
   InvalidArgumentError,
-  json,
+  jsonCodec,
   op,
   type Watch,
   type WatchBatch,
@@ -135,7 +135,7 @@ eachTarget((world) => {
   test("a value that the codec rejects yields an invalid event, and the watch continues", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    await using watch = client.watch({ prefix }, { codec: json(z.object({ port: z.number() })) });
+    await using watch = client.watch({ prefix }, { codec: jsonCodec(z.object({ port: z.number() })) });
     await watch.ready;
     await client.kv.put(`${prefix}a`, '{"port":"x"}');
     await client.kv.put(`${prefix}b`, '{"port":80}');
@@ -389,10 +389,10 @@ eachTarget((world) => {
     const { revision } = await client.kv.put(`${prefix}0`, "");
     const value = Buffer.alloc(100_000, 1);
     for (let index = 0; index < 100; index++) {
-      await client.kv.put(`${prefix}${index}`, value, { codec: bytes });
+      await client.kv.put(`${prefix}${index}`, value, { codec: bytesCodec });
     }
     await client.kv.delete({ prefix });
-    await using replay = client.watch({ prefix }, { codec: bytes, previous: true, startRevision: revision });
+    await using replay = client.watch({ prefix }, { codec: bytesCodec, previous: true, startRevision: revision });
     let found: WatchBatch<Uint8Array> | undefined;
     while (found === undefined) {
       const batch = await take(replay);
@@ -417,7 +417,7 @@ eachTarget((world) => {
   test("a collection tracks the store and emits its changes", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    const port = json(z.number());
+    const port = jsonCodec(z.number());
     await client.kv.put(`${prefix}a`, 1, { codec: port });
     await using view = client.collection({ prefix }, { codec: port });
     await view.ready;

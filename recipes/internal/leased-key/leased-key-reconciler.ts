@@ -3,7 +3,7 @@
 // and an unknown outcome is resolved before the next write.
 
 import {
-  bytes,
+  bytesCodec,
   ClientError,
   ClosedError,
   compare,
@@ -336,7 +336,7 @@ export class LeasedKeyReconciler<C> {
     if (this.#written !== undefined) expected = this.#written.modRevision;
     else {
       // The first write replaces any earlier owner. Later writes yield to a successor.
-      const there = await client.kv.get(key, { codec: bytes, signal: session.signal });
+      const there = await client.kv.get(key, { codec: bytesCodec, signal: session.signal });
       if (this.#isSuccessor(there)) return this.#onReplaced();
       expected = there?.modRevision ?? 0n;
     }
@@ -350,7 +350,7 @@ export class LeasedKeyReconciler<C> {
         .txn()
         .if(compare(key).modRevision("==", expected))
         .then(op.put(key, value(content, epoch, version), { leaseId: session.id }), ...swept)
-        .else(op.get(key, { codec: bytes }));
+        .else(op.get(key, { codec: bytesCodec }));
       this.#deletedRevision = 0n;
       const result = await this.#send(attempt, session);
       // The watch may have delivered a successor's write before this response.
@@ -417,7 +417,7 @@ export class LeasedKeyReconciler<C> {
     const { key } = this.#options;
     for (let at = known; at !== undefined && session.lost === undefined; ) {
       const attempt = session.client.txn().if(compare(key).modRevision("==", at)).then(step);
-      const result = await this.#send(attempt.else(op.get(key, { codec: bytes })), session);
+      const result = await this.#send(attempt.else(op.get(key, { codec: bytesCodec })), session);
       if (result.succeeded) return result.revision;
       const now = result.responses[0];
       at = this.#isForeign(now) ? undefined : now?.modRevision;
@@ -426,7 +426,7 @@ export class LeasedKeyReconciler<C> {
   }
 
   async #revisionOfOwn(session: Session): Promise<bigint | undefined> {
-    const now = await session.client.kv.get(this.#options.key, { codec: bytes, signal: session.signal });
+    const now = await session.client.kv.get(this.#options.key, { codec: bytesCodec, signal: session.signal });
     return this.#isForeign(now) ? undefined : now?.modRevision;
   }
 
@@ -464,7 +464,7 @@ export class LeasedKeyReconciler<C> {
   // --- watching the key ---
 
   async #follow(session: Session, startRevision: bigint): Promise<void> {
-    const watch = session.client.watch(this.#options.key, { startRevision, codec: bytes, ref: false });
+    const watch = session.client.watch(this.#options.key, { startRevision, codec: bytesCodec, ref: false });
     this.#watch = watch;
     try {
       for await (const { kind, events, isFullState, revision } of watch) {

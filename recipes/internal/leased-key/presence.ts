@@ -1,6 +1,7 @@
 // The part shared by registrations and group memberships: combines a leased key with the state of its session, and
 // reports whether the key is present.
-import { type Client, toMs } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import { anySignal, cleanupTimeoutMs, connectionError, timeLimit, type WaitOptions } from "../waiting.ts";

@@ -1,7 +1,8 @@
 // Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
 // with the lowest create revision is the owner.
 import { hostname } from "node:os";
-import { type Client, type Codec, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
+import type { Client, Codec, KeyValue } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { RecipeError } from "../../errors.ts";
 import { readFromCluster, type WaitOptions } from "../waiting.ts";
 import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";

@@ -7,13 +7,13 @@ import {
   ClosedError,
   type Compare,
   compare,
-  createDeadlineSignal,
   type Op,
   op,
   type Txn,
   type TxnResult,
 } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
+import { createDeadlineSignal } from "../../../sdk/internal.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import {
   LeadershipLostError,

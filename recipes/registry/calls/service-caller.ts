@@ -1,10 +1,11 @@
 // The retry loop behind `createFetch` and `createGrpcChannel`. It decides whether and where a call is attempted again;
 // the protocol only reports how each attempt ended.
-import { ClosedError, type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
+import { ClosedError, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { raceSignal } from "../../../sdk/internal/abort.ts";
 import { maxTimerMs } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { systemRandom } from "../../../sdk/internal/random.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { backoff } from "../../internal/waiting.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import { OutlierDetector } from "../resolver/outlier-detection.ts";
@@ -60,7 +61,7 @@ export interface ServiceCallOptions
    * protocol (`http`, `https` or `grpc`) if the instance has one, and otherwise its registered port.
    */
   readonly portName?: string | undefined;
-  /** Creates the load-balancing strategy of each service, such as `leastPending`. Default: {@link weighted}. */
+  /** Creates the load-balancing strategy of each service, such as `leastPendingStrategy`. Default: {@link weightedStrategy}. */
   readonly strategy?: (() => PickStrategy) | undefined;
 }
 
@@ -101,7 +102,9 @@ export function toCallPolicy(options: ServiceCallOptions): CallPolicy {
     throw new InvalidArgumentError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
   }
   if (strategy !== undefined && typeof strategy !== "function") {
-    throw new InvalidArgumentError("invalid strategy: expected a function, such as `leastPending` without parentheses");
+    throw new InvalidArgumentError(
+      "invalid strategy: expected a function, such as `leastPendingStrategy` without parentheses",
+    );
   }
   for (const name of ["resolveTimeout", "maxStale"] as const) toMs(options[name] ?? 0, name);
   new OutlierDetector(options.backoff, systemRandom);

@@ -58,7 +58,7 @@ export interface ServiceRequestInit extends RequestInit {
    * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2).
    */
   idempotent?: boolean | undefined;
-  /** With the {@link sticky} strategy, requests with the same affinity go to the same instance. */
+  /** With the {@link stickyStrategy} strategy, requests with the same affinity go to the same instance. */
   affinity?: string | undefined;
 }
 

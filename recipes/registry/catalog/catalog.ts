@@ -1,6 +1,6 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 import { EventEmitter } from "node:events";
-import { bytes, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type ClientError, type WatchBatch } from "../../../sdk/index.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
 import type { WaitOptions } from "../../internal/waiting.ts";
@@ -86,7 +86,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     );
     this.#range = new ListWatch(client, {
       range: { prefix },
-      codec: bytes,
+      codec: bytesCodec,
       select: (value) => {
         onRead?.(value.length);
         return mayBeEntry(value);

@@ -3,7 +3,7 @@
 // process watches: its endpoint key, or its status key while it is unhealthy or drained. Resolvers apply a request in
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
-import { bytes, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { cleanupTimeoutMs, retry, type WaitOptions, waitForCluster } from "../../internal/waiting.ts";
 import {
@@ -100,7 +100,7 @@ class Exchange {
     const id = key.slice(servicePrefix(service).length);
     const keys = [key, statusKey(service, instanceId ?? ""), persistentKey(service, id)];
     for (;;) {
-      const read = this.#client.txn().then(...keys.map((one) => op.get(one, { codec: bytes })));
+      const read = this.#client.txn().then(...keys.map((one) => op.get(one, { codec: bytesCodec })));
       const { revision, responses } = await read.commit({ signal });
       const [endpoint, status, persistent] = responses;
       const isPersistent = persistent !== undefined && readPersistent(persistent.value)?.instanceId === instanceId;
@@ -110,7 +110,7 @@ class Exchange {
       if (step !== "wait") return step;
       this.isWaiting = true;
       this.#onWaiting();
-      const options = { codec: bytes, startRevision: revision + 1n, signal };
+      const options = { codec: bytesCodec, startRevision: revision + 1n, signal };
       for await (const { kind, events } of this.#client.watch({ prefix: servicePrefix(service) }, options)) {
         if (kind === "resync" || events.some((event) => keys.includes(event.key))) break;
       }

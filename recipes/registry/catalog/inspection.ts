@@ -1,5 +1,5 @@
 // A one-time read of a service's stored instances and their leases.
-import { bytes, type Client, type LeaseInfo } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type LeaseInfo } from "../../../sdk/index.ts";
 import { readFromCluster, type WaitOptions } from "../../internal/waiting.ts";
 import { checkedService, placeKeyOf, servicePrefix } from "../records/endpoint-record.ts";
 import { type RegistryEntry, toEntry } from "../records/registry-entry.ts";
@@ -41,7 +41,7 @@ export async function inspectInstances(
 ): Promise<readonly InstanceInspection[]> {
   const prefix = servicePrefix(checkedService(service));
   return readFromCluster(client, `the instances of ${service}`, options, async (signal) => {
-    const { items } = await client.kv.list({ prefix }, { codec: bytes, signal });
+    const { items } = await client.kv.list({ prefix }, { codec: bytesCodec, signal });
     const entries = items.map(toEntry).filter((entry): entry is RegistryEntry => entry?.service === service);
     const members = membersOf(service, entries);
     const leases = await leasesOf(client, new Set(members.map(({ stored }) => stored.leaseId)), signal);

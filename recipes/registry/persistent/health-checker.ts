@@ -3,8 +3,9 @@
 import { EventEmitter } from "node:events";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
-import { type Client, type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
+import { type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { reasonOf } from "../../errors.ts";
 import { emitOrWarn, safeEmit } from "../../internal/safe-emit.ts";
@@ -21,9 +22,9 @@ import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 /** Options of {@link Registry.checker}. */
 export interface HealthCheckerOptions {
   /**
-   * The networks and ports that probes may connect to, such as `["10.0.0.0/8:5432"]`; see {@link ProbeAllowList}. A host
-   * name is resolved first. A probe of any other address is critical, with that reason. All checkers of a service should
-   * have the same list, because any of them can be elected.
+   * The networks and ports that probes may connect to, each as `NETWORK:PORTS`: `10.0.0.0/8:5432`, `10.1.0.7:8000-8999`
+   * or `[fd00::/8]:*`. A host name is resolved first. A probe of any other address is critical, with that reason. All
+   * checkers of a service should have the same list, because any of them can be elected.
    */
   readonly allow: readonly string[];
   /**

@@ -2,8 +2,9 @@
 // because the checker must not trust what other clients have written.
 import { validateHeaderName, validateHeaderValue } from "node:http";
 import { isIP } from "node:net";
-import { type Duration, InvalidArgumentError, toMs } from "../../../sdk/index.ts";
+import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
 import { isLoopback, splitAddress } from "./address.ts";
 

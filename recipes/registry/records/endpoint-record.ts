@@ -9,13 +9,8 @@
 //
 // Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
 // alone decides the service; see `serviceOf`.
-import {
-  type Codec,
-  InvalidArgumentError,
-  type SchemaOutput,
-  type StandardSchema,
-  validate,
-} from "../../../sdk/index.ts";
+import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../../sdk/index.ts";
+import { validate } from "../../../sdk/internal.ts";
 
 /** Identifies the process that wrote a record. Absent from records of other client libraries. */
 export interface Instance {

@@ -1,7 +1,7 @@
 // Transactions on one persistent instance. Its endpoint key is derived from its record and heartbeats: the key exists
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
-import { bytes, type Client, ClientError, compare, type KeyValue, type Op, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, ClientError, compare, type KeyValue, type Op, op } from "../../../sdk/index.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";
@@ -58,9 +58,9 @@ export async function readState(client: Client, ref: PersistentRef, signal: Abor
   const { revision, responses } = await client
     .txn()
     .then(
-      op.get(persistentKey(ref.service, ref.id), { codec: bytes }),
-      op.get(endpointKey(ref), { codec: bytes }),
-      op.list({ prefix }, { codec: bytes }),
+      op.get(persistentKey(ref.service, ref.id), { codec: bytesCodec }),
+      op.get(endpointKey(ref), { codec: bytesCodec }),
+      op.list({ prefix }, { codec: bytesCodec }),
     )
     .commit({ signal });
   if (responses.length !== 3) throw new ClientError("INTERNAL", "invalid txn response: expected three results");

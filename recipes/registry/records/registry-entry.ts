@@ -1,5 +1,7 @@
 // Classifies the keys under a registry prefix, which may also hold any other data.
-import { formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
+
+import type { KeyValue } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import {
   type EndpointRecord,
   isInstanceOf,

@@ -1,10 +1,11 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
 import { EventEmitter } from "node:events";
-import { type Client, type Duration, toMs } from "../../../sdk/index.ts";
+import type { Client, Duration } from "../../../sdk/index.ts";
 import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { WaitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";

@@ -4,7 +4,7 @@ import type { Timing } from "../../internal/waiting.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 import { type Locality, nearest } from "./locality.ts";
 import { type FailureBackoff, OutlierDetector, type Verdict } from "./outlier-detection.ts";
-import { type Candidate, type PickStrategy, weighted } from "./pick.ts";
+import { type PickCandidate, type PickStrategy, weightedStrategy } from "./pick.ts";
 
 /** A call in flight. */
 export interface ActivePick<M = unknown> {
@@ -26,7 +26,7 @@ interface BalancerOptions {
 }
 
 /** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
-class Tracked<M> implements Candidate {
+class Tracked<M> implements PickCandidate {
   readonly endpoint: Endpoint<M>;
   readonly key: string;
   readonly incarnation: string;
@@ -62,7 +62,7 @@ export class Balancer<M> {
 
   constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
     this.#timing = timing;
-    this.#strategy = options.strategy ?? weighted();
+    this.#strategy = options.strategy ?? weightedStrategy();
     this.#near = options.near;
     this.#outliers = new OutlierDetector(options.backoff, timing.random);
     this.#onEvent = onEvent;

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { systemRandom } from "../../../sdk/internal/random.ts";
 
 /** The properties of an endpoint that a {@link PickStrategy} can use. */
-export interface Candidate {
+export interface PickCandidate {
   /** The endpoint's key, stable across updates of the same instance. */
   readonly key: string;
   /** Relative load-balancing weight. */
@@ -16,13 +16,13 @@ export interface Candidate {
 /** A load-balancing strategy. It may keep state, so create one per resolver. */
 export interface PickStrategy {
   /** Returns one of `candidates`, which is never empty. A resolver passes its client's source of numbers in [0, 1) as `random`. */
-  pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined, random?: { next(): number }): C;
+  pick<C extends PickCandidate>(candidates: readonly C[], affinity: string | undefined, random?: { next(): number }): C;
 }
 
 const drawOffset = (random: { next(): number }): number => Math.floor(random.next() * 2 ** 20);
 
 /** Picks the endpoints in turn, ignoring differences between positive weights. */
-export function roundRobin(): PickStrategy {
+export function roundRobinStrategy(): PickStrategy {
   // Start at a random offset, so that clients that start together do not all pick the same instance.
   let turn: number | undefined;
   return {
@@ -34,14 +34,14 @@ export function roundRobin(): PickStrategy {
 }
 
 /** Picks an endpoint uniformly at random, ignoring differences between positive weights. */
-export function random(): PickStrategy {
+export function randomStrategy(): PickStrategy {
   return { pick: (candidates, _, source = systemRandom) => candidates[Math.floor(source.next() * candidates.length)]! };
 }
 
 /** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties are broken by round robin. */
-export function leastPending(): PickStrategy {
-  const turns = roundRobin();
-  const load = ({ pending, weight }: Candidate): number => (pending + 1) / Math.max(weight, Number.MIN_VALUE);
+export function leastPendingStrategy(): PickStrategy {
+  const turns = roundRobinStrategy();
+  const load = ({ pending, weight }: PickCandidate): number => (pending + 1) / Math.max(weight, Number.MIN_VALUE);
   return {
     pick: (candidates, affinity, random) => {
       const least = Math.min(...candidates.map(load));
@@ -58,7 +58,7 @@ export function leastPending(): PickStrategy {
  * Smooth weighted round robin: weights 5, 1, 1 give `a a b a c a a` rather than `a a a a a b c`. Endpoints of weight 0
  * are not picked unless all have weight 0.
  */
-export function weighted(): PickStrategy {
+export function weightedStrategy(): PickStrategy {
   // On each pick, every candidate's credit grows by its weight. The highest wins and is reduced by the total weight.
   const credits = new Map<string, number>();
   // Ties are broken from a random offset, so that clients that start together do not all pick the same instance.
@@ -67,7 +67,7 @@ export function weighted(): PickStrategy {
     pick: (candidates, _, random = systemRandom) => {
       offset ??= drawOffset(random);
       const total = candidates.reduce((sum, { weight }) => sum + weight, 0);
-      const weightOf = ({ weight }: Candidate): number => (total === 0 ? 1 : weight);
+      const weightOf = ({ weight }: PickCandidate): number => (total === 0 ? 1 : weight);
       let best = candidates[0]!;
       let bestCredit = Number.NEGATIVE_INFINITY;
       for (let index = 0; index < candidates.length; index++) {
@@ -86,7 +86,7 @@ export function weighted(): PickStrategy {
   };
 }
 
-function forgetOthers(credits: Map<string, number>, candidates: readonly Candidate[]): void {
+function forgetOthers(credits: Map<string, number>, candidates: readonly PickCandidate[]): void {
   const present = new Set(candidates.map(({ key }) => key));
   for (const key of credits.keys()) if (!present.has(key)) credits.delete(key);
 }
@@ -95,10 +95,10 @@ function forgetOthers(credits: Map<string, number>, candidates: readonly Candida
  * Consistent hashing: the same `affinity` maps to the same endpoint, and removing an endpoint only remaps its own
  * affinities. Calls without an affinity all go to one endpoint, chosen per strategy instance.
  */
-export function sticky(): PickStrategy {
+export function stickyStrategy(): PickStrategy {
   let own: string | undefined;
   // Weighted rendezvous hashing: each (affinity, endpoint) pair has a score, and the highest wins.
-  const draw = (affinity: string, { key, weight }: Candidate): number => {
+  const draw = (affinity: string, { key, weight }: PickCandidate): number => {
     const digest = createHash("sha1").update(affinity).update("\0").update(key).digest();
     const uniform = (digest.readUIntBE(0, 6) + 1) / (2 ** 48 + 1);
     return -Math.max(weight, Number.MIN_VALUE) / Math.log(uniform);

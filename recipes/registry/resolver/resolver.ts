@@ -10,9 +10,9 @@ import {
   type Duration,
   type SchemaOutput,
   type StandardSchema,
-  toMs,
 } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { toMs } from "../../../sdk/internal.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
@@ -66,7 +66,7 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
   readonly maxStale?: Duration;
   /**
    * The load-balancing strategy of `pick`. With any strategy, endpoints of weight 0 are picked only if all have weight
-   * 0. Default: {@link weighted}.
+   * 0. Default: {@link weightedStrategy}.
    */
   readonly strategy?: PickStrategy | undefined;
   /** How long, and how many, endpoints are ejected after failed calls. */
@@ -95,7 +95,7 @@ export const resolveOptionNames = [
 
 /** Options of {@link Resolver.run}. */
 export interface RunOptions extends WaitOptions {
-  /** With the {@link sticky} strategy, calls with the same affinity go to the same endpoint. */
+  /** With the {@link stickyStrategy} strategy, calls with the same affinity go to the same endpoint. */
   readonly affinity?: string | undefined;
 }
 
@@ -289,7 +289,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   /**
-   * Picks an endpoint for one call. With the {@link sticky} strategy, calls with the same `affinity`, such as a
+   * Picks an endpoint for one call. With the {@link stickyStrategy} strategy, calls with the same `affinity`, such as a
    * customer ID, go to the same endpoint.
    *
    * @throws {RecipeError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.

@@ -1,6 +1,6 @@
 // The state of a running command: arguments, flags, output, and clients that are created on demand.
 
-import type { CallOptions, Client, ClientOptions, Method } from "../../../sdk/index.ts";
+import type { CallOptions, Client, ClientOptions, RpcMethod } from "../../../sdk/index.ts";
 import type { Done, Printable } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
@@ -63,12 +63,15 @@ export class CommandContext implements AsyncDisposable {
   }
 
   /** Makes a unary call with the shared client and `--command-timeout`. */
-  async call<Request, Response extends Done>(method: Method<Request, Response>, request: Request): Promise<Response> {
+  async call<Request, Response extends Done>(
+    method: RpcMethod<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
     return (await this.client()).raw.call(method, request, this.callOptions);
   }
 
   /** Makes a unary call whose response has only a header. The simple format prints `text`. */
-  async callAndConfirm<Request>(method: Method<Request, Done>, request: Request, text: string): Promise<void> {
+  async callAndConfirm<Request>(method: RpcMethod<Request, Done>, request: Request, text: string): Promise<void> {
     await this.print({ kind: "done", response: await this.call(method, request), text, method });
   }
 

@@ -1,5 +1,5 @@
 // Calls the RPCs that Quorate adds to etcd's API.
-import { ClientError, type Method } from "../../../sdk/index.ts";
+import { ClientError, type RpcMethod } from "../../../sdk/index.ts";
 import type { Done } from "../printers/printable.ts";
 import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
@@ -12,7 +12,7 @@ import type { CommandContext } from "./context.ts";
 export async function callExtension<Request, Response extends Done>(
   context: CommandContext,
   feature: string,
-  method: Method<Request, Response>,
+  method: RpcMethod<Request, Response>,
   request: Request,
 ): Promise<Response> {
   try {

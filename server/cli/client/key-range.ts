@@ -1,5 +1,5 @@
 // Converts command arguments to a key range: a single key, an interval, a prefix, or all keys from a start key.
-import { prefixEnd } from "../../../sdk/index.ts";
+import { prefixEnd } from "../../../sdk/internal.ts";
 import { badArguments } from "./command-error.ts";
 import { toBytes } from "./raw-text.ts";
 

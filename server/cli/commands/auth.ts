@@ -1,6 +1,6 @@
 // `auth enable|disable|status`.
 
-import { ClientError, methods } from "../../../sdk/index.ts";
+import { ClientError, rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -21,12 +21,12 @@ const enable: Command = {
   summary: "Enables authentication",
   async run(context) {
     expectNothing(context, "enable");
-    const result = await context.call(methods.auth.enable, {}).catch(ignoring("root user does not have root role"));
+    const result = await context.call(rpcMethods.auth.enable, {}).catch(ignoring("root user does not have root role"));
     if (result === "ignored") {
       // Like etcdctl, create the root role and grant it to the root user.
-      await context.call(methods.auth.roleAdd, { name: "root" }).catch(ignoring("role name already exists"));
-      await context.call(methods.auth.userGrantRole, { user: "root", role: "root" });
-      await context.call(methods.auth.enable, {});
+      await context.call(rpcMethods.auth.roleAdd, { name: "root" }).catch(ignoring("role name already exists"));
+      await context.call(rpcMethods.auth.userGrantRole, { user: "root", role: "root" });
+      await context.call(rpcMethods.auth.enable, {});
     }
     await context.out.write("Authentication Enabled\n");
   },
@@ -37,7 +37,7 @@ const disable: Command = {
   summary: "Disables authentication",
   async run(context) {
     expectNothing(context, "disable");
-    await context.call(methods.auth.disable, {});
+    await context.call(rpcMethods.auth.disable, {});
     await context.out.write("Authentication Disabled\n");
   },
 };
@@ -47,7 +47,7 @@ const status: Command = {
   summary: "Shows whether authentication is enabled",
   async run(context) {
     expectNothing(context, "status");
-    const response = await context.call(methods.auth.status, {});
+    const response = await context.call(rpcMethods.auth.status, {});
     await context.print({ kind: "auth-status", response });
   },
 };

@@ -1,7 +1,7 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
 import type { TlsOptions } from "../../../sdk/index.ts";
-import { type Client, methods } from "../../../sdk/index.ts";
+import { type Client, rpcMethods } from "../../../sdk/index.ts";
 import { httpGetText } from "../../lib/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -177,14 +177,14 @@ async function cleanUp(context: CommandContext, client: Client, prefix: Uint8Arr
   const { revision } = header;
   if (context.flags.boolean("auto-compact")) {
     await context.out.write(`Compacting with revision ${revision}\n`);
-    await client.raw.call(methods.kv.compact, { revision, physical: true }, longCall);
+    await client.raw.call(rpcMethods.kv.compact, { revision, physical: true }, longCall);
     await context.out.write(`Compacted with revision ${revision}\n`);
   }
   if (!context.flags.boolean("auto-defrag")) return;
   for (const endpoint of await context.endpoints()) {
     await context.out.write(`Defragmenting ${goQuote(endpoint)}\n`);
     const member = await context.connect([endpoint]);
-    await member.raw.call(methods.maintenance.defragment, {}, longCall);
+    await member.raw.call(rpcMethods.maintenance.defragment, {}, longCall);
     await context.out.write(`Defragmented ${goQuote(endpoint)}\n`);
   }
 }

@@ -1,6 +1,6 @@
 // `compaction`: discards the key history before a revision.
 
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError } from "../client/command-error.ts";
@@ -26,6 +26,6 @@ async function run(context: CommandContext): Promise<void> {
   const client = await context.client();
   // Physical compaction time grows with the amount of data, so --command-timeout does not apply.
   const options = physical ? { timeout: 3_600_000 } : context.callOptions;
-  await client.raw.call(methods.kv.compact, { revision, physical }, options);
+  await client.raw.call(rpcMethods.kv.compact, { revision, physical }, options);
   await context.out.write(`compacted revision ${revision}\n`);
 }

@@ -1,6 +1,6 @@
 // `del`: deletes a key or a range of keys.
 
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -26,7 +26,7 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   const request = readDelete(context.args, context.flags);
-  const response = await context.call(methods.kv.deleteRange, request);
+  const response = await context.call(rpcMethods.kv.deleteRange, request);
   await context.print({ kind: "del", response });
 }
 

@@ -163,7 +163,7 @@ async function run(context: CommandContext): Promise<void> {
 async function readChecker(flags: FlagValues): Promise<CheckerSettings | undefined> {
   if (flags.list("check-allow").length === 0) return undefined;
   const allow = flags.list("check-allow").filter((rule) => rule !== "none");
-  const { ProbeAllowList } = await import("../../../recipes/index.ts");
+  const { ProbeAllowList } = await import("../../../recipes/internal.ts");
   try {
     new ProbeAllowList(allow);
   } catch (error) {

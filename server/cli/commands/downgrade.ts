@@ -1,5 +1,5 @@
 // `downgrade validate|enable|cancel`.
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 
@@ -17,7 +17,7 @@ function command(name: keyof typeof actions, summary: string): Command {
       else if (more.length > 0) throw badArguments("too many arguments");
       else if (version === "") throw badArguments("target version not provided");
       const request = { action: actions[name], version: version ?? "" };
-      const method = methods.maintenance.downgrade;
+      const method = rpcMethods.maintenance.downgrade;
       const response = await context.call(method, request);
       const text = `Downgrade ${name} success, cluster version ${response.version}\n`;
       await context.print({ kind: "downgrade", response, text });

@@ -1,7 +1,7 @@
 // `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
 
 import { Election, openSession } from "../../../recipes/index.ts";
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -42,7 +42,7 @@ async function observe(context: CommandContext, name: string): Promise<void> {
     for await (const { leader, revision } of changes) {
       if (leader === undefined) continue;
       const request = { ...singleKey(leader.key), revision };
-      const response = await client.raw.call(methods.kv.range, request, context.callOptions);
+      const response = await client.raw.call(rpcMethods.kv.range, request, context.callOptions);
       // etcdctl prints this response without a count.
       await context.print({ kind: "get", response: { ...response, count: 0n }, isValueOnly: false });
       if (context.out.isGone) return;
@@ -59,7 +59,7 @@ async function campaign(context: CommandContext, name: string, proposal: string)
   const leadership = await new Election(client, name, { session })
     .campaign(proposal, { signal: stop.signal })
     .catch(stop.rethrow);
-  const response = await client.raw.call(methods.kv.range, singleKey(leadership.key), context.callOptions);
+  const response = await client.raw.call(rpcMethods.kv.range, singleKey(leadership.key), context.callOptions);
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop.signal, leadership.signal);
   const result = await leadership.resign();

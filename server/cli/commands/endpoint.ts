@@ -1,6 +1,6 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
-import { type Client, ClientError, methods } from "../../../sdk/index.ts";
+import { type Client, ClientError, rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -11,7 +11,7 @@ import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/p
 async function endpointsOf(context: CommandContext): Promise<readonly string[]> {
   if (!context.flags.boolean("cluster")) return context.endpoints();
   try {
-    const { members } = await context.call(methods.cluster.memberList, { linearizable: true });
+    const { members } = await context.call(rpcMethods.cluster.memberList, { linearizable: true });
     return members.flatMap(({ clientURLs }) => clientURLs);
   } catch (error) {
     const message = `failed to fetch endpoints from etcd cluster member list: ${(error as Error).message}`;
@@ -43,7 +43,7 @@ const status: Command = {
     context.expectAtMost(0, "endpoint status takes no arguments");
     const list: EndpointStatus[] = [];
     const failure = await tryEach(context, "status", async (endpoint, { raw }) => {
-      list.push({ endpoint, status: await raw.call(methods.maintenance.status, {}, context.callOptions) });
+      list.push({ endpoint, status: await raw.call(rpcMethods.maintenance.status, {}, context.callOptions) });
     });
     await context.print({ kind: "endpoint-status", list });
     if (failure !== undefined) throw new SilentExit(exitStatus.error);
@@ -59,7 +59,7 @@ const hashKv: Command = {
     const revision = context.flags.integer("rev");
     const list: EndpointHash[] = [];
     const failure = await tryEach(context, "hash", async (endpoint, { raw }) => {
-      list.push({ endpoint, hash: await raw.call(methods.maintenance.hashKv, { revision }, context.callOptions) });
+      list.push({ endpoint, hash: await raw.call(rpcMethods.maintenance.hashKv, { revision }, context.callOptions) });
     });
     await context.print({ kind: "endpoint-hash", list });
     if (failure !== undefined) throw new CommandError(failure);

@@ -1,6 +1,6 @@
 // `get`: reads a key or a range of keys.
 
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -41,7 +41,7 @@ async function run(context: CommandContext): Promise<void> {
   if (request.countOnly && format !== "fields") throw badArguments("--count-only is only for `--write-out=fields`");
   const isValueOnly = flags.boolean("print-value-only");
   if (isValueOnly && format !== "simple") throw badArguments("print-value-only is only for `--write-out=simple`");
-  const response = await context.call(methods.kv.range, request);
+  const response = await context.call(rpcMethods.kv.range, request);
   await context.print({ kind: "get", response, isValueOnly });
 }
 

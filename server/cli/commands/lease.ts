@@ -1,6 +1,6 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -20,7 +20,7 @@ const grant: Command = {
     const fault = integerFault(text);
     if (fault !== undefined) throw badArguments(`bad TTL (${fault})`);
     const client = await context.client();
-    const call = client.raw.call(methods.lease.grant, { TTL: BigInt(text), ID: 0n }, context.callOptions);
+    const call = client.raw.call(rpcMethods.lease.grant, { TTL: BigInt(text), ID: 0n }, context.callOptions);
     const response = await withContext("failed to grant lease", call);
     await context.print({ kind: "lease-grant", response });
   },
@@ -34,7 +34,7 @@ const revoke: Command = {
     const text = context.onlyArgument("lease revoke command needs 1 argument");
     const id = parseLeaseId(text, badId);
     const client = await context.client();
-    const call = client.raw.call(methods.lease.revoke, { ID: id }, context.callOptions);
+    const call = client.raw.call(rpcMethods.lease.revoke, { ID: id }, context.callOptions);
     const response = await withContext("failed to revoke lease", call);
     await context.print({ kind: "lease-revoke", response, id });
   },
@@ -49,7 +49,7 @@ const timeToLive: Command = {
     const text = context.onlyArgument("lease timetolive command needs lease ID as argument");
     const ID = parseLeaseId(text, badId);
     const keys = context.flags.boolean("keys");
-    const response = await context.call(methods.lease.timeToLive, { ID, keys });
+    const response = await context.call(rpcMethods.lease.timeToLive, { ID, keys });
     await context.print({ kind: "lease-time-to-live", response, withKeys: keys });
   },
 };
@@ -59,7 +59,7 @@ const list: Command = {
   summary: "Lists all active leases",
   async run(context) {
     context.expectAtMost(0, "lease list takes no arguments");
-    const response = await context.call(methods.lease.leases, {});
+    const response = await context.call(rpcMethods.lease.leases, {});
     await context.print({ kind: "lease-list", response });
   },
 };

@@ -1,7 +1,7 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -47,7 +47,7 @@ async function run(context: CommandContext): Promise<void> {
 }
 
 async function hold(context: CommandContext, lock: HeldLock, stop: AbortSignal): Promise<number> {
-  const response = await context.call(methods.kv.range, singleKey(lock.key));
+  const response = await context.call(rpcMethods.kv.range, singleKey(lock.key));
   if (response.kvs.length === 0) throw new CommandError("lock lost on init");
   await context.print({ kind: "get", response, isValueOnly: false });
   await aborted(stop, lock.signal);

@@ -1,6 +1,6 @@
 // `alarm`, `move-leader` and `defrag`.
 
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -13,7 +13,7 @@ const alarmList: Command = {
   summary: "Lists the active alarms",
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm list command accepts no arguments");
-    const response = await context.call(methods.maintenance.alarmGet, allAlarms);
+    const response = await context.call(rpcMethods.maintenance.alarmGet, allAlarms);
     await context.print({ kind: "alarm", response });
   },
 };
@@ -23,10 +23,10 @@ const alarmDisarm: Command = {
   summary: "Disarms all alarms",
   async run(context) {
     if (context.args.length > 0) throw badArguments("alarm disarm command accepts no arguments");
-    const found = await context.call(methods.maintenance.alarmGet, allAlarms);
+    const found = await context.call(rpcMethods.maintenance.alarmGet, allAlarms);
     const disarmed: wire.AlarmResponse["alarms"] = [];
     for (const { memberID, alarm } of found.alarms) {
-      const { alarms } = await context.call(methods.maintenance.alarm, { action: 2, memberID, alarm });
+      const { alarms } = await context.call(rpcMethods.maintenance.alarm, { action: 2, memberID, alarm });
       disarmed.push(...alarms);
     }
     await context.print({ kind: "alarm", response: { header: undefined, alarms: disarmed } });
@@ -43,9 +43,9 @@ const moveLeader: Command = {
     // Only the leader accepts MoveLeader, so find it among the endpoints first.
     for (const endpoint of await context.endpoints()) {
       const client = await context.connect([endpoint]);
-      const { header, leader } = await client.raw.call(methods.maintenance.status, {}, context.callOptions);
+      const { header, leader } = await client.raw.call(rpcMethods.maintenance.status, {}, context.callOptions);
       if (header?.memberId !== leader) continue;
-      await client.raw.call(methods.maintenance.moveLeader, { targetID }, context.callOptions);
+      await client.raw.call(rpcMethods.maintenance.moveLeader, { targetID }, context.callOptions);
       await context.out.write(`Leadership transferred from ${leader.toString(16)} to ${targetID.toString(16)}\n`);
       return;
     }
@@ -64,7 +64,7 @@ const defrag: Command = {
     context.expectAtMost(0, "defrag takes no arguments");
     let endpoints = await context.endpoints();
     if (context.flags.boolean("cluster")) {
-      const { members } = await context.call(methods.cluster.memberList, { linearizable: true });
+      const { members } = await context.call(rpcMethods.cluster.memberList, { linearizable: true });
       endpoints = members.flatMap(({ clientURLs }) => clientURLs);
     }
     const callOptions = context.flags.isSet("command-timeout") ? context.callOptions : { timeout: defragTimeoutMs };
@@ -74,8 +74,8 @@ const defrag: Command = {
         const client = await context.connect([endpoint]);
         // A call waits for a connection until its deadline. Probe with a short one so that an unreachable member fails
         // fast.
-        await client.raw.call(methods.maintenance.status, {}, context.callOptions);
-        await client.raw.call(methods.maintenance.defragment, {}, callOptions);
+        await client.raw.call(rpcMethods.maintenance.status, {}, context.callOptions);
+        await client.raw.call(rpcMethods.maintenance.defragment, {}, callOptions);
         await context.out.write(`Finished defragmenting etcd member[${endpoint}]\n`);
       } catch (error) {
         hasFailed = true;

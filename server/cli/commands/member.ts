@@ -2,7 +2,7 @@
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -26,7 +26,7 @@ const list: Command = {
     const consistency = context.flags.string("consistency");
     if (consistency !== "l" && consistency !== "s") throw badArguments(`unknown consistency flag "${consistency}"`);
     const linearizable = consistency === "l";
-    const response = await context.call(methods.cluster.memberList, { linearizable });
+    const response = await context.call(rpcMethods.cluster.memberList, { linearizable });
     await context.print({ kind: "member-list", response });
   },
 };
@@ -42,7 +42,7 @@ const add: Command = {
     if (context.args.length > 1) throw badArguments("too many arguments");
     const peerURLs = peerUrlsOf(context);
     const isLearner = context.flags.boolean("learner");
-    const response = await context.call(methods.cluster.memberAdd, { peerURLs, isLearner });
+    const response = await context.call(rpcMethods.cluster.memberAdd, { peerURLs, isLearner });
     await context.print({ kind: "member-add", response, text: addedText(name, response) });
   },
 };
@@ -58,7 +58,7 @@ const remove: Command = {
     // Sent first, because the endpoint may be the member that is removed. etcd does not have these calls.
     const listing = context.call(tokenList, {}).catch(() => undefined);
     const sizing = context.call(readSize, { size: 0 }).catch(() => undefined);
-    const response = await context.call(methods.cluster.memberRemove, { ID });
+    const response = await context.call(rpcMethods.cluster.memberRemove, { ID });
     const text = `Member ${idText(ID)} removed from cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
     const size = (await sizing)?.size ?? 0;
@@ -94,7 +94,7 @@ const update: Command = {
   async run(context) {
     const ID = onlyId(context);
     const peerURLs = peerUrlsOf(context);
-    const response = await context.call(methods.cluster.memberUpdate, { ID, peerURLs });
+    const response = await context.call(rpcMethods.cluster.memberUpdate, { ID, peerURLs });
     const text = `Member ${idText(ID)} updated in cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
   },
@@ -106,7 +106,7 @@ const promote: Command = {
   summary: "Promotes a learner to a voting member",
   async run(context) {
     const ID = onlyId(context);
-    const response = await context.call(methods.cluster.memberPromote, { ID });
+    const response = await context.call(rpcMethods.cluster.memberPromote, { ID });
     const text = `Member ${idText(ID)} promoted in cluster ${clusterOf(response)}\n`;
     await context.print({ kind: "member-change", response, text });
   },

@@ -1,7 +1,7 @@
 // `put`: writes a key, with a value from the command line or from standard input.
 
 import { buffer } from "node:stream/consumers";
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -32,7 +32,7 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   const request = await readPut(context.args, context.flags, () => buffer(context.io.input));
-  const response = await context.call(methods.kv.put, request);
+  const response = await context.call(rpcMethods.kv.put, request);
   await context.print({ kind: "put", response });
 }
 

@@ -1,6 +1,6 @@
 // `role add|delete|get|list|grant-permission|revoke-permission`.
 
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -22,7 +22,7 @@ const add: Command = {
   summary: "Adds a role",
   async run(context) {
     const name = onlyRole(context, "add");
-    await context.callAndConfirm(methods.auth.roleAdd, { name }, `Role ${name} created\n`);
+    await context.callAndConfirm(rpcMethods.auth.roleAdd, { name }, `Role ${name} created\n`);
   },
 };
 
@@ -32,7 +32,7 @@ const remove: Command = {
   summary: "Deletes a role",
   async run(context) {
     const role = onlyRole(context, "delete");
-    await context.callAndConfirm(methods.auth.roleDelete, { role }, `Role ${role} deleted\n`);
+    await context.callAndConfirm(rpcMethods.auth.roleDelete, { role }, `Role ${role} deleted\n`);
   },
 };
 
@@ -42,7 +42,7 @@ const get: Command = {
   summary: "Shows the permissions of a role",
   async run(context) {
     const role = onlyRole(context, "get");
-    const response = await context.call(methods.auth.roleGet, { role });
+    const response = await context.call(rpcMethods.auth.roleGet, { role });
     await context.print({ kind: "role-get", response, role });
   },
 };
@@ -52,7 +52,7 @@ const list: Command = {
   summary: "Lists all roles",
   async run(context) {
     if (context.args.length > 0) throw badArguments("role list command requires no arguments");
-    const response = await context.call(methods.auth.roleList, {});
+    const response = await context.call(rpcMethods.auth.roleList, {});
     await context.print({ kind: "role-list", response });
   },
 };
@@ -72,7 +72,7 @@ const grantPermission: Command = {
     const permType = permissionTypes[type.toUpperCase()];
     if (permType === undefined) throw badArguments(`invalid permission type: ${type}`);
     const perm = { permType, ...rangeOf(context, keys) };
-    await context.callAndConfirm(methods.auth.roleGrantPermission, { name, perm }, `Role ${name} updated\n`);
+    await context.callAndConfirm(rpcMethods.auth.roleGrantPermission, { name, perm }, `Role ${name} updated\n`);
   },
 };
 
@@ -88,7 +88,7 @@ const revokePermission: Command = {
     }
     const range = rangeOf(context, keys);
     const text = `Permission of ${rangeText(keys[0]!, range)} is revoked from role ${role}\n`;
-    await context.callAndConfirm(methods.auth.roleRevokePermission, { role, ...range }, text);
+    await context.callAndConfirm(rpcMethods.auth.roleRevokePermission, { role, ...range }, text);
   },
 };
 

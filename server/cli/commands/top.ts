@@ -1,6 +1,6 @@
 // `top`: the largest prefixes and the busiest clients.
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
-import { ClientError, methods } from "../../../sdk/index.ts";
+import { ClientError, rpcMethods } from "../../../sdk/index.ts";
 import { size } from "../../diagnostics/finding.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
@@ -57,7 +57,7 @@ function clientPages(context: CommandContext, { prefix, depth }: Query): (from: 
   let limit: number = scanPage.minKeys;
   return async (from) => {
     const request = { ...rangeRequest(prefix, from), limit: BigInt(limit) };
-    const response = await context.call(methods.kv.range, request).catch((error: unknown) => {
+    const response = await context.call(rpcMethods.kv.range, request).catch((error: unknown) => {
       if (limit > scanPage.minKeys && error instanceof ClientError && error.code === "RESOURCE_EXHAUSTED") return;
       throw error;
     });
@@ -121,14 +121,14 @@ async function largestPrefixes(context: CommandContext, query: Query) {
 
 async function countKeys(context: CommandContext, prefix: ByteString): Promise<number> {
   const request = { ...rangeRequest(prefix, ""), countOnly: true };
-  return Number((await context.call(methods.kv.range, request)).count);
+  return Number((await context.call(rpcMethods.kv.range, request)).count);
 }
 
 /** Queries every member. `missingMembers` names those that did not respond. */
 async function queryMembers(context: CommandContext) {
   // The configured endpoint may be reachable under an address that its member does not advertise.
   const first = await context.call(quotaMethods.topClients, {});
-  const { members } = await context.call(methods.cluster.memberList, { linearizable: false });
+  const { members } = await context.call(rpcMethods.cluster.memberList, { linearizable: false });
   const responses: TopClientsResponse[] = [first];
   const missingMembers: string[] = [];
   for (const { ID, name, clientURLs } of members) {

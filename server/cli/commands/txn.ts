@@ -1,7 +1,7 @@
 // `txn`: reads comparisons, success requests and failure requests from stdin, each section ended by an empty line.
 // Early EOF is an error, so a partial transaction is never sent.
 
-import { methods, type wire } from "../../../sdk/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -43,7 +43,7 @@ async function run(context: CommandContext): Promise<void> {
   await prompt("failure requests (get, put, del):");
   const failure = await readPart(lines, parseOperation);
   const request: wire.TxnRequest = { compare, success, failure };
-  const response = await context.call(methods.kv.txn, request);
+  const response = await context.call(rpcMethods.kv.txn, request);
   await context.print({ kind: "txn", response });
 }
 

@@ -1,6 +1,6 @@
 // `user add|delete|get|list|passwd|grant-role|revoke-role`.
 
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -46,7 +46,7 @@ const add: Command = {
     }
     if (name === "") throw badArguments("empty user name is not allowed");
     const request = { name, password, options: { noPassword }, hashedPassword: "" };
-    await context.callAndConfirm(methods.auth.userAdd, request, `User ${name} created\n`);
+    await context.callAndConfirm(rpcMethods.auth.userAdd, request, `User ${name} created\n`);
   },
 };
 
@@ -59,7 +59,7 @@ const passwd: Command = {
     const name = onlyName(context, "passwd");
     const password = await newPassword(context, name);
     const request = { name, password, hashedPassword: "" };
-    await context.callAndConfirm(methods.auth.userChangePassword, request, "Password updated\n");
+    await context.callAndConfirm(rpcMethods.auth.userChangePassword, request, "Password updated\n");
   },
 };
 
@@ -83,7 +83,7 @@ const remove: Command = {
   summary: "Deletes a user",
   async run(context) {
     const name = onlyName(context, "delete");
-    await context.callAndConfirm(methods.auth.userDelete, { name }, `User ${name} deleted\n`);
+    await context.callAndConfirm(rpcMethods.auth.userDelete, { name }, `User ${name} deleted\n`);
   },
 };
 
@@ -94,7 +94,7 @@ const get: Command = {
   flags: [flag.boolean("detail", "Also show the permissions of each role")],
   async run(context) {
     const name = onlyName(context, "get");
-    const response = await context.call(methods.auth.userGet, { name });
+    const response = await context.call(rpcMethods.auth.userGet, { name });
     if (!context.flags.boolean("detail")) {
       await context.print({ kind: "user-get", response, user: name });
       return;
@@ -102,7 +102,7 @@ const get: Command = {
     await context.out.write(`User: ${name}\n`);
     for (const role of response.roles) {
       await context.out.write("\n");
-      const found = await context.call(methods.auth.roleGet, { role });
+      const found = await context.call(rpcMethods.auth.roleGet, { role });
       await context.print({ kind: "role-get", response: found, role });
     }
   },
@@ -113,7 +113,7 @@ const list: Command = {
   summary: "Lists all users",
   async run(context) {
     if (context.args.length > 0) throw badArguments("user list command requires no arguments");
-    const response = await context.call(methods.auth.userList, {});
+    const response = await context.call(rpcMethods.auth.userList, {});
     await context.print({ kind: "user-list", response });
   },
 };
@@ -125,7 +125,7 @@ const grantRole: Command = {
   async run(context) {
     const [user, role] = userAndRole(context, "grant");
     await context.callAndConfirm(
-      methods.auth.userGrantRole,
+      rpcMethods.auth.userGrantRole,
       { user, role },
       `Role ${role} is granted to user ${user}\n`,
     );
@@ -139,7 +139,7 @@ const revokeRole: Command = {
   async run(context) {
     const [name, role] = userAndRole(context, "revoke-role");
     await context.callAndConfirm(
-      methods.auth.userRevokeRole,
+      rpcMethods.auth.userRevokeRole,
       { name, role },
       `Role ${role} is revoked from user ${name}\n`,
     );

@@ -3,7 +3,7 @@
 
 import { constants } from "node:os";
 import {
-  bytes,
+  bytesCodec,
   ClientError,
   type KeyOrRange,
   type Watch,
@@ -140,7 +140,7 @@ async function startWatch(context: CommandContext, { keys, flags }: WatchCommand
   if (revision < 0n) throw badArguments(`invalid --rev: expected a non-negative revision, got ${revision}`);
   const client = await context.client();
   return client.watch(keys, {
-    codec: bytes,
+    codec: bytesCodec,
     previous: flags.boolean("prev-kv"),
     progress: withProgress || flags.boolean("progress-notify"),
     resync: "error",

@@ -5,10 +5,10 @@ import {
   ConfigError,
   type ConfigSource,
   type ConfigTree,
-  cluster,
+  clusterSource,
   type HealthCheck,
   loadConfig,
-  releases,
+  releaseSource,
 } from "../../../recipes/index.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
@@ -63,12 +63,12 @@ async function readSource(
   if (unused !== undefined && !(report && kind === "release")) {
     throw badArguments(`--${unused.name} requires --${watchFlag} and --source release`);
   }
-  if (kind !== "release") return (client) => cluster(client, kind === "key" ? { key: name } : { prefix: name });
+  if (kind !== "release") return (client) => clusterSource(client, kind === "key" ? { key: name } : { prefix: name });
   const instance = flags.string("instance") || undefined;
   const options = { report, instance, check, labels: readLabels(context, "labels"), keys: await readKeys(context) };
   // A single render is a step of a script, which must fail rather than continue with older values.
   const fallback = report || watchFlag === "restart";
-  return (client) => releases(client, name, { ...options, fallback });
+  return (client) => releaseSource(client, name, { ...options, fallback });
 }
 
 /** Applies the current values and then each change, until the result is closed. */

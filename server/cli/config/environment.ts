@@ -1,4 +1,4 @@
-// Converts configuration values to environment variables for `config exec`. The names are those that `env()` reads.
+// Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
 import { isTree } from "../../../recipes/config/config-tree.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
 

@@ -2,13 +2,8 @@
 import { text as readText } from "node:stream/consumers";
 import { stringify } from "yaml";
 import { valueAt } from "../../../recipes/config/config-tree.ts";
-import {
-  type ConfigIssue,
-  ConfigReleases,
-  type ConfigTree,
-  listConfigs,
-  parseConfigDocument,
-} from "../../../recipes/index.ts";
+import { type ConfigIssue, ConfigReleases, type ConfigTree, listConfigs } from "../../../recipes/index.ts";
+import { parseConfigDocument } from "../../../recipes/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

@@ -1,7 +1,7 @@
 // Load generator for `check`: writes keys at a fixed or unlimited rate and records the latencies.
 
 import { randomBytes } from "node:crypto";
-import { bytes, type Client } from "../../../sdk/index.ts";
+import { bytesCodec, type Client } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
 export interface LoadOptions {
@@ -44,7 +44,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
     key.set(options.prefix);
     key.write(randomBytes(uniqueBytes).toString("hex"), options.prefix.length);
     try {
-      await options.client.kv.put(key, value, { codec: bytes, timeout: writeTimeoutMs });
+      await options.client.kv.put(key, value, { codec: bytesCodec, timeout: writeTimeoutMs });
       latencies.add(performance.now() - beganMs);
     } catch (error) {
       latencies.fail(error as Error);

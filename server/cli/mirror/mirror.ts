@@ -1,6 +1,7 @@
 // Replicates a key prefix to another cluster. The watch starts before the initial copy, so no event is missed. Events
 // that the copy already includes are skipped, so a key never reverts to an older value.
-import { bytes, type Client, ClientError, methods, prefixEnd, type WatchEvent, type wire } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, ClientError, rpcMethods, type WatchEvent, type wire } from "../../../sdk/index.ts";
+import { prefixEnd } from "../../../sdk/internal.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
@@ -54,7 +55,7 @@ export class Mirror {
   async run(): Promise<void> {
     const { source, prefix, startRevision, signal, log } = this.#options;
     await using watch = source.watch(prefix.length === 0 ? { all: true } : { prefix }, {
-      codec: bytes,
+      codec: bytesCodec,
       progress: true,
       signal,
       ...(startRevision > 0n ? { startRevision } : {}),
@@ -194,9 +195,9 @@ async function* longScan(
   let start = from;
   for (;;) {
     const rest = { from: start, ...(to === undefined ? {} : { to }) };
-    const { revision } = await retry(() => client.kv.list(rest, { codec: bytes, limit: 1, signal }), options);
+    const { revision } = await retry(() => client.kv.list(rest, { codec: bytesCodec, limit: 1, signal }), options);
     onRevision(start, revision);
-    const scan = client.kv.scan(rest, { codec: bytes, revision, signal });
+    const scan = client.kv.scan(rest, { codec: bytesCodec, revision, signal });
     for (;;) {
       let next: Awaited<ReturnType<typeof scan.next>>;
       try {
@@ -272,7 +273,7 @@ class MirrorWriter {
       failure: [],
     };
     const { signal } = this.#options;
-    await retry(() => this.#client.raw.call(methods.kv.txn, request, { signal }), this.#options);
+    await retry(() => this.#client.raw.call(rpcMethods.kv.txn, request, { signal }), this.#options);
     this.#written += this.#waiting.size;
     this.#waiting.clear();
     this.#waitingBytes = 0;

@@ -1,6 +1,7 @@
 // `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
 
-import { formatLeaseId, type wire, type wireKv } from "../../../sdk/index.ts";
+import type { wire, wireKv } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type GoJson, goDuration, goJson } from "./go-text.ts";
 import type { Done, Views } from "./printable.ts";
 

@@ -1,7 +1,7 @@
 // The results that commands print: etcd response messages, and values derived from them.
 
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
-import type { Method, wire } from "../../../sdk/index.ts";
+import type { RpcMethod, wire } from "../../../sdk/index.ts";
 import type { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../diagnostics/index.ts";
 
@@ -63,7 +63,7 @@ export type Printable =
       readonly kind: "done";
       readonly response: Done;
       readonly text: string;
-      readonly method: Pick<Method<never, Done>, "response">;
+      readonly method: Pick<RpcMethod<never, Done>, "response">;
     };
 
 export type PrintableKind = Printable["kind"];

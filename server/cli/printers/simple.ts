@@ -1,7 +1,7 @@
 // `-w simple`: the default plain-text format.
 
-import type { wireKv } from "../../../sdk/index.ts";
-import { prefixEnd, type wire } from "../../../sdk/index.ts";
+import type { wire, wireKv } from "../../../sdk/index.ts";
+import { prefixEnd } from "../../../sdk/internal.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "./go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 

@@ -79,7 +79,7 @@ export async function checkSidecars(table: SettingsTable): Promise<readonly Prob
 async function isAllowList(text: string): Promise<boolean> {
   if (text === "") return true;
   // Imported lazily, because the recipes depend on the SDK.
-  const { ProbeAllowList } = await import("../../../recipes/index.ts");
+  const { ProbeAllowList } = await import("../../../recipes/internal.ts");
   try {
     new ProbeAllowList(text.split(",").filter((rule) => rule !== "" && rule !== "none"));
     return true;

@@ -1,11 +1,6 @@
 // `service drain|resume|weight|add|remove|checker`: the commands that operators use on instances.
-import {
-  type DrainResult,
-  type InstanceInspection,
-  ProbeAllowList,
-  Registry,
-  type WaitOptions,
-} from "../../../recipes/index.ts";
+import { type DrainResult, type InstanceInspection, Registry, type WaitOptions } from "../../../recipes/index.ts";
+import { ProbeAllowList } from "../../../recipes/internal.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,5 +1,5 @@
 // Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
-import { bytes, type Client, ClientError, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, ClientError, compare, type KeyValue, op } from "../../../sdk/index.ts";
 import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
@@ -54,8 +54,8 @@ export async function* differences(
   signal: AbortSignal,
 ): AsyncGenerator<Difference, void, undefined> {
   const keys = keysUnder(prefix);
-  const older = client.kv.scan(keys, { codec: bytes, revision: to, signal });
-  const newer = client.kv.scan(keys, { codec: bytes, revision: from, signal });
+  const older = client.kv.scan(keys, { codec: bytesCodec, revision: to, signal });
+  const newer = client.kv.scan(keys, { codec: bytesCodec, revision: from, signal });
   const next = async (scan: typeof older): Promise<Version> => (await scan.next()).value ?? undefined;
   const isLeaseAlive = new Map<bigint, boolean>();
 
@@ -132,7 +132,7 @@ export async function* withConflicts(
   signal: AbortSignal,
 ): AsyncGenerator<Difference, void, undefined> {
   if (range.from === current) return yield* differences(client, range, signal);
-  const scan = client.kv.scan(keysUnder(range.prefix), { codec: bytes, revision: current, signal });
+  const scan = client.kv.scan(keysUnder(range.prefix), { codec: bytesCodec, revision: current, signal });
   let next = await scan.next();
   for await (const difference of guardedDifferences(client, range, current, signal)) {
     while (!next.done && Buffer.compare(next.value.keyBytes, difference.key) < 0) next = await scan.next();
@@ -186,8 +186,8 @@ export async function applyBatch(client: Client, batch: readonly Change[], optio
     client
       .txn()
       .if(compare(key).modRevision("==", modRevision))
-      .then(value === undefined ? op.delete(key) : op.put(key, value, { codec: bytes, leaseId }))
-      .else(op.get(key, { codec: bytes }))
+      .then(value === undefined ? op.delete(key) : op.put(key, value, { codec: bytesCodec, leaseId }))
+      .else(op.get(key, { codec: bytesCodec }))
       .asOp(),
   );
   const txn = client.txn().then(...guarded);

@@ -1,12 +1,7 @@
 // API routes for configuration releases. The console has no encryption keys, so it never sees a stored secret.
 import { z } from "zod";
-import {
-  ConfigReleases,
-  type ConfigTree,
-  listConfigs,
-  type PublishResult,
-  parseConfigDocument,
-} from "../../../recipes/index.ts";
+import { ConfigReleases, type ConfigTree, listConfigs, type PublishResult } from "../../../recipes/index.ts";
+import { parseConfigDocument } from "../../../recipes/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";

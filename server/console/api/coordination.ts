@@ -1,6 +1,7 @@
 // API routes for locks, elections, semaphores and queues: listing holders and waiters, and forced release.
 import { z } from "zod";
-import { type Client, compare, formatLeaseId, op } from "../../../sdk/index.ts";
+import { type Client, compare, op } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";

@@ -1,6 +1,7 @@
 // API routes for listing, inspecting and revoking leases.
 import { z } from "zod";
-import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
+import { type Client, ClientError } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";

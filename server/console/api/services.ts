@@ -1,7 +1,7 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
 import { z } from "zod";
 import type { Endpoint, InstanceInspection } from "../../../recipes/index.ts";
-import { formatLeaseId } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";

@@ -1,7 +1,7 @@
 // API routes for exporting and importing keys.
 
 import { z } from "zod";
-import { bytes, type Client } from "../../../sdk/index.ts";
+import { bytesCodec, type Client } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { revisionSchema, validate } from "../http/validate.ts";
@@ -55,7 +55,10 @@ async function* exportKeys(
 ): AsyncGenerator<string> {
   let chunk = "";
   let keys = 0;
-  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(prefix)), { codec: bytes, signal })) {
+  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(prefix)), {
+    codec: bytesCodec,
+    signal,
+  })) {
     keys += 1;
     chunk += writeEntry({ key: byteStringFrom(keyBytes), value, isLeased: leaseId !== 0n }, format);
     if (chunk.length < chunkLength) continue;

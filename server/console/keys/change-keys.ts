@@ -1,5 +1,5 @@
 // Writes and deletes with optimistic concurrency control: each one is conditional on the revision that the user saw.
-import { bytes, type Client, compare, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, op } from "../../../sdk/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Conflict, DeleteBatchResponse } from "../shared/keys.ts";
@@ -19,12 +19,12 @@ export async function putGuarded(
   signal: AbortSignal,
 ): Promise<number> {
   const name = bytesOf(key);
-  const put = op.put(name, value, { codec: bytes, keepLease: revision > 0 });
+  const put = op.put(name, value, { codec: bytesCodec, keepLease: revision > 0 });
   const result = await client
     .txn()
     .if(compare(name).modRevision("==", BigInt(revision)))
     .then(put)
-    .else(op.get(name, { codec: bytes }))
+    .else(op.get(name, { codec: bytesCodec }))
     .commit({ signal });
   if (result.succeeded) return Number(result.revision);
   const [current] = result.responses;

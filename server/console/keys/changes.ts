@@ -1,6 +1,6 @@
 // Streams watch events to the UI. Under heavy write load, older events are dropped and the newest are kept.
 
-import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -21,7 +21,7 @@ export async function* watchChanges(
   signal: AbortSignal,
 ): AsyncGenerator<WatchUpdate> {
   // No key state is kept, so the watch cannot resync. Compaction ends the stream and the UI reconnects.
-  await using watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytes, resync: "error", signal });
+  await using watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytesCodec, resync: "error", signal });
   await watch.ready;
   const buffer = new EventBuffer();
   const collected = buffer.collect(watch);

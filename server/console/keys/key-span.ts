@@ -1,5 +1,5 @@
 // Key ranges, and a raw Range call that returns the total key count, which the SDK's list methods omit.
-import { type Client, type KeyRange, methods } from "../../../sdk/index.ts";
+import { type Client, type KeyRange, rpcMethods } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 
 export interface KeySpan {
@@ -57,7 +57,7 @@ export async function readKeys(client: Client, span: KeySpan, options: SpanOptio
     minCreateRevision: 0n,
     maxCreateRevision: 0n,
   };
-  const { kvs, count, header } = await client.raw.call(methods.kv.range, request, { signal });
+  const { kvs, count, header } = await client.raw.call(rpcMethods.kv.range, request, { signal });
   return {
     keys: kvs.map(({ key }) => byteStringFrom(key)),
     count: Number(count),

@@ -1,6 +1,7 @@
 // Reads a key with its metadata and remaining lease TTL.
 
-import { bytes, type Client, ClientError, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, ClientError, type KeyValue } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import type { StoredKey } from "../shared/keys.ts";
@@ -13,7 +14,7 @@ export async function readStoredKey(
   key: ByteString,
   signal: AbortSignal,
 ): Promise<StoredKey | undefined> {
-  const found = await client.kv.get(bytesOf(key), { codec: bytes, signal });
+  const found = await client.kv.get(bytesOf(key), { codec: bytesCodec, signal });
   return found === undefined ? undefined : { ...storedKey(found), ...(await leaseOf(client, found.leaseId, signal)) };
 }
 

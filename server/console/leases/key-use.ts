@@ -1,6 +1,6 @@
 // Infers the purpose of a leased key from the key layouts of the recipes and of etcd's clients. This is a heuristic for
 // display only: any application can use the same layouts.
-import { formatLeaseId } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";

@@ -1,7 +1,8 @@
 // Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
 // of the same client, and fetched with bounded concurrency.
 
-import { bytes, type Client, formatLeaseId } from "../../../sdk/index.ts";
+import { bytesCodec, type Client } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { VisibleLease } from "../../diagnostics/key-leases.ts";
 import { readLease } from "../../diagnostics/key-leases.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -126,6 +127,6 @@ export class LeaseReader {
 
 /** Reads a value for classification. Returns an empty string if the key is missing or the value is too large. */
 async function readText(client: Client, key: string): Promise<string> {
-  const found = await client.kv.get(key, { codec: bytes });
+  const found = await client.kv.get(key, { codec: bytesCodec });
   return found === undefined || found.value.length > maxValueBytes ? "" : new TextDecoder().decode(found.value);
 }

@@ -1,7 +1,7 @@
 // Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
 // usually far fewer than keys.
-import { parseHolder } from "../../../recipes/index.ts";
-import { bytes, type Client, type KeyValue, op } from "../../../sdk/index.ts";
+import { parseHolder } from "../../../recipes/internal.ts";
+import { bytesCodec, type Client, type KeyValue, op } from "../../../sdk/index.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
@@ -208,7 +208,7 @@ async function readAll(
 ): Promise<ReadonlyMap<string, KeyValue<Uint8Array>>> {
   const found = new Map<string, KeyValue<Uint8Array>>();
   for (let start = 0; start < keys.length; start += readsPerTxn) {
-    const reads = keys.slice(start, start + readsPerTxn).map((key) => op.get(key, { codec: bytes }));
+    const reads = keys.slice(start, start + readsPerTxn).map((key) => op.get(key, { codec: bytesCodec }));
     const { responses } = await client
       .txn()
       .then(...reads)

@@ -1,6 +1,6 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
-import { bytes, type Client, type Compare, compare, type KeyInfo, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type Compare, compare, type KeyInfo, op } from "../../../sdk/index.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
 import { named } from "../keys/key-id.ts";
 import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
@@ -81,7 +81,7 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
       compare(bytesOf(entry.key)).modRevision("==", modRevision),
     );
     const puts = changing.map(({ entry, kind }) =>
-      op.put(bytesOf(entry.key), entry.value, { codec: bytes, keepLease: kind === "different" }),
+      op.put(bytesOf(entry.key), entry.value, { codec: bytesCodec, keepLease: kind === "different" }),
     );
     const { succeeded } = await client
       .txn()
@@ -104,7 +104,7 @@ async function compareBatch(
 ): Promise<BatchResult> {
   const comparisons = batch.map(({ key, value }) => {
     const name = bytesOf(key);
-    const isSame = compare(name).value("==", value, { codec: bytes });
+    const isSame = compare(name).value("==", value, { codec: bytesCodec });
     return client.txn().if(isSame).else(op.keys(name)).asOp();
   });
   const { responses, revision } = await client

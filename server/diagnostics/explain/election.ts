@@ -1,6 +1,6 @@
 // Explains an election: its leader, candidates and previous leaders.
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
-import { formatLeaseId } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { finding } from "../finding.ts";
 import {
   type ExplainContext,

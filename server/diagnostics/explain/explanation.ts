@@ -1,6 +1,7 @@
 // Types and helpers shared by all explainers.
 import { type HolderInfo, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
-import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
+import { type Client, ClientError } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
 import { type Finding, finding } from "../finding.ts";
 import type { KeyHistory } from "../history.ts";

@@ -1,5 +1,5 @@
 // Explains a key: its value, its history and the recipe that it belongs to.
-import { bytes } from "../../../sdk/index.ts";
+import { bytesCodec } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type KeyVersion, readHistory, type StoredValue } from "../history.ts";
 import type { ExplainContext, Explanation } from "./explanation.ts";
@@ -19,7 +19,7 @@ export async function explainKey({ client, name, signal }: ExplainContext): Prom
     const { value, revision, version, leaseId } = newest;
     findings.push(finding("good", "key.value", { key: name, value: shown(value), revision, version }));
     if (leaseId !== undefined) findings.push(...(await leaseFindings({ client, signal }, leaseId)));
-    const info = await client.kv.get(name, { codec: bytes, signal });
+    const info = await client.kv.get(name, { codec: bytesCodec, signal });
     const known = info === undefined ? undefined : await identify(client, info, signal);
     if (known !== undefined && known.kind !== "key") findings.push(near(known));
   }

@@ -7,7 +7,7 @@ import {
   toLockContender,
 } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
-import { bytes } from "../../../sdk/index.ts";
+import { bytesCodec } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -119,7 +119,7 @@ async function readSemaphore(
 ): Promise<Queue | undefined> {
   const key = `${name}/permits`;
   if (!keys.some((info) => info.key === key)) return undefined;
-  const stored = await client.kv.get(key, { codec: bytes, signal });
+  const stored = await client.kv.get(key, { codec: bytesCodec, signal });
   if (stored?.value.length !== 4) return undefined;
   const permits = Buffer.from(stored.value).readInt32BE();
   if (permits < 1) return undefined;

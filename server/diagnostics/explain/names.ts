@@ -3,7 +3,7 @@
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { isRegistration, toEntry } from "../../../recipes/registry/records/registry-entry.ts";
-import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { editDistance } from "../../lib/edit-distance.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
@@ -47,7 +47,7 @@ async function resolveKind(
   signal: AbortSignal | undefined,
 ): Promise<Known> {
   if (kind !== "unknown") return { kind, name };
-  const value = (await client.kv.get(info.keyBytes, { codec: bytes, signal }))?.value ?? new Uint8Array(0);
+  const value = (await client.kv.get(info.keyBytes, { codec: bytesCodec, signal }))?.value ?? new Uint8Array(0);
   if (isContender(name, info)) {
     const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
     return { kind: isLock ? "lock" : "election", name };

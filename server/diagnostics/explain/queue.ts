@@ -3,7 +3,7 @@ import { Queue } from "../../../recipes/index.ts";
 import { waitForCluster } from "../../../recipes/internal/waiting.ts";
 import { readDeadLetters } from "../../../recipes/queue/dead-letter-queue.ts";
 import { LayoutSelector } from "../../../recipes/queue/layout-selector.ts";
-import { bytes, type KeyValue } from "../../../sdk/index.ts";
+import { bytesCodec, type KeyValue } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -52,7 +52,10 @@ function readState({ client, name, signal }: ExplainContext) {
       const claims: KeyValue<Uint8Array>[] = [];
       const dueTimes: number[] = [];
       for (const layout of layouts.all) {
-        const { items } = await client.kv.list({ prefix: layout.claims }, { limit: maxListed, codec: bytes, ...call });
+        const { items } = await client.kv.list(
+          { prefix: layout.claims },
+          { limit: maxListed, codec: bytesCodec, ...call },
+        );
         claims.push(...items);
         const next = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, ...call });
         dueTimes.push(...next.map(({ key }) => layout.dueMsOf(key)));

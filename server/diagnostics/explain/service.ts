@@ -1,7 +1,7 @@
 // Explains a service: its instances, and those that recently deregistered or expired.
 import { type InstanceInspection, Registry } from "../../../recipes/index.ts";
 import { isInstanceOf, readEndpoint } from "../../../recipes/registry/records/endpoint-record.ts";
-import { formatLeaseId } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {

@@ -6,7 +6,8 @@ import {
   toContender,
 } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
-import { type Key, prefixEnd } from "../../../sdk/index.ts";
+import type { Key } from "../../../sdk/index.ts";
+import { prefixEnd } from "../../../sdk/internal.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
 import type { ExplainContext } from "./explanation.ts";

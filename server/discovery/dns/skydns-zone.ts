@@ -2,7 +2,7 @@
 // `/skydns/org/example/b/a`, with values such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
-import { AuthError, bytes, type Client, type Collection } from "../../../sdk/index.ts";
+import { AuthError, bytesCodec, type Client, type Collection } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { fieldsOf } from "../instance.ts";
@@ -97,7 +97,7 @@ export class SkyDnsZone implements Zone {
 
   #watch(): void {
     const { prefix, clock, logger } = this.#options;
-    const collection = this.#client.collection({ prefix: `${prefix}/` }, { codec: bytes });
+    const collection = this.#client.collection({ prefix: `${prefix}/` }, { codec: bytesCodec });
     this.#collection = collection;
     collection.on("change", ({ kind, differences }) => {
       this.#isReady = true;

@@ -23,7 +23,7 @@ import {
   ResignRequest,
 } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockRequest, LockResponse, UnlockRequest } from "../../../proto/gen/v3lockpb/v3lock.ts";
-import { prefixEnd } from "../../../sdk/index.ts";
+import { prefixEnd } from "../../../sdk/internal.ts";
 
 type Rewrite = (message: Uint8Array) => Uint8Array;
 

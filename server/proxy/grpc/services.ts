@@ -1,7 +1,7 @@
 // Defines the proxy's gRPC services. Messages are forwarded as opaque bytes unless a namespace applies. Watches,
 // keepalives, serializable reads and MemberList have their own handlers.
 
-import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
+import type { CallFailure, StreamCall } from "../../../sdk/internal.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { serviceDefinitions } from "../../services/auth/rpc-path.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";

@@ -3,7 +3,7 @@
 // renewal would be unsafe.
 
 import { ServerError } from "nice-grpc-common";
-import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
+import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
 import { readInt64Field, WireReader } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";

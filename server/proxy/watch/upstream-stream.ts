@@ -2,8 +2,8 @@
 // resumes each watch from its position.
 
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Upstream } from "../grpc/upstream.ts";

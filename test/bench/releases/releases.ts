@@ -1,7 +1,7 @@
 // `npm run bench -- releases`: the time until a release has reached every subscriber, against a bare watch on one key.
 import { parseArgs } from "node:util";
 import { z } from "zod";
-import { ConfigReleases, loadConfig, releases } from "../../../recipes/index.ts";
+import { ConfigReleases, loadConfig, releaseSource } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -75,7 +75,7 @@ async function measure(endpoints: string, subscribers: number, runs: number) {
   const subscribe = async (): Promise<void> => {
     const client = await open();
     // Keepalives are rare, so that they do not disturb either measurement.
-    const source = releases(client, name, { instance: `i${clients.push(client)}`, session: { ttl: "1h" } });
+    const source = releaseSource(client, name, { instance: `i${clients.push(client)}`, session: { ttl: "1h" } });
     (await loadConfig({ schema, sources: [source], timeout: "5m" })).on("change", () => onDelivery());
     const watch = client.watch(bareKey);
     await watch.ready;

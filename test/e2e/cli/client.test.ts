@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { bytes, type Client, connect } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, connect } from "../../../sdk/index.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -37,14 +37,14 @@ function defineTests(target: Target): void {
     assert.equal((await run(["put", "binary"], value)).status, 0);
     const { stdout } = await run(["get", "binary", "--print-value-only"]);
     assert.deepEqual(stdout, Buffer.concat([value, Buffer.from("\n")]));
-    assert.deepEqual((await client.kv.get("binary", { codec: bytes }))?.value, new Uint8Array(value));
+    assert.deepEqual((await client.kv.get("binary", { codec: bytesCodec }))?.value, new Uint8Array(value));
   });
 
   on("keys and values in arguments are preserved, including invalid UTF-8", async () => {
     const program = `printf '\\377k' | xargs -0 -I{} "$0" "$1" --endpoints "$2" put {} {}`;
     const shell = await runProgram("sh", ["-c", program, process.execPath, quorateProgram, server.endpoint]);
     assert.equal(shell.status, 0, shell.stderr);
-    const found = await client.kv.get(Buffer.from([0xff, 0x6b]), { codec: bytes });
+    const found = await client.kv.get(Buffer.from([0xff, 0x6b]), { codec: bytesCodec });
     assert.deepEqual(found?.value, new Uint8Array([0xff, 0x6b]));
     const long = "k".repeat(5000);
     assert.equal((await run(["put", long, "--", '"-quoted"'])).status, 0);

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
-import { loadConfig, type ReleaseInfo, type ReleaseStatus, releases } from "../../../recipes/index.ts";
+import { loadConfig, type ReleaseInfo, type ReleaseStatus, releaseSource } from "../../../recipes/index.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { type ConfigCluster, startConfigCluster } from "./config-cluster.ts";
@@ -25,7 +25,11 @@ for (const target of targets()) {
     after(() => cluster.close());
 
     const startInstance = (name: string, instance: string) =>
-      loadConfig({ schema, logger, sources: [releases(cluster.app, name, { instance, labels: { id: instance } })] });
+      loadConfig({
+        schema,
+        logger,
+        sources: [releaseSource(cluster.app, name, { instance, labels: { id: instance } })],
+      });
 
     test("publishes YAML and JSON, shows differences and history, and rolls back", async (t) => {
       const { json, run, publish } = cluster;
@@ -171,7 +175,7 @@ for (const target of targets()) {
 
       await using _b = await loadConfig({
         schema: z.object({}),
-        sources: [releases(cluster.app, name, { instance: "b" })],
+        sources: [releaseSource(cluster.app, name, { instance: "b" })],
       });
       const canary = await publish(name, { limit: 13 }, ["--canary-instances=b", "--bake-time=0s"]);
       assert.equal(JSON.parse(canary.stdout).outcome, "canary");
@@ -258,7 +262,7 @@ for (const target of targets()) {
       await using _a = await loadConfig({
         schema,
         apply: ({ limit }) => (limit === 2 ? resumed : undefined),
-        sources: [releases(cluster.app, name, { instance: "a" })],
+        sources: [releaseSource(cluster.app, name, { instance: "a" })],
       });
       await using b = await startInstance(name, "b");
       await waitForInstances(name, "a 1 applied", "b 1 applied");

@@ -1,7 +1,7 @@
 // Runs the commands in etcdctl-rows.txt and normalizes IDs, ports, sizes and times in their output.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { methods } from "../../../sdk/index.ts";
+import { rpcMethods } from "../../../sdk/index.ts";
 import { splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { type ProcessResult, runInProcess, runProgram } from "./run-program.ts";
@@ -81,7 +81,7 @@ const bytesOf = (text: string): Buffer =>
 function decode(name: string, bytes: Uint8Array): string {
   const [service = "", method = ""] = name.split(".");
   const found = (
-    methods as unknown as Record<string, Record<string, { response: { decode(b: Uint8Array): unknown } }>>
+    rpcMethods as unknown as Record<string, Record<string, { response: { decode(b: Uint8Array): unknown } }>>
   )[service]?.[method];
   return JSON.stringify(found!.response.decode(bytes), (_, value: unknown) =>
     typeof value === "bigint" ? `${value}` : value,

@@ -2,18 +2,18 @@
 // false` it writes without checking ownership.
 import { randomUUID } from "node:crypto";
 import {
-  acquireAll,
+  acquireLocks,
   Counter,
   DoubleBarrier,
   type HeldLock,
   Mutex,
-  once,
   Queue,
   ReadWriteLock,
+  runOnce,
   Semaphore,
   type SessionSource,
-  schedule,
-  singleton,
+  startSchedule,
+  startSingleton,
   Topic,
   UnconfirmedError,
 } from "../../../recipes/index.ts";
@@ -72,7 +72,7 @@ const uses: readonly Use[] = [
   async function severalLocks(user, random) {
     const wanted = random.below(2) === 0 ? [0, 1] : [1, 0];
     const locks = wanted.map((name) => new Mutex(user.client, shelfName("locks", name), { session: user.sessions }));
-    await using held = await acquireAll(locks, waitOptions(user));
+    await using held = await acquireLocks(locks, waitOptions(user));
     const keys = wanted.map((name) => shelfKey("locks", `${name}`));
     const before = await Promise.all(keys.map(async (key) => Number((await user.client.kv.get(key))?.value ?? 0)));
     await dwell(user, random);
@@ -131,7 +131,7 @@ const uses: readonly Use[] = [
         await dwell(user, random);
       }
     };
-    await once(user.client, name, work, { ...waitOptions(user), session: user.sessions });
+    await runOnce(user.client, name, work, { ...waitOptions(user), session: user.sessions });
   },
   async function doubleBarrier(user) {
     const barrier = new DoubleBarrier(user.client, shelfName("barrier", 0), { count: 2, session: user.sessions });
@@ -151,7 +151,7 @@ export const useShelf: Use = (user, random) => uses[random.below(uses.length)]!(
 /** Starts the background jobs and returns a function that stops them. */
 export function startJobs(user: ShelfUser): () => Promise<void> {
   const { client, sessions: session, isGuarded } = user;
-  const log = singleton(
+  const log = startSingleton(
     client,
     shelfName("singleton", 0),
     async ({ signal, leadership }) => {
@@ -165,7 +165,7 @@ export function startJobs(user: ShelfUser): () => Promise<void> {
     },
     { session, restartDelay: 10 },
   );
-  const ticking = schedule(
+  const ticking = startSchedule(
     client,
     shelfName("schedule", 0),
     "* * * * * *",

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import {
   Barrier,
   Counter,
-  cluster,
+  clusterSource,
   Election,
   Group,
   loadConfig,
   Queue,
   Registry,
   SharedValue,
-  singleton,
+  startSingleton,
   Topic,
 } from "../../../recipes/index.ts";
 import type { Client, StandardSchema } from "../../../sdk/index.ts";
@@ -39,7 +39,7 @@ export async function startServices(client: Client): Promise<Services> {
   await registry.register({ service: "web", id: "a", address: "10.0.0.1:80" });
   const resolver = await registry.resolve("api");
   await new Group(client, "workers").join({ id: "a", data: {} });
-  const config = await loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], timeout: "1m" });
+  const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })], timeout: "1m" });
   const collection = client.collection({ prefix: "config/" });
   let shared: string | undefined;
   inBackground(async () => {
@@ -53,7 +53,7 @@ export async function startServices(client: Client): Promise<Services> {
     for await (const { value } of reader) received.add(`news ${value}`);
   });
   let token = 0n;
-  singleton(client, "cleanup", ({ signal, leadership }) => {
+  startSingleton(client, "cleanup", ({ signal, leadership }) => {
     token = leadership.token;
     return new Promise((resolve) => signal.addEventListener("abort", resolve));
   });

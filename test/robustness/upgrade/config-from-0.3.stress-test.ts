@@ -15,7 +15,8 @@ type Build = typeof current;
 test("configuration releases work across 0.3 and this version", async (t) => {
   const dir = tempDir(t);
   transpileCommit(release03Commit, dir);
-  const old = (await import(pathToFileURL(join(dir, "dist", "recipes", "everything.js")).href)) as Build;
+  const oldExports = await import(pathToFileURL(join(dir, "dist", "recipes", "everything.js")).href);
+  const old: Build = { ...oldExports, releaseSource: oldExports.releases };
   const server = await targets()[0]!.start();
   const resources: AsyncDisposable[] = [];
   t.after(async () => {
@@ -30,7 +31,7 @@ test("configuration releases work across 0.3 and this version", async (t) => {
     const client = await build.connect({ endpoints: server.endpoint, ...(namespace && { namespace }) });
     resources.push(client);
     const start = async (options: { readonly lastGood?: string } = {}) => {
-      const sources = [build.releases(client, name, { keys, jsonSchema: {} })];
+      const sources = [build.releaseSource(client, name, { keys, jsonSchema: {} })];
       const config = await build.loadConfig({ schema, sources, logger: silent, timeout: "1m", ...options });
       resources.push(config);
       return config;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, generateConfigKey, loadConfig, releases } from "../../../recipes/index.ts";
+import { ConfigReleases, generateConfigKey, loadConfig, releaseSource } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import type { ConfigDetail, ConfigList } from "../../../server/console/shared/configs.ts";
 import { silent } from "../../recipes/releases-support.ts";
@@ -62,7 +62,11 @@ for (const target of targets()) {
 
     // Withdrawing a canary that another user has already withdrawn must not roll back the stable release.
     const schema = z.looseObject({}).refine(({ limit }) => limit !== 13, "unlucky");
-    await using _instance = await loadConfig({ schema, logger: silent, sources: [releases(root, name, { keys })] });
+    await using _instance = await loadConfig({
+      schema,
+      logger: silent,
+      sources: [releaseSource(root, name, { keys })],
+    });
     const detail = async () => (await asViewer<ConfigDetail>(`/detail?name=${name}`)).body;
     await waitFor("the instance has reported", async () => (await detail()).instances.length === 1);
     await shop.publish({ limit: 4 }, { canary: { percent: 100 } });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytes, type Client, connect, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, connect, op } from "../../../sdk/index.ts";
 import type { ConsoleServer } from "../../../server/console/console-server.ts";
 import type { ChildrenPage, KeyHistory, SearchUpdate } from "../../../server/console/shared/keys.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
@@ -137,7 +137,7 @@ test("a write preserves the lease and binary values", async () => {
   const { revision } = await client.kv.put("a", "1", { leaseId: lease.id });
   const value = { text: Buffer.of(0, 255, 10).toString("base64"), encoding: "base64" };
   await callApi(server, "/keys/put", { body: { key: "a", value, revision: Number(revision) } });
-  const stored = await client.kv.get("a", { codec: bytes });
+  const stored = await client.kv.get("a", { codec: bytesCodec });
   assert.deepEqual([stored?.leaseId, [...stored!.value]], [lease.id, [0, 255, 10]]);
 });
 

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Election, Mutex, openSession, Registry } from "../../../recipes/index.ts";
-import { type Client, connect, formatLeaseId } from "../../../sdk/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { ConsoleServer } from "../../../server/console/console-server.ts";
 import { LeaseReader } from "../../../server/console/leases/lease-reader.ts";
 import type { LeasedKey, LeasePage, LeaseView } from "../../../server/console/shared/leases.ts";

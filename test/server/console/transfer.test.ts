@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { bytes, connect, op } from "../../../sdk/index.ts";
+import { bytesCodec, connect, op } from "../../../sdk/index.ts";
 import type { ImportResponse, TransferFormat } from "../../../server/console/shared/transfer.ts";
 import { readEntries, writeEnd, writeEntry } from "../../../server/console/transfer/entries.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
@@ -46,7 +46,7 @@ test("exports a prefix, previews the import, and skips keys modified after the p
       .then(...some.map((name) => op.put(name, `value of ${name}`)))
       .commit();
   }
-  await client.kv.put("a/bytes", Uint8Array.of(255, 0), { codec: bytes });
+  await client.kv.put("a/bytes", Uint8Array.of(255, 0), { codec: bytesCodec });
   await client.kv.put("b", "elsewhere");
   const lease = await client.lease.grant({ ttl: "60s" });
   await client.kv.put("a/leased", "mine", { leaseId: lease.id });
@@ -64,7 +64,7 @@ test("exports a prefix, previews the import, and skips keys modified after the p
     const { revision } = preview;
     const done = (await callApi(server, "/keys/import", { body: { ...request, revision } })).body as ImportResponse;
     assert.deepEqual(done.counts, { new: 2, different: 1, same: 147, leased: 1, newer: 1 });
-    const values = async (name: string) => [...((await client.kv.get(name, { codec: bytes }))?.value ?? [])];
+    const values = async (name: string) => [...((await client.kv.get(name, { codec: bytesCodec }))?.value ?? [])];
     assert.deepEqual(await values("a/bytes"), [255, 0]);
     assert.equal((await client.kv.get("a/8"))?.value, "value of a/8");
     assert.equal((await client.kv.get("a/9"))?.value, "meanwhile");

@@ -10,7 +10,7 @@ import {
   ReadWriteLock,
   Registry,
   Semaphore,
-  singleton,
+  startSingleton,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { type Explanation, explain } from "../../../server/diagnostics/index.ts";
@@ -86,7 +86,7 @@ eachServer((world) => {
   test("names the active instance of a singleton, whose election has the values of a lock", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}job`;
-    await using job = singleton(client, name, async ({ signal }) => void (await once(signal, "abort")));
+    await using job = startSingleton(client, name, async ({ signal }) => void (await once(signal, "abort")));
     while (job.state !== "running") await once(job, "state");
     const { isThere, parties } = await explain(client, "election", name);
     assert.deepEqual([isThere, parties.map(({ role }) => role)], [true, ["present"]]);

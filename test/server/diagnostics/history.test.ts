@@ -1,7 +1,7 @@
 // Tests key history: versions, deletions, compaction and limits.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytes } from "../../../sdk/index.ts";
+import { bytesCodec } from "../../../sdk/index.ts";
 import { type KeyVersion, readDepartures, readHistory } from "../../../server/diagnostics/index.ts";
 import { eachServer } from "./each-server.ts";
 
@@ -46,7 +46,7 @@ eachServer((world) => {
   test("binary values are base64-encoded", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}key`;
-    await client.kv.put(key, Uint8Array.of(255, 0), { codec: bytes });
+    await client.kv.put(key, Uint8Array.of(255, 0), { codec: bytesCodec });
     const [version] = (await readHistory(client, key)).versions;
     assert.deepEqual(version?.kind === "put" && version.value, { text: "/wA=", encoding: "base64", bytes: 2 });
   });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { test } from "node:test";
-import { readTls } from "../../../sdk/index.ts";
+import { readTls } from "../../../sdk/internal.ts";
 import { readTls as readTlsFlags } from "../../../server/cli/client/connect.ts";
 import { FlagValues } from "../../../server/cli/client/flag-values.ts";
 import { globalFlags } from "../../../server/cli/client/global-flags.ts";

@@ -5,13 +5,13 @@ import { hostname } from "node:os";
 import { type TestContext, test } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import {
-  bytes,
+  bytesCodec,
   type Client,
   type ClientError,
   type ClientOptions,
   connect,
-  type Method,
-  methods,
+  type RpcMethod,
+  rpcMethods,
   type Watch,
 } from "../../../sdk/index.ts";
 import type { GrpcProxy } from "../../../server/proxy/grpc-proxy.ts";
@@ -97,8 +97,8 @@ test("joining a watch checks the current permissions", async (t) => {
   const server = await target.start();
   t.after(() => server.dispose());
   const admin = await connectTo(t, server.endpoint);
-  const can = (method: keyof typeof methods.auth, request: object): Promise<unknown> =>
-    admin.raw.call(methods.auth[method] as Method<object, object>, request);
+  const can = (method: keyof typeof rpcMethods.auth, request: object): Promise<unknown> =>
+    admin.raw.call(rpcMethods.auth[method] as RpcMethod<object, object>, request);
   try {
     await can("roleAdd", { name: "reader" });
   } catch (error) {
@@ -113,14 +113,14 @@ test("joining a watch checks the current permissions", async (t) => {
   await can("userGrantRole", { user: "root", role: "root" });
   await can("userGrantRole", { user: "u", role: "reader" });
   await can("enable", {});
-  const { token } = await admin.raw.call(methods.auth.authenticate, { name: "u", password: "pw" });
+  const { token } = await admin.raw.call(rpcMethods.auth.authenticate, { name: "u", password: "pw" });
   const proxy = await startProxy(t, server.endpoint);
   const root = await connectTo(t, proxy.url, { credentials: { username: "root", password: "pw" } });
   const watch = async (): Promise<void> =>
     (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }).ready;
   await Promise.all([watch(), watch()]);
   const range = { role: "reader", key: perm.key, rangeEnd: perm.rangeEnd };
-  await root.raw.call(methods.auth.roleRevokePermission, range);
+  await root.raw.call(rpcMethods.auth.roleRevokePermission, range);
   await sleep(1_100);
   await assert.rejects(watch(), /permission denied/);
   const other = (await connectTo(t, proxy.url)).watch("a", { resync: "error" });
@@ -153,7 +153,7 @@ test("a slow client does not block others and later receives all events", async 
   const proxy = await startProxy(t, member.clientUrls[0]!);
   const direct = await connectTo(t, member.clientUrls[0]!);
   const [slow, quick] = [await connectTo(t, proxy.url), await connectTo(t, proxy.url)];
-  const other = quick.watch("a", { codec: bytes, resync: "error" });
+  const other = quick.watch("a", { codec: bytesCodec, resync: "error" });
   await other.ready;
 
   const seen: bigint[] = [];
@@ -180,7 +180,7 @@ test("a slow client does not block others and later receives all events", async 
   call.pause();
   const expected: bigint[] = [];
   for (let index = 0; index < 20; index++) {
-    expected.push((await direct.kv.put("a", new Uint8Array(1_000_000), { codec: bytes })).revision);
+    expected.push((await direct.kv.put("a", new Uint8Array(1_000_000), { codec: bytesCodec })).revision);
     assert.equal((await read(other, 1)).length, 1);
   }
   call.resume();
@@ -201,11 +201,11 @@ test("when the watch queues are full, stalled clients are dropped and a reading 
     stream.write(watchOf(`a/${index}/`));
     await once(stream, "response");
   }
-  const reader = (await connectTo(t, proxy.url)).watch({ prefix: "a/" }, { codec: bytes, resync: "error" });
+  const reader = (await connectTo(t, proxy.url)).watch({ prefix: "a/" }, { codec: bytesCodec, resync: "error" });
   await reader.ready;
   for (let index = 0; index < 8 * stalled.length; index++) {
     const key = `a/${index % stalled.length}/key`;
-    const { revision } = await direct.kv.put(key, new Uint8Array(400_000), { codec: bytes });
+    const { revision } = await direct.kv.put(key, new Uint8Array(400_000), { codec: bytesCodec });
     assert.deepEqual(await read(reader, 1), [`put ${key} ${revision}`]);
   }
   await waitFor("a stalled stream is reset", () => stalled.some(({ closed }) => closed), 30_000);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ServerError, Status } from "nice-grpc-common";
-import { CallFailure } from "../../../sdk/index.ts";
+import { CallFailure } from "../../../sdk/internal.ts";
 import { toServerError } from "../../../server/proxy/grpc/upstream.ts";
 
 const forwarded = (status: Status, progress: CallFailure["progress"]): Status =>

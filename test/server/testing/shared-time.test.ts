@@ -1,7 +1,7 @@
 // Tests that `advance` moves the test server and the recipes of its clients together. No test waits in real time.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { Election, Mutex, openSession, Queue, Registry, schedule } from "../../../recipes/index.ts";
+import { Election, Mutex, openSession, Queue, Registry, startSchedule } from "../../../recipes/index.ts";
 import { type ClientOptions, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 
@@ -70,7 +70,7 @@ test("a nightly job runs once per night on two instances, with auth enabled", as
   const runs: string[] = [];
   const credentials = { username: "root", password: "secret" };
   const jobs = [await open({ credentials }), await open({ credentials })].map((each) =>
-    schedule(each, "nightly", "0 3 * * *", ({ slot }) => void runs.push(slot.toISOString())),
+    startSchedule(each, "nightly", "0 3 * * *", ({ slot }) => void runs.push(slot.toISOString())),
   );
   await server.advance("25s");
   assert.deepEqual(runs, []);

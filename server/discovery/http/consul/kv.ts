@@ -1,5 +1,5 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
-import { bytes, type Client, ClientError, type KeyInfo, type KeyOrRange } from "../../../../sdk/index.ts";
+import { bytesCodec, type Client, ClientError, type KeyInfo, type KeyOrRange } from "../../../../sdk/index.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -130,7 +130,7 @@ export class ConsulKv {
     const { held } = this.#options;
     const subject = Symbol();
     const watches = ranges.map((range) =>
-      client.watch(range, { codec: bytes, startRevision: revision + 1n, resync: "error" }),
+      client.watch(range, { codec: bytesCodec, startRevision: revision + 1n, resync: "error" }),
     );
     let failure: unknown;
     const watching = watches.map(async (watch) => {
@@ -216,7 +216,7 @@ async function read(client: Client, ranges: Ranges, request: HttpRequest, keysOn
     let snapshot: Snapshot | undefined;
     for (const range of ranges) {
       const at = snapshot === undefined ? {} : { revision: snapshot.revision };
-      const page = await client.kv.list(range, { ...options, ...at, codec: bytes, limit: keysOnly ? 1 : maxKeys });
+      const page = await client.kv.list(range, { ...options, ...at, codec: bytesCodec, limit: keysOnly ? 1 : maxKeys });
       const { revision } = snapshot ?? page;
       const count = (snapshot?.count ?? 0) + page.count;
       const isComplete = !keysOnly || page.count <= 1 || count > maxKeys;

@@ -1,6 +1,6 @@
 // Sends requests through the SDK, whose outcome classification is trusted and thereby tested, or through plain gRPC,
 // where only known rejections count as not applied.
-import { type Client, ClientError, methods } from "../../../../sdk/index.ts";
+import { type Client, ClientError, rpcMethods } from "../../../../sdk/index.ts";
 import type { WireClient } from "../../../compat/conformance/wire-client.ts";
 import type { Refusal, Request } from "../../linearizability/operation.ts";
 import type { Answer } from "./recorder.ts";
@@ -22,13 +22,13 @@ const definite: readonly string[] = [
 ];
 
 const sdkMethods = {
-  "KV/Put": methods.kv.put,
-  "KV/Range": methods.kv.range,
-  "KV/DeleteRange": methods.kv.deleteRange,
-  "KV/Txn": methods.kv.txn,
-  "KV/Compact": methods.kv.compact,
-  "Lease/LeaseGrant": methods.lease.grant,
-  "Lease/LeaseRevoke": methods.lease.revoke,
+  "KV/Put": rpcMethods.kv.put,
+  "KV/Range": rpcMethods.kv.range,
+  "KV/DeleteRange": rpcMethods.kv.deleteRange,
+  "KV/Txn": rpcMethods.kv.txn,
+  "KV/Compact": rpcMethods.kv.compact,
+  "Lease/LeaseGrant": rpcMethods.lease.grant,
+  "Lease/LeaseRevoke": rpcMethods.lease.revoke,
 } as const satisfies Record<WireRequest["method"], unknown>;
 
 export async function askSdk(client: Client, request: Request, deadlineMs: number): Promise<Answer> {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { ConfigReleases, generateConfigKey, loadConfig, releases } from "../../../../recipes/index.ts";
+import { ConfigReleases, generateConfigKey, loadConfig, releaseSource } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -39,7 +39,11 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   const [name, keys] = ["config/shop", generateConfigKey()];
   const shop = new ConfigReleases(client, name, { keys });
   const start = (instance: string) =>
-    loadConfig({ schema, logger, sources: [releases(client, name, { instance, keys, labels: { id: instance } })] });
+    loadConfig({
+      schema,
+      logger,
+      sources: [releaseSource(client, name, { instance, keys, labels: { id: instance } })],
+    });
   await using _a = await start("a");
   await using b = await start("b");
   await click("Publish");

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import { type CallFailure, type Client, connect, type Method, methods } from "../../../../sdk/index.ts";
+import { type Client, connect, type RpcMethod, rpcMethods } from "../../../../sdk/index.ts";
+import type { CallFailure } from "../../../../sdk/internal.ts";
 import { type ServerUnderTest, targets } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 
@@ -20,8 +21,8 @@ export async function connectTo(t: TestContext, endpoint: string, user?: string)
   return client;
 }
 
-export const callAuth = (client: Client, method: keyof typeof methods.auth, request: object): Promise<unknown> =>
-  client.raw.call(methods.auth[method] as Method<object, object>, request);
+export const callAuth = (client: Client, method: keyof typeof rpcMethods.auth, request: object): Promise<unknown> =>
+  client.raw.call(rpcMethods.auth[method] as RpcMethod<object, object>, request);
 
 /** Starts a member with auth disabled, the user root, and `readers`, who may read {@link key} through a role of their own name. */
 export async function startWithUsers(
@@ -42,7 +43,7 @@ export async function startWithUsers(
 }
 
 export const logIn = async (client: Client, name: string): Promise<string> =>
-  (await client.raw.call(methods.auth.authenticate, { name, password })).token;
+  (await client.raw.call(rpcMethods.auth.authenticate, { name, password })).token;
 
 /** Watches {@link key}. `next` resolves to `event <value>`, `canceled: <reason>` or `ended: <gRPC status>`. */
 export async function openWatch(client: Client, token: string | undefined): Promise<{ next(): Promise<string> }> {

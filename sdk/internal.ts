@@ -1,0 +1,10 @@
+// The parts of the SDK that the recipes and the server use, but that are not public. The packages do not export it.
+export type { Metadata } from "./connection/connection.ts";
+export { CallFailure } from "./connection/grpc-status.ts";
+export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
+export { readTls } from "./connection/tls-source.ts";
+export { toMs } from "./duration.ts";
+export { decodeValue, encodeValue, validate } from "./keys/codec.ts";
+export { prefixEnd } from "./keys/keys.ts";
+export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
+export { formatLeaseId } from "./lease/lease-handle.ts";
