@@ -87,7 +87,7 @@ export class Barrier {
    */
   async release(options: WaitOptions = {}): Promise<boolean> {
     return this.#withDeadline(options, async (deadline) => {
-      const held = await this.#look(deadline);
+      const held = await this.#readPosition(deadline);
       if (held.createRevision === undefined) return false;
       // Delete only the key that was read, so that a retry cannot release a barrier that was held again since.
       const opening = this.#client
@@ -101,7 +101,10 @@ export class Barrier {
 
   /** Returns whether the barrier is currently held. Linearizable. */
   async isHeld(options: WaitOptions = {}): Promise<boolean> {
-    return this.#withDeadline(options, async (deadline) => (await this.#look(deadline)).createRevision !== undefined);
+    return this.#withDeadline(
+      options,
+      async (deadline) => (await this.#readPosition(deadline)).createRevision !== undefined,
+    );
   }
 
   /**
@@ -112,8 +115,8 @@ export class Barrier {
    */
   async wait(options: WaitOptions = {}): Promise<void> {
     const untilOpen = async (deadline: WaitDeadline): Promise<void> => {
-      const first = await this.#look(deadline);
-      for (let now = first; now.createRevision !== undefined; now = await this.#look(deadline)) {
+      const first = await this.#readPosition(deadline);
+      for (let now = first; now.createRevision !== undefined; now = await this.#readPosition(deadline)) {
         if (now.createRevision !== first.createRevision) return;
         if (await this.#untilOpened(now.revision, deadline)) return;
       }
@@ -128,7 +131,7 @@ export class Barrier {
     return (await awaitWatch(opening, deadline)) ?? false;
   }
 
-  async #look(deadline: WaitDeadline) {
+  async #readPosition(deadline: WaitDeadline) {
     const look = this.#client.txn().then(op.keys(this.name));
     const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
     return { revision, createRevision: responses[0]?.[0]?.createRevision };

@@ -102,9 +102,9 @@ export class DoubleBarrier {
 
   /** Waits until the round is full and returns the revision of the ready key. */
   async #untilReady(entry: QueueEntry, deadline: WaitDeadline): Promise<bigint> {
-    await this.#checkRoom(entry, deadline);
+    await this.#checkCapacity(entry, deadline);
     for (;;) {
-      const { revision, own, others, readyRevision } = await this.#look(entry, deadline);
+      const { revision, own, others, readyRevision } = await this.#readPosition(entry, deadline);
       if (own?.createRevision !== entry.token) {
         throw new RecipeError(
           "REMOVED",
@@ -123,10 +123,10 @@ export class DoubleBarrier {
   }
 
   /** Rejects a participant that joined after `count` others: the round will start without it. */
-  async #checkRoom(entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
+  async #checkCapacity(entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
     // If the token's revision was compacted, the current state still shows the earlier participants until the round
     // starts.
-    const { others, readyRevision } = await this.#look(entry, deadline, { revision: entry.token });
+    const { others, readyRevision } = await this.#readPosition(entry, deadline, { revision: entry.token });
     if (readyRevision > entry.token) {
       throw new RecipeError(
         "CONFLICT",
@@ -145,7 +145,7 @@ export class DoubleBarrier {
   }
 
   /** Reads the barrier at `preferred.revision`, or at the current revision if that is unset or compacted. */
-  async #look(entry: QueueEntry, deadline: WaitDeadline, preferred: { readonly revision?: bigint } = {}) {
+  async #readPosition(entry: QueueEntry, deadline: WaitDeadline, preferred: { readonly revision?: bigint } = {}) {
     const read = (at: typeof preferred, signal: AbortSignal) =>
       this.#client
         .txn()
@@ -255,7 +255,7 @@ export class BarrierHandle extends Ownership {
       await awaitWatch(waitDelete(client, others, revision, { signal: deadline.signal, ref: true }), deadline);
     }
     // Delete the ready key, as Go's client does, unless the next round has already rewritten it.
-    const tidying = client.txn().if(compare(ready).modRevision("==", this.#readyRevision)).then(op.delete(ready));
-    await retry(deadline, (signal) => tidying.commit({ signal }));
+    const cleanup = client.txn().if(compare(ready).modRevision("==", this.#readyRevision)).then(op.delete(ready));
+    await retry(deadline, (signal) => cleanup.commit({ signal }));
   }
 }

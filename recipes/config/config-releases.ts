@@ -133,7 +133,8 @@ export class ConfigReleases {
         : draftStored(context, stored, options));
       const { objections, warnings } = await validateDraft(context, draft);
       const after = stored ?? draft.values;
-      // The old side may have a secret in plain text, at a path that it has since left.
+      // The diff must mask a secret that the old release has in plain text, even if the new one stores it at another
+      // path.
       const moved = findMoved(before, after, draft.secrets).map(({ path }) => path);
       for (const path of [...encryptedPaths(before), ...moved]) draft.hidden.add(path);
       return {

@@ -142,7 +142,8 @@ export class ConfigValidator<T> {
       const outcome = await this.#check(attempt);
       if ("value" in outcome) return outcome;
     }
-    // If both readings fail, the first issue is the relevant one, unless it asked for a string.
+    // The value failed both as a parsed value and as a string. Report the first issue, unless it only asked for a
+    // string.
     const relevant = issues.map((issue) => {
       const first = reread.get(pathId(issue.path));
       return first === undefined || /string/i.test(first.message) ? issue : first;

@@ -73,7 +73,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   #isClosed = false;
   /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
-  /** They resolve once the sources have reported the latest outcome. */
+  /** One promise per source. Each resolves once its source has reported the latest outcome to the cluster. */
   #reports: readonly (Promise<void> | undefined)[] = [];
 
   /** @internal Use {@link loadConfig}. */
@@ -256,7 +256,10 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return failure;
   }
 
-  /** Applies the last release that is valid, like the instances that were running when the stable one was published. */
+  /**
+   * Applies the last valid release when the stable one is invalid. Running instances kept that release, so a new
+   * instance should start with it too.
+   */
   async #beginWithEarlier(reason: ConfigError): Promise<boolean> {
     for (const slot of this.#slots) {
       for await (const earlier of slot.state?.earlier?.(this.#options.signal) ?? []) {
@@ -411,7 +414,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   #report(error: ConfigError | undefined): void {
-    // Shutting down may be what made `apply` fail, which says nothing about the release.
+    // `apply` may have failed only because the process is shutting down, so the failure must not count against the
+    // release.
     if (this.#isClosed || this.#slots.some(({ state }) => state === undefined)) return;
     const { schema, secrets = [] } = this.#options;
     const trees = this.#slots.map(({ state }) => state!.tree);

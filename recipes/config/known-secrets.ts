@@ -114,7 +114,8 @@ export function findMoved(
   if (secrets.length === 0) return [];
   const missing = secrets.filter(({ path }) => (valueAt(values, path) ?? "") === "");
   const recent = missing.filter(({ version }) => version >= sinceVersion);
-  // If as many secrets are new as are missing, the publisher has named their new paths.
+  // A missing secret may have been renamed to a plain-text path. That is ruled out if the release encrypts at least as
+  // many new paths as there are missing secrets.
   const added = encryptedPaths(values).filter((path) => !isEncrypted(valueAt(base, path)));
   const renamed = added.length < new Set(recent.map(({ path }) => pathId(path))).size ? recent : [];
   const byShape = new Map(secrets.map((secret) => [shapeOf(secret.path), secret]));
@@ -129,8 +130,10 @@ export function findMoved(
         secret.texts === undefined || (!isIndex(path.at(-1)) && lastName(secret.path) === lastName(path));
       return typeof value === "string" ? renamed.find(mayBeHere) : undefined;
     }
-    const namesakes = path.map((_, depth) => path.slice(0, depth + 1)).filter((at) => valueAt(base, at) === undefined);
-    const named = namesakes.flatMap(
+    const newPrefixes = path
+      .map((_, depth) => path.slice(0, depth + 1))
+      .filter((at) => valueAt(base, at) === undefined);
+    const named = newPrefixes.flatMap(
       (at) => byShape.get(shapeOf(at)) ?? (isIndex(at.at(-1)) ? undefined : byName.get(lastName(at))) ?? [],
     );
     if (named.length > 0 || typeof value !== "string") return named[0];

@@ -111,8 +111,9 @@ export async function draftValues(context: DraftContext, values: ConfigTree, opt
   }));
   const size = Buffer.byteLength(JSON.stringify(trim(draft.record)));
   const overflow = `the known secrets have ${size} bytes, but the limit is ${maxReleaseBytes}; remove unused paths with \`plainText\``;
-  // A secret that was renamed, or copied from another configuration, would be replaced by its placeholder.
-  const isStray = (value: unknown, at: Path): boolean =>
+  // The placeholder stands for the secret that is stored at its path. At any other path, for example after a rename,
+  // the placeholder text itself would be published.
+  const isUnknownPlaceholder = (value: unknown, at: Path): boolean =>
     value === masked && !hidden.has(at) && valueAt(base, at) !== masked;
   const message = `"${masked}" does not identify a stored secret; give the value, or use force to publish this text`;
   return {
@@ -124,7 +125,7 @@ export async function draftValues(context: DraftContext, values: ConfigTree, opt
       ...exposed,
       ...(size > maxReleaseBytes ? [{ path: "", message: overflow }] : []),
     ],
-    objections: findPaths(values, isStray).map((path) => issueOf({ path, message })),
+    objections: findPaths(values, isUnknownPlaceholder).map((path) => issueOf({ path, message })),
   };
 }
 
@@ -152,7 +153,8 @@ export async function draftUndo(
   values: ConfigTree,
 ): Promise<{ readonly draft: Draft; readonly unreadable: readonly string[] }> {
   const draft = await draftStored(context, values, {});
-  // The instances can read the old ciphertext, but may have rejected the release for its key.
+  // Keep the old ciphertext instead of encrypting again: the instances may have rejected the release because they lack
+  // the new key.
   const old = encryptedPaths(values);
   const restored = old
     .filter((path) => isEncrypted(valueAt(draft.values, path)))

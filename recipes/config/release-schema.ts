@@ -48,7 +48,10 @@ interface ZodInternals {
   };
 }
 
-/** Removes the rules by which zod's export rejects values that zod accepts. Only the instances check these. */
+/**
+ * zod's JSON Schema can be stricter than zod itself, for example after a transform. Drops those rules; instances still
+ * validate with zod.
+ */
 function loosenZodExport({ zodSchema, jsonSchema }: { readonly zodSchema: unknown; jsonSchema: Schema }): void {
   const def = (zodSchema as ZodInternals)._zod?.def;
   if (def === undefined) return;

@@ -57,8 +57,9 @@ function verdictOf(
   const lost = required.filter((id) => !present.has(id));
   if (lost.length > 0) return failed(`${listIds(lost)} disappeared without shutting down`);
   // Instances come and go, so one that disappears proves nothing. A release that stops all of them must not pass.
-  const isDeserted = required.length === 0 && instances.length === 0 && current.instanceCount > 0;
-  if (isDeserted && !departed.includes(anyInstance)) return failed("all instances disappeared without shutting down");
+  const hasLostAllInstances = required.length === 0 && instances.length === 0 && current.instanceCount > 0;
+  if (hasLostAllInstances && !departed.includes(anyInstance))
+    return failed("all instances disappeared without shutting down");
   // The failure key may have been deleted by hand.
   const rejecting = instances.find(({ state }) => state === "rejected");
   if (rejecting !== undefined) return failed(`${rejecting.id} rejected it: ${rejecting.reason}`);

@@ -45,11 +45,14 @@ export interface Snapshot {
 
 /** Keeps the transaction under etcd's limit of 128 operations. */
 const maxSchemaDeletes = 50;
-/** Keeps a forged report from using up the versions. */
+/**
+ * Higher versions in reports are ignored. New versions continue after the reported ones, so a forged report could use
+ * them up.
+ */
 const maxOrphanedVersion = 2 ** 31;
-/** As many as a message names. */
+/** The number of reports that an error message names. */
 const sampledReports = 3;
-/** Up to 4 MiB. */
+/** Limits a page of the history to 4 MiB. */
 const releasesPerPage = 16;
 
 /** Applications write these values, so invalid UTF-8 must not fail the read. */
@@ -94,7 +97,8 @@ export class ReleaseStore {
     const version = current.rollout?.version ?? 0;
     const left = keys.departures(version);
     const reports = instances.items.flatMap(({ value }) => value ?? []);
-    // An instance may still run a release whose keys were deleted. Its report would pass for a reused version.
+    // An instance may still run a release whose keys were deleted. Its version must not be reused, or the instance's
+    // report would count as having applied the new release.
     const orphaned =
       stored === undefined ? reports.map((report) => report.version).filter((v) => v < maxOrphanedVersion) : [];
     return {
@@ -113,7 +117,7 @@ export class ReleaseStore {
   /** Adds the releases that a publisher of 0.3 has written, and the values of the stable one, which may be trimmed. */
   async #completeSecrets(stored: SecretRecord, { stable }: Current, latest: number): Promise<SecretRecord> {
     const { releases } = this.#keys;
-    // A record from before the other keys were deleted says nothing about the versions that were used again.
+    // If the other keys were deleted, versions have started again, and the record's version refers to an old release.
     let record = stored.version > latest ? { ...stored, version: 0 } : stored;
     const to = versionKey(releases, latest + 1);
     for (let from = record.version < latest && versionKey(releases, record.version + 1); from !== false; ) {
@@ -230,7 +234,10 @@ export class ReleaseStore {
     });
   }
 
-  /** An instance that starts meanwhile rewrites its schema, and the compare then keeps it. */
+  /**
+   * Deletes the schemas that no instance uses. An instance that starts meanwhile rewrites its schema, so the compare
+   * keeps that one.
+   */
   #unusedSchemas(snapshot: Snapshot): Op<unknown>[] {
     const used = schemasInUse(snapshot);
     return [...snapshot.schemas]

@@ -86,7 +86,8 @@ function dropForeignPatterns(name: string, value: unknown): unknown {
   try {
     return new RegExp(value, "u") && value;
   } catch {
-    // The instances still check it.
+    // The pattern is not valid with the `u` flag, which the validator uses. The instances still check it with their own
+    // schema.
     return undefined;
   }
 }
@@ -101,7 +102,7 @@ function relax(schema: Schema, paths: readonly Path[], root: Schema): Schema {
   const unions = [oneOf, anyOf].flatMap((union) => (union ? { anyOf: union.map((s) => relax(s, paths, root)) } : []));
   const parts = [...allOf, ...(target === undefined ? [] : [target])].map((part) => relax(part, paths, root));
   const result: Schema = { ...own, allOf: [...parts, ...unions], ...(target === undefined && $ref && { $ref }) };
-  // Conditions could test an unknown value.
+  // These keywords could depend on a value that only the instances know, so the publisher cannot evaluate them.
   for (const keyword of ["if", "not", "uniqueItems", "contains", "patternProperties"]) delete result[keyword];
   if (own.patternProperties !== undefined) delete result.additionalProperties;
   for (const name of new Set(paths.map((path) => path[0]!))) {

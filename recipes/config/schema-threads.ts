@@ -9,7 +9,7 @@ import { reasonOf } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
 import type { SchemaJob, SchemaVerdict } from "./schema-check.ts";
 
-/** For all schemas of a job together. */
+/** The time limit for checking a release against all of its schemas. */
 const defaultTimeoutMs = 5000;
 const maxThreads = 4;
 const maxHeapMiB = 512;

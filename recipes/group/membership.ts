@@ -142,9 +142,9 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   }
 
   async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const obstacle = (): unknown => this.#presence.lastError ?? new Error("no response from the cluster");
+    const getLastError = (): unknown => this.#presence.lastError ?? new Error("no response from the cluster");
     const subject = `membership ${this.id} in group ${this.group}`;
-    await waitForCluster(this.#client, subject, options, ({ signal }) => work(signal), obstacle);
+    await waitForCluster(this.#client, subject, options, ({ signal }) => work(signal), getLastError);
   }
 
   #authorAt(epoch: number, version: number): Author {

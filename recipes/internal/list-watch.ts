@@ -25,7 +25,7 @@ export interface ListWatchOptions<T> {
 }
 
 /** A new leader restarts all TTLs, so a lease that an outage cost expires up to one TTL later. Twice the default TTL. */
-const outageAftermathMs = 30_000;
+const recoveryPeriodMs = 30_000;
 
 export class ListWatch<T> {
   /** Resolves once the loop has stopped. */
@@ -64,7 +64,7 @@ export class ListWatch<T> {
 
   /** Whether this client saw an outage of the cluster so recently that it can explain an expired lease. */
   get isAfterOutage(): boolean {
-    return this.#watch !== undefined && this.#watch.sinceOutageMs() < outageAftermathMs;
+    return this.#watch !== undefined && this.#watch.sinceOutageMs() < recoveryPeriodMs;
   }
 
   /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */

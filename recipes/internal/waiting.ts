@@ -204,7 +204,7 @@ export class WaitDeadline {
   readonly #settled = new AbortController();
   readonly #onAbort = (): void => this.#end();
   #timer: Timer | undefined;
-  #warner: Timer | undefined;
+  #warningTimer: Timer | undefined;
   #isTimeout = false;
   #lastError: unknown;
   readonly #getError: () => unknown;
@@ -270,12 +270,12 @@ export class WaitDeadline {
   /** Clears the timers and detaches from the caller's signal. */
   dispose(): void {
     this.#timer?.cancel();
-    this.#warner?.cancel();
+    this.#warningTimer?.cancel();
     this.#given?.removeEventListener("abort", this.#onAbort);
   }
 
   #warnAfter(ms: number): void {
-    this.#warner = this.timing.clock.setTimer(ms, () => {
+    this.#warningTimer = this.timing.clock.setTimer(ms, () => {
       const { lastError } = this;
       this.#warnAfter(lastError === undefined ? warningDelayMs.first : warningDelayMs.next);
       if (lastError === undefined) return;

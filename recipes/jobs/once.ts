@@ -95,7 +95,7 @@ async function commitOnce(client: Client, name: string, lock: HeldLock, txn: Any
       }
       // The marker is ours, so an earlier attempt succeeded.
       if (result.responses[0]?.value === mark) return;
-      throw lock.disown();
+      throw lock.markNotFound();
     } catch (error) {
       if (!isRetryable(error)) throw error;
       await backoff(client, attempt, lock.signal);

@@ -69,7 +69,7 @@ export class HeldLocks implements AsyncDisposable {
       .commit(options);
     if (result.succeeded) return result.responses[0];
     for (const [index, lock] of this.locks.entries()) {
-      if (result.responses[index]?.[0]?.createRevision !== lock.token) lock.disown();
+      if (result.responses[index]?.[0]?.createRevision !== lock.token) lock.markNotFound();
     }
     this.throwIfLost();
     throw new RecipeError(

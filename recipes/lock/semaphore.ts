@@ -134,17 +134,17 @@ export class Semaphore extends Lockable {
         isWaiter: (info) => this.#isContender(info),
         capacity: permits,
       }),
-      seats: { name: `${name}/holders`, count: permits },
+      localLimit: { name: `${name}/holders`, count: permits },
       value: () => describeHolder(this.#sessions.client, this.#label),
       check: (session) => this.#compare(agreedIn(session, `${name}/holders`)),
-      prepare: (session, turn, deadline) => this.#agree(session, turn, deadline),
+      prepare: (session, localLock, deadline) => this.#agree(session, localLock, deadline),
     };
   }
 
   /** Verifies the stored permit count. If users disagreed, there could be more holders than some of them allow. */
-  async #agree(session: Session, turn: LocalLock, deadline: WaitDeadline): Promise<void> {
-    if (turn.agreed === undefined) turn.agree(await this.#readPermits(session, deadline));
-    this.#compare(turn.agreed);
+  async #agree(session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
+    if (localLock.agreed === undefined) localLock.agree(await this.#readPermits(session, deadline));
+    this.#compare(localLock.agreed);
   }
 
   #compare(agreed: number | undefined): void {

@@ -23,7 +23,7 @@ export interface SearchResult {
   readonly sleepMs: number;
 }
 
-/** Size of the window. */
+/** The number of ready items that are read at once, which form the window. */
 const pageSize = 500;
 /** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
 const maxSleepMs = 10_000;
@@ -73,7 +73,7 @@ export class Finder {
     const [head = { items: [], more: false, count: 0 }, ...pages] = responses;
     const ready = this.#toCandidates(head.items, own);
 
-    // A window that is exhausted may hide further items.
+    // The window has too few items left, but more may follow it, so read the next one.
     if (ready.length < count && this.#windowEnd !== undefined) {
       this.#windowEnd = undefined;
       return this.find(search);

@@ -227,7 +227,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
   async #fail(reason: unknown, dueMs: number | undefined, options: WaitOptions): Promise<void> {
     const { layout, value } = this.#claim;
-    // The process has survived this item.
+    // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false };
     const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
     const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
@@ -272,7 +272,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
         this.#unconfirmed.size > 0 &&
         (await this.#context.client.lease.timeToLive(session.id, { signal })) === undefined
       ) {
-        session.disown(`lease ${formatLeaseId(session.id)} not found`, undefined);
+        session.markNotFound(`lease ${formatLeaseId(session.id)} not found`, undefined);
         session.throwIfLost();
       }
       return "gone";

@@ -84,7 +84,8 @@ export class Registry {
     const registration = new Registration(this.client, this.#sessions, rest);
     await registration.start({ signal, timeout }).catch((error: unknown) => {
       if (!(error instanceof AuthError) || error.requiredPermissions === undefined) throw error;
-      // The denied request is only the first of several, and it is a read.
+      // The error names only the permission of the first request, a read. Name the one that the whole registration
+      // needs.
       const prefix = JSON.stringify(`${registration.service}/`);
       const scope = error.requiredPermissions.includes(prefix.slice(0, -1)) ? "" : " in the client's namespace";
       const requiredPermissions = `readwrite permission on prefix ${prefix}${scope}`;

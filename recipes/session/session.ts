@@ -79,7 +79,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
-  #isAsking = false;
+  #isVerifying = false;
   readonly #retained = new Set<Promise<void>>();
 
   /** @internal */
@@ -150,16 +150,16 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
    * @internal Checks whether the lease still exists. Called when an attached key disappears, so that other users of the
    *   session learn of an expiry before the next keepalive.
    */
-  async doubt(): Promise<void> {
-    if (this.lost !== undefined || this.#isAsking) return;
-    this.#isAsking = true;
+  async verifyLease(): Promise<void> {
+    if (this.lost !== undefined || this.#isVerifying) return;
+    this.#isVerifying = true;
     try {
       const info = await this.client.lease.timeToLive(this.id, { signal: this.signal });
-      if (info === undefined) this.disown(`lease ${formatLeaseId(this.id)} not found`, undefined);
+      if (info === undefined) this.markNotFound(`lease ${formatLeaseId(this.id)} not found`, undefined);
     } catch {
       // Inconclusive. The keepalive loop detects an expiry later.
     } finally {
-      this.#isAsking = false;
+      this.#isVerifying = false;
     }
   }
 
@@ -180,7 +180,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   }
 
   /** @internal Marks the session as lost after the server reported that the lease does not exist. */
-  disown(message: string, cause: unknown): void {
+  markNotFound(message: string, cause: unknown): void {
     this.#check();
     if (this.#lost === undefined) this.#markLost("notFound", message, cause);
     this.#lease.detach();
@@ -201,14 +201,14 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     this.#report("lost");
     safeEmit(() => this.emit("lost", lost));
     if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(lost);
-    if (reason === "deadline") void this.#leaveNothing();
+    if (reason === "deadline") void this.#revokeAfterLoss();
   }
 
   /**
    * Revokes the lease as soon as the cluster is reachable. It could otherwise live for another TTL, or longer after a
    * leader election, and needlessly block waiters.
    */
-  async #leaveNothing(): Promise<void> {
+  async #revokeAfterLoss(): Promise<void> {
     await Promise.all(this.#retained);
     for (let attempt = 1; ; attempt++) {
       try {

@@ -117,11 +117,11 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    */
   readonly #beginning: Promise<Cursor>;
   #watch: Watch<Uint8Array> | undefined;
-  /** After the last message returned, or at the start. */
+  /** The position after the last message that was returned to the application, or the start position. */
   #returned: Cursor | undefined;
-  /** After the last acknowledged message. */
+  /** The position after the last acknowledged message. */
   #read: Cursor | undefined;
-  /** After the last message received from the server. */
+  /** The position after the last message that was received from the server. */
   #received: Cursor = { position: 0n, count: 0 };
   #saved: Cursor | undefined;
   #hasSaveFailed = false;

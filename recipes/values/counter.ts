@@ -33,20 +33,20 @@ const encoder = new TextEncoder();
  */
 export class Counter {
   readonly #sessions: Sessions;
-  readonly #cell: AtomicValue;
+  readonly #value: AtomicValue;
   readonly #batcher: Batcher<bigint, bigint>;
 
   /** Sends no requests. `name` is the counter's key and must not be empty. */
   constructor(client: Client, name: string, options: ValueOptions = {}) {
     checkOptions(options, ["session"], "Counter");
     this.#sessions = sessionsOf(client, options.session);
-    this.#cell = new AtomicValue(client, name, this.#sessions);
+    this.#value = new AtomicValue(client, name, this.#sessions);
     this.#batcher = new Batcher(client, `counter ${name}`, (batch) => this.#addAll(batch));
   }
 
   /** The name given at creation, from which the keys in the store are derived. */
   get name(): string {
-    return this.#cell.name;
+    return this.#value.name;
   }
 
   /**
@@ -56,7 +56,7 @@ export class Counter {
    * @throws {WaitTimeoutError} `timeout` elapsed.
    */
   async get(options: WaitOptions = {}): Promise<bigint> {
-    return this.#parse((await this.#cell.withDeadline(options, (deadline) => this.#cell.read(deadline)))?.value);
+    return this.#parse((await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)))?.value);
   }
 
   /**
@@ -80,7 +80,7 @@ export class Counter {
       values = take().map((amount) => (value += amount));
       return values.length === 0 ? undefined : encoder.encode(String(value));
     };
-    await this.#cell.change(add, deadline, putBack);
+    await this.#value.change(add, deadline, putBack);
     return values;
   }
 

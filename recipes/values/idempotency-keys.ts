@@ -21,7 +21,7 @@ export interface IdempotencyKey {
 }
 
 interface Idle {
-  readonly receipts: IdempotencyKey;
+  readonly idempotencyKey: IdempotencyKey;
   readonly timer: Timer | undefined;
 }
 
@@ -37,7 +37,7 @@ export function acquireIdempotencyKey(session: Session, place: string): Idempote
   if (there?.length === 0) idle.get(session)?.delete(place);
   found?.timer?.cancel();
   return (
-    found?.receipts ?? {
+    found?.idempotencyKey ?? {
       session,
       place,
       key: `${place}/${uniquePart(session.client, session.id)}`,
@@ -47,20 +47,20 @@ export function acquireIdempotencyKey(session: Session, place: string): Idempote
   );
 }
 
-export function releaseIdempotencyKey(receipts: IdempotencyKey): void {
-  const { session, place, revision, unanswered } = receipts;
+export function releaseIdempotencyKey(idempotencyKey: IdempotencyKey): void {
+  const { session, place, revision, unanswered } = idempotencyKey;
   if (revision === 0n || unanswered === "unknown") return;
   const ofSession = idle.get(session) ?? new Map<string, Idle[]>();
   idle.set(session, ofSession);
   const there = ofSession.get(place) ?? [];
   ofSession.set(place, there);
-  const timer = unanswered === "none" ? session.client.clock.setTimer(idleMs, () => remove(receipts)) : undefined;
-  there.push({ receipts, timer });
+  const timer = unanswered === "none" ? session.client.clock.setTimer(idleMs, () => remove(idempotencyKey)) : undefined;
+  there.push({ idempotencyKey, timer });
 }
 
 function remove({ session, place, key }: IdempotencyKey): void {
   const ofSession = idle.get(session);
-  const others = (ofSession?.get(place) ?? []).filter(({ receipts }) => receipts.key !== key);
+  const others = (ofSession?.get(place) ?? []).filter(({ idempotencyKey }) => idempotencyKey.key !== key);
   if (others.length === 0) ofSession?.delete(place);
   else ofSession?.set(place, others);
   // If the delete fails, the key expires with its session.

@@ -54,39 +54,39 @@ export class IdempotentWriter {
    */
   async write<Else extends Ops>(wanted: IdempotentWrite<Else>, deadline: WaitDeadline): Promise<WriteResult<Else>> {
     const session = await this.#sessions.get(deadline.signal, deadline.onError);
-    const receipts = acquireIdempotencyKey(session, this.#place);
+    const idempotencyKey = acquireIdempotencyKey(session, this.#place);
     try {
-      return await this.#commit(wanted, receipts, deadline);
+      return await this.#commit(wanted, idempotencyKey, deadline);
     } finally {
-      releaseIdempotencyKey(receipts);
+      releaseIdempotencyKey(idempotencyKey);
     }
   }
 
   async #commit<Else extends Ops>(
     wanted: IdempotentWrite<Else>,
-    receipts: IdempotencyKey,
+    idempotencyKey: IdempotencyKey,
     deadline: WaitDeadline,
   ): Promise<WriteResult<Else>> {
-    const { session, key } = receipts;
+    const { session, key } = idempotencyKey;
     const id = randomUuid(this.#client.random);
     const txn = this.#client
       .txn()
-      .if(...wanted.conditions, compare(key).modRevision("==", receipts.revision))
+      .if(...wanted.conditions, compare(key).modRevision("==", idempotencyKey.revision))
       .then(op.put(key, id, { leaseId: session.id }), ...wanted.writes)
       .else(op.keys(key), ...wanted.otherwise);
     try {
       const result = await txn.commit({ signal: deadline.cleanupSignal });
       if (result.succeeded) {
-        receipts.revision = result.revision;
+        idempotencyKey.revision = result.revision;
         return { kind: "written", revision: result.revision };
       }
       const [receipt, ...responses] = result.responses;
-      receipts.revision = receipt[0]?.modRevision ?? 0n;
+      idempotencyKey.revision = receipt[0]?.modRevision ?? 0n;
       return { kind: "rejected", responses: responses as unknown as OpResults<Else> };
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
-      if (error.outcome === "unknown") return this.#settle(id, receipts, deadline, error);
-      if (error.code === "LEASE_NOT_FOUND") session.disown(error.message, error);
+      if (error.outcome === "unknown") return this.#settle(id, idempotencyKey, deadline, error);
+      if (error.code === "LEASE_NOT_FOUND") session.markNotFound(error.message, error);
       else if (!isRetryable(error)) throw error;
       else deadline.onError(error);
       return { kind: "notApplied" };
@@ -95,22 +95,22 @@ export class IdempotentWriter {
 
   async #settle(
     id: string,
-    receipts: IdempotencyKey,
+    idempotencyKey: IdempotencyKey,
     deadline: WaitDeadline,
     cause: unknown,
   ): Promise<{ readonly kind: "written"; readonly revision: bigint } | { readonly kind: "notApplied" }> {
-    const { session, key } = receipts;
-    receipts.unanswered = "unknown";
+    const { session, key } = idempotencyKey;
+    idempotencyKey.unanswered = "unknown";
     const bar = this.#client
       .txn()
-      .if(compare(key).modRevision("==", receipts.revision))
+      .if(compare(key).modRevision("==", idempotencyKey.revision))
       .then(op.put(key, randomUuid(this.#client.random), { leaseId: session.id }))
       .else(op.get(key, { codec: lenientText }));
     try {
       const result = await retryInSession(session, deadline, (signal) => bar.commit({ signal }));
       const receipt = result.succeeded ? undefined : result.responses[0];
-      receipts.revision = receipt?.modRevision ?? result.revision;
-      receipts.unanswered = "known";
+      idempotencyKey.revision = receipt?.modRevision ?? result.revision;
+      idempotencyKey.unanswered = "known";
       return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "notApplied" };
     } catch (error) {
       const reason = error instanceof SessionLostError ? error.message : "no response from the cluster";

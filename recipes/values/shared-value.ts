@@ -38,25 +38,25 @@ export interface SharedState<T> {
  */
 export class SharedValue<T = string> {
   readonly #client: Client;
-  readonly #cell: AtomicValue;
+  readonly #value: AtomicValue;
   readonly #codec: Codec<T>;
 
   /** Sends no requests. `name` is the value's key and must not be empty. */
   constructor(client: Client, name: string, options: SharedValueOptions<T> = {}) {
     checkOptions(options, ["codec", "session"], "SharedValue");
     this.#client = client;
-    this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
+    this.#value = new AtomicValue(client, name, sessionsOf(client, options.session));
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
   }
 
   /** The name given at creation, from which the keys in the store are derived. */
   get name(): string {
-    return this.#cell.name;
+    return this.#value.name;
   }
 
   /** Returns the current value and version. */
   async get(options: WaitOptions = {}): Promise<SharedState<T>> {
-    return this.#read(await this.#cell.withDeadline(options, (deadline) => this.#cell.read(deadline)));
+    return this.#read(await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)));
   }
 
   /** Replaces the value unconditionally and returns the new state. */
@@ -70,7 +70,7 @@ export class SharedValue<T = string> {
    */
   async compareAndSet(version: bigint, value: T, options: WaitOptions = {}): Promise<SharedState<T> | undefined> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    const changed = await this.#cell.withDeadline(options, (deadline) => this.#replace(version, encoded, deadline));
+    const changed = await this.#value.withDeadline(options, (deadline) => this.#replace(version, encoded, deadline));
     return changed === undefined ? undefined : { value, version: changed };
   }
 
@@ -79,9 +79,9 @@ export class SharedValue<T = string> {
    * with the newer value. It may mutate and return its argument. An unchanged value is not written.
    */
   async update(change: (current: T | undefined) => T | Promise<T>, options: WaitOptions = {}): Promise<SharedState<T>> {
-    return this.#cell.withDeadline(options, async (deadline) => {
+    return this.#value.withDeadline(options, async (deadline) => {
       for (;;) {
-        const stored = await this.#cell.read(deadline);
+        const stored = await this.#value.read(deadline);
         const { value: current, version } = await this.#read(stored);
         const value = await change(current);
         const encoded = encodeValue(this.#codec, value, this.name);
@@ -117,7 +117,7 @@ export class SharedValue<T = string> {
   /** Returns the revision of the write, or `undefined` if the version has changed. */
   async #replace(version: bigint, encoded: Uint8Array, deadline: WaitDeadline): Promise<bigint | undefined> {
     let isSame = true;
-    const changed = await this.#cell.change((stored) => {
+    const changed = await this.#value.change((stored) => {
       isSame = (stored?.modRevision ?? 0n) === version;
       return isSame ? encoded : undefined;
     }, deadline);

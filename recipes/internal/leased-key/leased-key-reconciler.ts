@@ -165,7 +165,7 @@ export class LeasedKeyReconciler<C> {
     this.#notify();
   }
 
-  /** An unpublished key has no write to wait for. */
+  /** Whether `version` has been written. Also true for an unpublished key, which has no write to wait for. */
   #hasWritten(version: number): boolean {
     return (this.#written?.version ?? 0) >= version || (!this.#isWanted && this.#failure === undefined);
   }
@@ -503,7 +503,7 @@ export class LeasedKeyReconciler<C> {
     this.#renew();
     this.#options.onVanished(written.session);
     // The lease may have expired unnoticed, which affects all users of the session.
-    void written.session.doubt();
+    void written.session.verifyLease();
   }
 
   async #untilChanged(): Promise<void> {

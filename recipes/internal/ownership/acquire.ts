@@ -18,13 +18,13 @@ export interface Claim {
   /** Returns the waiter's key and queue for a lease. */
   readonly place: (leaseId: bigint) => WaiterSpec;
   /** For shared resources: limits how many keys one session may have in the queue. */
-  readonly seats?: LocalLimit;
+  readonly localLimit?: LocalLimit;
   /** Returns the value of the key. Called when joining the queue. */
   readonly value: () => string;
   /** Throws errors that can be detected before waiting. */
   readonly check?: (session: Session) => void;
   /** Runs before joining the queue, for example to agree on the number of permits. */
-  readonly prepare?: (session: Session, turn: LocalLock, deadline: WaitDeadline) => Promise<void>;
+  readonly prepare?: (session: Session, localLock: LocalLock, deadline: WaitDeadline) => Promise<void>;
   /** Runs after reaching the head of the queue. Returns the revision at which the acquisition completed. */
   readonly complete?: (entry: QueueEntry, deadline: WaitDeadline) => Promise<bigint>;
 }
@@ -48,12 +48,14 @@ async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   try {
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
-    explain = explainSelfWait(session.client, claim.name, claim.seats?.count ?? 1);
+    explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
     const scope = anySignal(session.signal, deadline.signal);
     const place = claim.place(session.id);
-    const turn = await acquireLocalLock(session, place.key, scope.signal, claim.seats).finally(() => scope.stop());
-    await prepared(claim, session, turn, deadline);
-    entry = new QueueEntry(session, turn, place, claim.value());
+    const localLock = await acquireLocalLock(session, place.key, scope.signal, claim.localLimit).finally(() =>
+      scope.stop(),
+    );
+    await prepared(claim, session, localLock, deadline);
+    entry = new QueueEntry(session, localLock, place, claim.value());
     let revision = await entry.waitForTurn(deadline);
     if (claim.complete !== undefined) revision = await completed(claim.complete, entry, deadline);
     publish(claim, "held", entry.token, startMs, undefined);
@@ -66,11 +68,11 @@ async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   }
 }
 
-async function prepared(claim: Claim, session: Session, turn: LocalLock, deadline: WaitDeadline): Promise<void> {
+async function prepared(claim: Claim, session: Session, localLock: LocalLock, deadline: WaitDeadline): Promise<void> {
   try {
-    await claim.prepare?.(session, turn, deadline);
+    await claim.prepare?.(session, localLock, deadline);
   } catch (error) {
-    turn.leave();
+    localLock.leave();
     throw error;
   }
 }
@@ -99,10 +101,10 @@ async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired 
     const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
     const place = claim.place(session.id);
-    const turn = await tryAcquireLocalLock(session, place.key, claim.seats);
-    if (turn === undefined) return undefined;
-    await prepared(claim, session, turn, deadline);
-    const entry = new QueueEntry(session, turn, place, claim.value());
+    const localLock = await tryAcquireLocalLock(session, place.key, claim.localLimit);
+    if (localLock === undefined) return undefined;
+    await prepared(claim, session, localLock, deadline);
+    const entry = new QueueEntry(session, localLock, place, claim.value());
     const revision = await entry.takeIfFree(deadline);
     if (revision === undefined) return undefined;
     publish(claim, "held", entry.token, startMs, undefined);

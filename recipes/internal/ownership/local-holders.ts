@@ -4,7 +4,7 @@ import type { OwnershipKind } from "../../errors.ts";
 
 const holders = new WeakMap<Client, Map<string, Set<object>>>();
 
-/** A process may stand by for its own leadership, and holders of a barrier do not block each other. */
+/** The kinds for which waiting on one's own process is probably a deadlock. It is normal for elections and barriers. */
 const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", "permit"];
 
 /** Records a holder until the returned function is called. */

@@ -37,12 +37,12 @@ export class LocalLock {
   readonly #session: Session;
   readonly #key: string;
   readonly #line: Line;
-  readonly #seat: LocalLock | undefined;
+  readonly #permit: LocalLock | undefined;
   #isOver = false;
 
   /** @internal Use {@link acquireLocalLock}. */
-  constructor(session: Session, key: string, line: Line, seat: LocalLock | undefined) {
-    this.#seat = seat;
+  constructor(session: Session, key: string, line: Line, permit: LocalLock | undefined) {
+    this.#permit = permit;
     this.#session = session;
     this.#key = key;
     this.#line = line;
@@ -55,12 +55,12 @@ export class LocalLock {
 
   /** The semaphore's stored permit count, cached until the last local holder releases. */
   get agreed(): number | undefined {
-    return this.#seat === undefined ? this.#line.agreed : this.#seat.agreed;
+    return this.#permit === undefined ? this.#line.agreed : this.#permit.agreed;
   }
 
   agree(number: number): void {
-    if (this.#seat === undefined) this.#line.agreed = number;
-    else this.#seat.agree(number);
+    if (this.#permit === undefined) this.#line.agreed = number;
+    else this.#permit.agree(number);
   }
 
   markUnknownWrite(): void {
@@ -71,7 +71,7 @@ export class LocalLock {
   leave(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#seat?.leave();
+    this.#permit?.leave();
     const line = this.#line;
     const next = line.waiting.shift();
     if (next !== undefined) {
@@ -100,10 +100,11 @@ const takenOf = (session: Session, line: string): number => lines.get(session)?.
 export async function tryAcquireLocalLock(
   session: Session,
   key: string,
-  seats?: LocalLimit,
+  localLimit?: LocalLimit,
 ): Promise<LocalLock | undefined> {
-  const isFull = takenOf(session, key) > 0 || (seats !== undefined && takenOf(session, seats.name) >= seats.count);
-  return isFull ? undefined : acquireLocalLock(session, key, undefined, seats);
+  const isFull =
+    takenOf(session, key) > 0 || (localLimit !== undefined && takenOf(session, localLimit.name) >= localLimit.count);
+  return isFull ? undefined : acquireLocalLock(session, key, undefined, localLimit);
 }
 
 /**
@@ -114,13 +115,13 @@ export async function acquireLocalLock(
   session: Session,
   key: string,
   signal: AbortSignal | undefined,
-  seats?: LocalLimit,
+  localLimit?: LocalLimit,
 ): Promise<LocalLock> {
-  const seat = seats && (await takeFrom(session, seats.name, signal, seats.count, undefined));
+  const permit = localLimit && (await takeFrom(session, localLimit.name, signal, localLimit.count, undefined));
   try {
-    return await takeFrom(session, key, signal, 1, seat);
+    return await takeFrom(session, key, signal, 1, permit);
   } catch (error) {
-    seat?.leave();
+    permit?.leave();
     throw error;
   }
 }
@@ -130,17 +131,17 @@ async function takeFrom(
   key: string,
   signal: AbortSignal | undefined,
   capacity: number,
-  seat: LocalLock | undefined,
+  permit: LocalLock | undefined,
 ): Promise<LocalLock> {
   const line = lineOf(session, key);
-  const turn = new LocalLock(session, key, line, seat);
+  const localLock = new LocalLock(session, key, line, permit);
   if (line.taken < capacity) {
     line.taken += 1;
     const { cleaner } = line;
     line.cleaner = undefined;
     // Stop the cleaner first, or it would delete the key that the new holder is about to create.
     await cleaner?.stop();
-    return turn;
+    return localLock;
   }
   await new Promise<void>((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);
@@ -155,5 +156,5 @@ async function takeFrom(
     line.waiting.push(onTurn);
     signal?.addEventListener("abort", onAbort, { once: true });
   });
-  return turn;
+  return localLock;
 }

@@ -171,7 +171,7 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /** @internal Marks ownership as lost after the server reported that the key is gone. */
-  disown(): OwnershipLostError {
+  markNotFound(): OwnershipLostError {
     return this.markLost("deleted");
   }
 
@@ -189,8 +189,8 @@ export abstract class Ownership implements AsyncDisposable {
     this.#deadlineSignal.abort(lost);
     this.#watchTimer?.cancel();
     this.#watching?.abort(lost);
-    if (reason === "deleted") void this.session.doubt();
-    if (reason !== "released") void this.#leaveBehind();
+    if (reason === "deleted") void this.session.verifyLease();
+    if (reason !== "released") void this.#deleteAfterLoss();
     this.#publish(reason === "released" ? "released" : "lost");
     return lost;
   }
@@ -212,7 +212,7 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /** Deletes the key after a loss, in case it still exists and would block other waiters. */
-  async #leaveBehind(): Promise<void> {
+  async #deleteAfterLoss(): Promise<void> {
     try {
       await this.entry.leave(undefined);
     } catch {

@@ -19,7 +19,7 @@ interface Position {
   /** Revision of the read. */
   readonly revision: bigint;
   /** `undefined` if nothing blocks this entry, which is then the owner. */
-  readonly obstacle: Blockers | undefined;
+  readonly blockers: Blockers | undefined;
 }
 
 /** How the key was removed: we deleted it, it was already gone, or it expires with its lost session. */
@@ -29,15 +29,15 @@ export class QueueEntry {
   readonly session: Session;
   readonly #place: WaiterSpec;
   readonly #value: string;
-  readonly #turn: LocalLock;
+  readonly #localLock: LocalLock;
   #token = 0n;
   #leaving: Promise<RemovalOutcome> | undefined;
 
-  constructor(session: Session, turn: LocalLock, place: WaiterSpec, value: string) {
+  constructor(session: Session, localLock: LocalLock, place: WaiterSpec, value: string) {
     this.session = session;
     this.#place = place;
     this.#value = value;
-    this.#turn = turn;
+    this.#localLock = localLock;
   }
 
   get name(): string {
@@ -65,9 +65,9 @@ export class QueueEntry {
   async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
       let position = await this.#join(deadline);
-      while (position.obstacle !== undefined) {
-        await this.#untilAway(position.obstacle, position.revision, deadline);
-        position = await this.#look(deadline);
+      while (position.blockers !== undefined) {
+        await this.#untilDeleted(position.blockers, position.revision, deadline);
+        position = await this.#readPosition(deadline);
       }
       this.session.throwIfLost();
       // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
@@ -84,7 +84,7 @@ export class QueueEntry {
   async takeIfFree(deadline: WaitDeadline): Promise<bigint | undefined> {
     try {
       const position = await this.#join(deadline, true);
-      if (position !== undefined && position.obstacle === undefined) {
+      if (position !== undefined && position.blockers === undefined) {
         this.session.throwIfLost();
         return position.revision;
       }
@@ -92,7 +92,7 @@ export class QueueEntry {
       throw await this.abandon(error, deadline);
     }
     if (this.#token !== 0n) await this.leave(deadline.cleanupSignal);
-    else this.#turn.leave();
+    else this.#localLock.leave();
     return undefined;
   }
 
@@ -136,18 +136,18 @@ export class QueueEntry {
       this.session,
       deadline,
       (signal) => attempt.commit({ signal }),
-      () => this.#turn.markUnknownWrite(),
+      () => this.#localLock.markUnknownWrite(),
     );
     if (result.succeeded) {
       const [, { items: keys }] = result.responses;
       this.#token = result.revision;
       this.#checkOwnKey(keys);
-      return { revision: result.revision, obstacle: await this.#findBlockers(keys, deadline) };
+      return { revision: result.revision, blockers: await this.#findBlockers(keys, deadline) };
     }
     const [own, { items: keys }] = result.responses;
     if (own !== undefined) {
       this.#adopt(own.createRevision, own.leaseId);
-      return this.#look(deadline);
+      return this.#readPosition(deadline);
     }
     // Reached only with `isOnlyIfFree`. If the range holds only unrelated keys, join normally.
     return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
@@ -166,7 +166,7 @@ export class QueueEntry {
    * Otherwise another program shares the lease, and adopting its key would silently share the lock.
    */
   #adopt(createRevision: bigint, leaseId: bigint): void {
-    if (!this.#turn.hasUnknownWrite || leaseId !== this.session.id) {
+    if (!this.#localLock.hasUnknownWrite || leaseId !== this.session.id) {
       throw new RecipeError(
         "CONFLICT",
         `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
@@ -178,7 +178,7 @@ export class QueueEntry {
   // --- waiting ---
 
   /** Verifies the own key and finds the blocking keys in one linearizable read. */
-  async #look(deadline: WaitDeadline): Promise<Position> {
+  async #readPosition(deadline: WaitDeadline): Promise<Position> {
     const { client } = this.session;
     const before = this.#readWaiters(lookBack(this.#place), this.#token - 1n);
     const { responses, revision } = await retryInSession(this.session, deadline, (signal) =>
@@ -191,7 +191,7 @@ export class QueueEntry {
     if (own?.createRevision !== this.#token) {
       throw new RecipeError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
-    return { revision, obstacle: await this.#findBlockers(ahead!.items, deadline) };
+    return { revision, blockers: await this.#findBlockers(ahead!.items, deadline) };
   }
 
   /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify waiters. */
@@ -234,11 +234,11 @@ export class QueueEntry {
   /**
    * Waits until enough blocking keys are deleted, or until the watch is inconclusive and the queue must be read again.
    */
-  async #untilAway(obstacle: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
+  async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
     const { client, signal } = this.session;
     const scope = anySignal(signal, deadline.signal);
     try {
-      const departure = waitDelete(client, obstacle, revision, { signal: scope.signal, ref: true });
+      const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
       await awaitWatch(departure, deadline, scope.signal);
     } finally {
       scope.stop();
@@ -266,7 +266,7 @@ export class QueueEntry {
     try {
       return await this.#delete();
     } finally {
-      this.#turn.leave();
+      this.#localLock.leave();
     }
   }
 
@@ -274,7 +274,7 @@ export class QueueEntry {
    * Deletes the key if it is ours. The delete is conditional on the create revision or lease, so it is safe to retry.
    */
   async #delete(): Promise<RemovalOutcome> {
-    if (this.#token === 0n && !this.#turn.hasUnknownWrite) return "absent"; // The key was never created.
+    if (this.#token === 0n && !this.#localLock.hasUnknownWrite) return "absent"; // The key was never created.
     const { client, id, signal } = this.session;
     const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
     const removal = client.txn().if(isOurs).then(op.delete(this.key));

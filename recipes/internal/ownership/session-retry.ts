@@ -31,6 +31,6 @@ export async function retryInSession<T>(
 /** Marks the session as lost on "lease not found", without waiting for the next keepalive, and throws. */
 export function throwIfNoLease(session: Session, error: unknown): void {
   if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") return;
-  session.disown(error.message, error);
+  session.markNotFound(error.message, error);
   session.throwIfLost();
 }

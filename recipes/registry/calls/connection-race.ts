@@ -79,7 +79,10 @@ export interface RaceOptions {
 
 const maxConnections = 8;
 const expiryCheckMs = 250;
-/** A handshake takes several event loop iterations. Counting the delay in steps keeps a busy caller from blaming it. */
+/**
+ * The delay is counted in this many timer steps. A handshake needs several event loop iterations, so one timer would
+ * fire first in a busy process and blame a healthy instance.
+ */
 const delaySteps = 10;
 
 interface Entrant {
@@ -120,7 +123,7 @@ export class ConnectionRace<A extends Attempt> {
     });
     // A rejection reaches the caller through `result`.
     const attempt = await attempting.catch(() => undefined);
-    if (attempt !== undefined) judge(entrant, attempt);
+    if (attempt !== undefined) reportVerdict(entrant, attempt);
     pick.end();
     if (this.#winner === undefined && attempt !== undefined && isUnconnected(attempt.end) && this.#running.size > 1) {
       this.#running.delete(entrant);
@@ -181,7 +184,7 @@ export class ConnectionRace<A extends Attempt> {
     this.#timer?.cancel();
     for (const other of this.#running) {
       if (other === entrant) continue;
-      // Losing says something about an instance only if it had a head start.
+      // An instance that lost the race counts as unreachable only if its attempt started well before the winner's.
       other.pick.end(other.startMs + this.#options.delayMs / 2 <= entrant.startMs ? "unreachable" : undefined);
       other.cancel?.();
     }
@@ -189,7 +192,7 @@ export class ConnectionRace<A extends Attempt> {
   }
 }
 
-function judge({ pick, cancel }: Entrant, { end, bodyEnd }: Attempt): void {
+function reportVerdict({ pick, cancel }: Entrant, { end, bodyEnd }: Attempt): void {
   if (end === "success" && bodyEnd !== undefined) void bodyEnd.then((last) => pick.report(verdicts[last]));
   else pick.end(end === "deadline" && cancel !== undefined ? "unreachable" : verdicts[end]);
 }

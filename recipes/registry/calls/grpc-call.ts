@@ -271,7 +271,10 @@ export class BalancedCall implements GrpcCall {
   }
 }
 
-/** Canceling and a deadline are normal ways to end a stream. Only a run of streams that time out silently counts. */
+/**
+ * Cancellation and a deadline are normal ends of a stream. A timeout without any message counts as an error, and only
+ * repeated errors eject an instance.
+ */
 function streamEndOf(end: AttemptEnd, hasMessage: boolean): AttemptEnd {
   if (end === "deadline") return hasMessage ? "success" : "error";
   return end === "canceled" ? "success" : end;

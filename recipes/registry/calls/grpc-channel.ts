@@ -202,7 +202,7 @@ class BalancedChannel implements GrpcChannel {
   }
 
   #checkOpen(): void {
-    // The message of grpc-js.
+    // The error has the same message as that of a closed grpc-js channel.
     if (this.#state === connectivityState.shutdown) throw new Error("Channel has been shut down");
   }
 

@@ -197,7 +197,7 @@ class FetchClient {
     if (this.#callers.size > this.#maxServices) {
       const oldest = this.#callers.values().next().value!;
       this.#callers.delete(oldest.service);
-      // Requests that wait for its list get it first. They also report the error if it does not load.
+      // Close the evicted caller only after its endpoints have loaded, because requests may be waiting for them.
       const close = (): Promise<void> => oldest.close();
       void (oldest.loading ?? Promise.resolve()).then(close, close);
     }

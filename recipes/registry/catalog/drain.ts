@@ -152,7 +152,9 @@ class Exchange {
     if (status !== undefined) return this.#askUnlisted(status);
     // A process of an earlier version has no status key while it is drained.
     if (ask === "drain" && this.#hasWritten) return instanceId === undefined ? "removed" : "done";
-    return ask === "resume" && instanceId !== undefined && !this.#hasWritten ? this.#callBack(instanceId) : "notFound";
+    return ask === "resume" && instanceId !== undefined && !this.#hasWritten
+      ? this.#requestResume(instanceId)
+      : "notFound";
   }
 
   async #askExternal(stored: KeyValue<Uint8Array>, record: EndpointRecord): Promise<Step> {
@@ -193,7 +195,7 @@ class Exchange {
   }
 
   /** Writes a resume request at the endpoint key of a process that has no keys. */
-  async #callBack(id: string): Promise<Step> {
+  async #requestResume(id: string): Promise<Step> {
     const { key, address } = this.#instance;
     const signal = this.#signal;
     this.#messageLeaseId ??= (await this.#client.lease.grant({ ttl: messageTtl, signal })).id;

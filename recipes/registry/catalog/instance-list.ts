@@ -19,7 +19,7 @@ export type StoredInstance<M> = Pick<
 >;
 
 /** A list loaded from the endpoint cache. */
-export interface SavedList<M> {
+export interface CachedEndpoints<M> {
   readonly instances: readonly StoredInstance<M>[];
   readonly revision: bigint;
   /** When the list was last known to be up to date. */
@@ -76,7 +76,7 @@ export class InstanceList<M> {
    * Seeds the list from the cache, unless the cluster has already responded. Cached instances that no longer exist are
    * later reported as vanished.
    */
-  begin({ instances, revision, savedAt }: SavedList<M>): boolean {
+  begin({ instances, revision, savedAt }: CachedEndpoints<M>): boolean {
     if (this.#hasAnswer) return false;
     for (const instance of instances) {
       if (this.#isOurs(instance.key, instance.value)) this.#instances.set(instance.key, instance);
@@ -125,7 +125,7 @@ export class InstanceList<M> {
       const { key } = event;
       if (event.type === "delete") vanish(key);
       else if (event.type === "invalid") {
-        if (this.#concerns(event)) rejected.push(event);
+        if (this.#isInstanceKey(event)) rejected.push(event);
       } else if (this.#isOurs(key, event.kv.value) && event.kv.value.instance?.state !== "leaving") {
         this.#instances.set(key, event.kv);
       } else {
@@ -143,7 +143,7 @@ export class InstanceList<M> {
   }
 
   /** Returns whether an invalid record belongs to this service. */
-  #concerns({ key, kv }: InvalidEvent): boolean {
+  #isInstanceKey({ key, kv }: InvalidEvent): boolean {
     // Skip the directory markers that key browsers create.
     if (kv.value.length === 0 && key.endsWith("/")) return false;
     if (key.includes(`/${stateSegment}/`)) return false;

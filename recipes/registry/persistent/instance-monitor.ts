@@ -29,7 +29,10 @@ export interface MonitorContext extends CheckerContext {
 /** A repair must wait while the tombstone of another registration holds the key. The catalog does not report its delete. */
 const repairIntervalMs = 1000;
 
-/** A host without results may only have lost its checker, and the owners of its instances do not add them again. */
+/**
+ * How long the instances of a host that reports no results are kept. It is long because only the host's checker may
+ * have failed, and nothing would register the instances again.
+ */
 const silentHostGraceMs = 72 * 3_600_000;
 
 const generationOf = ({ instanceId, generation }: PersistentRecord): string => `${instanceId}/${generation}`;

@@ -65,7 +65,7 @@ export function toEntry(kv: KeyValue<Uint8Array>): RegistryEntry | undefined {
     const value = type === name ? read(kv.value) : undefined;
     return value === undefined ? undefined : { ...base, type: name, service, id, value };
   };
-  // These records count only for as long as their leases.
+  // A record of these kinds shows that its writer is alive, so it is ignored if it has no lease.
   if (leaseId !== 0n) {
     const status = entry("status", readStatus);
     // Operators' requests are written to the endpoint key that a status record names.

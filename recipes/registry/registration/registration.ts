@@ -331,7 +331,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
         subject,
         { ...options, timeout },
         ({ signal }) => work(signal),
-        () => this.#obstacle(),
+        () => this.#getLastError(),
       );
     } catch (error) {
       if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
@@ -344,7 +344,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   /** Returns why the instance is not registered yet. */
-  #obstacle(): unknown {
+  #getLastError(): unknown {
     if (!this.#isHealthy) return new Error(`health check has not passed: ${this.#failure ?? "it is still running"}`);
     return this.#presence.lastError ?? new Error("no response from the cluster");
   }

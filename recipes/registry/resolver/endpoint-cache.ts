@@ -12,7 +12,7 @@ import { repeat, sleep, systemClock, type Timer } from "../../../sdk/internal/cl
 import { reasonOf } from "../../errors.ts";
 import { readFileIfExists, writeFileAtomic } from "../../internal/atomic-file.ts";
 import { addressesOf } from "../catalog/endpoint.ts";
-import type { SavedList, StoredInstance } from "../catalog/instance-list.ts";
+import type { CachedEndpoints, StoredInstance } from "../catalog/instance-list.ts";
 import { splitAddress } from "../records/address.ts";
 import { type EndpointRecord, parseEndpoint } from "../records/endpoint-record.ts";
 
@@ -20,7 +20,7 @@ const formatVersion = 1;
 /** Minimum interval between writes. */
 const writePauseMs = 1000;
 /** Interval at which the mtime of an unchanged, up-to-date list is refreshed. */
-const touchEveryMs = 30_000;
+const touchIntervalMs = 30_000;
 /** Most file systems allow 255 bytes per name, and the temporary file adds a suffix. */
 const maxName = 200;
 
@@ -35,7 +35,7 @@ export class EndpointCache<M> {
   #text: string | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
-  readonly #toucher: Timer;
+  readonly #touchTimer: Timer;
 
   /** `isFresh` returns whether the list is currently up to date. */
   constructor(
@@ -52,7 +52,7 @@ export class EndpointCache<M> {
     this.#service = service;
     this.#codec = codec;
     this.#isFresh = isFresh;
-    this.#toucher = repeat(systemClock, touchEveryMs, () => void this.#touch());
+    this.#touchTimer = repeat(systemClock, touchIntervalMs, () => void this.#touch());
   }
 
   /** Schedules a write of the list, after any write in progress. */
@@ -76,7 +76,7 @@ export class EndpointCache<M> {
    * Reads the file, without the addresses that another cached service has taken since. Returns `undefined` if it does
    * not exist and throws if it is malformed.
    */
-  async load(): Promise<SavedList<M> | undefined> {
+  async load(): Promise<CachedEndpoints<M> | undefined> {
     const text = await readFileIfExists(this.path);
     if (text === undefined) return undefined;
     const { mtime } = await stat(this.path);
@@ -86,7 +86,7 @@ export class EndpointCache<M> {
     }
     const decoded = (await Promise.all((instances as StoredText[]).map((stored) => this.#read(stored)))).flat();
     // The list may have been up to date for one interval longer than its mtime shows.
-    const taken = await addressesTakenAfter(dirname(this.path), mtime.getTime() + touchEveryMs);
+    const taken = await addressesTakenAfter(dirname(this.path), mtime.getTime() + touchIntervalMs);
     return {
       instances: decoded.filter(({ value }) => !addressesOfRecord(value).some((address) => taken.has(address))),
       revision: BigInt(String(revision)),
@@ -98,7 +98,7 @@ export class EndpointCache<M> {
   async close(): Promise<void> {
     const isFirst = !this.#ending.signal.aborted;
     this.#ending.abort();
-    this.#toucher?.cancel();
+    this.#touchTimer?.cancel();
     await this.#writing;
     if (isFirst) await this.#touch();
   }

@@ -7,9 +7,11 @@ import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
 import type { Endpoint } from "../catalog/endpoint.ts";
 
-/** A live process usually registers again within milliseconds, which does not justify reading the other services. */
+/** Delay before the other services are read. A live process usually registers again sooner, which saves the read. */
 const watchAfterMs = 200;
-/** Every client would read the store at the same time after an outage, so a larger one is not read. */
+/**
+ * The other services are not read if the registry has more keys: after an outage, every client would read them at once.
+ */
 const maxWatchedKeys = 10_000;
 /** For the same reason, reading stops once the listed and the changed values add up to this size. */
 const maxWatchedBytes = 4 * 1024 * 1024;
