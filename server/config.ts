@@ -1,31 +1,37 @@
 // The configuration of a member. cli/ builds it from flags, environment variables and the configuration file.
-import type { AutoCompaction } from "./replica/maintenance/auto-compactor.ts";
-import type { MaintenanceIntervals } from "./replica/maintenance/maintenance-intervals.ts";
+import type { ReplicaConfig } from "./replica/options.ts";
 import type { TokenSettings } from "./services/auth/auth-components.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";
 
 /** A fully resolved configuration. The documented defaults are those of the `quorate serve` flags. */
-export interface MemberConfig {
-  /** Human-readable name of this member. `--name`, default "default". */
-  readonly name: string;
+export interface MemberConfig
+  extends StorageConfig,
+    BootstrapConfig,
+    PeerConfig,
+    ReplicaConfig,
+    ListenerConfig,
+    ApiConfig,
+    AuditConfig,
+    AutoMaintenanceConfig {}
+
+/** Where the member keeps its data, and how much memory it uses. */
+export interface StorageConfig {
   /** Path of the data directory. `--data-dir`, default `<name>.quorate`. */
   readonly dataDir: string;
   /** Path of a dedicated WAL directory, or undefined to keep the WAL in `dataDir`. `--wal-dir`. */
   readonly walDir: string | undefined;
-  /** URLs to listen on for clients; port 0 binds a free port. Default `http://localhost:2379`. */
-  readonly listenClientUrls: readonly string[];
-  /** URLs that serve only HTTP. If any are set, `listenClientUrls` serve only gRPC. Default: none. */
-  readonly listenClientHttpUrls: readonly string[];
-  /** Client URLs published in the member list. If empty, the bound client URLs are published. */
-  readonly advertiseClientUrls: readonly string[];
-  /** Additional URLs that serve only `/metrics` and the health endpoints. Default: none. */
-  readonly listenMetricsUrls: readonly string[];
-  /** URLs to listen on for peers. Default `http://localhost:2380`. */
-  readonly listenPeerUrls: readonly string[];
-  /** Sets `SO_REUSEPORT` on the listeners. `--socket-reuse-port`, default false. */
-  readonly reusePort: boolean;
+  /** Defragments at startup if this many MiB of the store file are free. Default 0: never. */
+  readonly defragmentThresholdMegabytes: number;
+  /** Target memory use, in bytes; at least 128 MiB. Default: 75% of the cgroup limit, or half the RAM. */
+  readonly memoryBudgetBytes: number;
+}
+
+/** How the member founds, joins or recovers a cluster. Used by bootstrap/ and datadir/. */
+export interface BootstrapConfig {
+  /** Human-readable name of this member. `--name`, default "default". */
+  readonly name: string;
   /** Peer URLs at which other members reach this one. Used only at the first start. */
   readonly initialAdvertisePeerUrls: readonly string[];
   /** The initial members, including this one. Used only at the first start. */
@@ -40,74 +46,16 @@ export interface MemberConfig {
   readonly rejoinFile?: string;
   /** Used if `rejoinFile` is not set, and written only in a cluster that has used `join`. Default: none. */
   readonly defaultRejoinFile?: string;
-  /** Milliseconds after which the leader removes an unreachable voter above the configured size. Default: never. */
-  readonly autoRemoveAfterMs?: number;
   /** Turns this member's data into a new single-member cluster. Default false. */
   readonly forceNewCluster: boolean;
-  /** Rejects membership changes that could cause a loss of quorum. Default true. */
-  readonly strictReconfigCheck: boolean;
-  /** Maximum number of learners in the cluster. Default 1. */
-  readonly maxLearners: number;
-  /** Caps the cluster feature version, to keep a rollback possible. Default: the highest of this build. */
-  readonly maxFeatureVersion?: number;
-  /** Enables Raft's Pre-Vote, which keeps a rejoining member from disrupting the leader. Default true. */
-  readonly preVote: boolean;
-  /** Number of applied entries that the WAL retains for lagging followers. Default 5000. */
-  readonly snapshotCatchUpEntries: number;
-  /** HTTP/2 keepalive settings for client connections. Omitted fields have etcd's defaults. */
-  readonly keepalive: Partial<KeepaliveOptions>;
-  /** Maximum number of concurrent calls per client connection. Default 10,000. */
-  readonly maxConcurrentStreams: number;
-  /** Raft heartbeat interval, in milliseconds. Default 100. */
-  readonly heartbeatIntervalMs: number;
-  /** Raft election timeout, in milliseconds. Default 1000. */
-  readonly electionTimeoutMs: number;
-  /** Maximum number of comparisons or operations in each list of a transaction. Default 128. */
-  readonly maxTxnOps: number;
-  /** Maximum size of a client request, in bytes. Default 1.5 MiB. */
-  readonly maxRequestBytes: number;
-  /** Unary calls that take this many milliseconds are logged. `--warning-unary-request-duration`, default 300. */
-  readonly slowCallMs: number;
-  /** Where audit events go: `default` for the server log, `off`, `stdout`, `stderr` or a file path. */
-  readonly auditLog?: string;
-  /** Whether writes of keys and leases are audited too. Default: false. */
-  readonly auditLogWrites?: boolean;
-  /** Applies that take this many milliseconds are logged. `--warning-apply-duration`, default 100. */
-  readonly slowApplyMs: number;
-  /** Defragments at startup if this many MiB of the store file are free. Default 0: never. */
-  readonly defragmentThresholdMegabytes: number;
-  /** Store size, in bytes, at which NOSPACE is raised; 0 for no limit. `--quota-backend-bytes`, default 2 GiB. */
-  readonly quotaBytes: number;
-  /** Target memory use, in bytes; at least 128 MiB. Default: 75% of the cgroup limit, or half the RAM. */
-  readonly memoryBudgetBytes: number;
-  /** Interval of watch progress notifications, in milliseconds. Default: 10 minutes. */
-  readonly watchProgressIntervalMs: number;
-  /** History retention of auto-compaction. Undefined disables it. Default: `adaptive`, 24 hours. */
-  readonly autoCompaction: AutoCompaction | undefined;
-  /** Defragments the store when at least half of its file stays unused. Default true. */
-  readonly autoDefrag: boolean;
-  /** Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it. Default true. */
-  readonly autoDisarm: boolean;
-  /** Scheduled backups. Default undefined: disabled. */
-  readonly backup?: BackupConfig | undefined;
-  /** Serves the JSON gateway on the client URLs. Default true. */
-  readonly enableGrpcGateway: boolean;
-  /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
-  readonly enableV2: boolean;
-  /** Allowed CORS origins and host names of HTTP requests. `--cors` and `--host-whitelist`, default empty. */
-  readonly httpAccess: HttpAccess;
-  /** Intervals of the corruption checks and of scrubbing. */
-  readonly maintenanceIntervals: MaintenanceIntervals;
   /** Compares this member's data with its peers' before serving. Default false. */
   readonly initialCorruptCheck: boolean;
-  /** Type and settings of auth tokens. `--auth-token`, default simple tokens. */
-  readonly authToken: TokenSettings;
-  /** bcrypt cost factor for new passwords, from 4 to 31. Default 10. */
-  readonly bcryptCost: number;
-  /** How long a simple token stays valid after its last use, in milliseconds. Default: 5 minutes. */
-  readonly authTokenTtlMs: number;
-  /** TLS settings for `https` and `unixs` client URLs. Default undefined: no TLS. */
-  readonly clientTls: TlsConfig | AutoTls | undefined;
+}
+
+/** Used by the peer listener, the peer transport and automatic membership. */
+export interface PeerConfig {
+  /** URLs to listen on for peers. Default `http://localhost:2380`. */
+  readonly listenPeerUrls: readonly string[];
   /** TLS settings for incoming and outgoing `https` peer connections. Default undefined: no TLS. */
   readonly peerTls: TlsConfig | AutoTls | undefined;
   /**
@@ -117,10 +65,72 @@ export interface MemberConfig {
   readonly pki?: { readonly dir: string; readonly isInit: boolean } | undefined;
   /** Requires a peer to connect from a host that its certificate names. Default true. */
   readonly verifyPeerAddresses: boolean;
+  /** Maximum number of learners in the cluster. Default 1. */
+  readonly maxLearners: number;
+  /** Milliseconds after which the leader removes an unreachable voter above the configured size. Default: never. */
+  readonly autoRemoveAfterMs?: number;
+  /** Caps the cluster feature version, to keep a rollback possible. Default: the highest of this build. */
+  readonly maxFeatureVersion?: number;
+}
+
+/** Used by the client and metrics listeners. */
+export interface ListenerConfig {
+  /** URLs to listen on for clients; port 0 binds a free port. Default `http://localhost:2379`. */
+  readonly listenClientUrls: readonly string[];
+  /** URLs that serve only HTTP. If any are set, `listenClientUrls` serve only gRPC. Default: none. */
+  readonly listenClientHttpUrls: readonly string[];
+  /** Client URLs published in the member list. If empty, the bound client URLs are published. */
+  readonly advertiseClientUrls: readonly string[];
+  /** Additional URLs that serve only `/metrics` and the health endpoints. Default: none. */
+  readonly listenMetricsUrls: readonly string[];
+  /** Sets `SO_REUSEPORT` on the listeners. `--socket-reuse-port`, default false. */
+  readonly reusePort: boolean;
+  /** TLS settings for `https` and `unixs` client URLs. Default undefined: no TLS. */
+  readonly clientTls: TlsConfig | AutoTls | undefined;
+  /** HTTP/2 keepalive settings for client connections. Omitted fields have etcd's defaults. */
+  readonly keepalive: Partial<KeepaliveOptions>;
+  /** Maximum number of concurrent calls per client connection. Default 10,000. */
+  readonly maxConcurrentStreams: number;
+}
+
+/** Used by the gRPC services and the HTTP APIs. */
+export interface ApiConfig {
+  /** Maximum number of comparisons or operations in each list of a transaction. Default 128. */
+  readonly maxTxnOps: number;
+  /** Interval of watch progress notifications, in milliseconds. Default: 10 minutes. */
+  readonly watchProgressIntervalMs: number;
+  /** Serves the JSON gateway on the client URLs. Default true. */
+  readonly enableGrpcGateway: boolean;
+  /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
+  readonly enableV2: boolean;
   /** Serves the profiling endpoints on the client URLs. Default false. */
   readonly enablePprof: boolean;
+  /** Allowed CORS origins and host names of HTTP requests. `--cors` and `--host-whitelist`, default empty. */
+  readonly httpAccess: HttpAccess;
+  /** Type and settings of auth tokens. `--auth-token`, default simple tokens. */
+  readonly authToken: TokenSettings;
+  /** bcrypt cost factor for new passwords, from 4 to 31. Default 10. */
+  readonly bcryptCost: number;
   /** The etcd version reported to clients. Default {@link defaultApiVersion}. */
   readonly apiVersion: string;
+}
+
+/** Used by the audit log and the log of slow calls. */
+export interface AuditConfig {
+  /** Where audit events go: `default` for the server log, `off`, `stdout`, `stderr` or a file path. */
+  readonly auditLog?: string;
+  /** Whether writes of keys and leases are audited too. Default: false. */
+  readonly auditLogWrites?: boolean;
+  /** Unary calls that take this many milliseconds are logged. `--warning-unary-request-duration`, default 300. */
+  readonly slowCallMs: number;
+}
+
+/** Used by the maintenance that runs on a schedule. */
+export interface AutoMaintenanceConfig {
+  /** Defragments the store when at least half of its file stays unused. Default true. */
+  readonly autoDefrag: boolean;
+  /** Scheduled backups. Default undefined: disabled. */
+  readonly backup?: BackupConfig | undefined;
 }
 
 /** Settings of scheduled backups. */

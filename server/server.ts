@@ -5,7 +5,7 @@ import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
-import { openRestoreFence } from "./bootstrap/restore-fence.ts";
+import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
 import {
   dataDirMismatchError,
@@ -25,14 +25,15 @@ import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { prepareForTransfers } from "./lib/system-thread.ts";
-import { openAudit } from "./member/audit.ts";
+import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
 import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
-import { connectionLimits } from "./member/connection-limits.ts";
+import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
+import type { MemberContext } from "./member/context.ts";
 import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
-import type { Env } from "./member/env.ts";
+import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { openManagedPki } from "./member/managed-pki.ts";
 import { MemberMemory } from "./member/memory.ts";
@@ -46,7 +47,7 @@ import {
   randomId,
 } from "./member/system-membership.ts";
 import { fetchCluster } from "./peers/fetch-cluster.ts";
-import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
+import { PeerListener } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
 import { DataDirMismatchError } from "./peers/peer-verifier.ts";
@@ -178,6 +179,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
   }
 }
 
+/** The order of the steps is explained under "Startup order" in DESIGN.md. */
 async function buildMember(
   env: Env,
   config: MemberConfig,
@@ -191,125 +193,215 @@ async function buildMember(
   const audit = openAudit(config, rootLogger, clock, metrics);
   parts.add(() => audit.close());
   const { logger } = audit;
+  const context: MemberContext = { env, config, random, logger, metrics, parts, onFailed };
 
-  const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
-  const dirs = await env.openDirs(config, { onLost: onFailed, onOpened });
-  const { dir } = dirs;
-  const context = { env, config, logger, metrics, parts, onFailed };
+  const dirs = await env.openDirs(config, { onLost: onFailed, onOpened: (close) => parts.add(close) });
+  const self = await identify(context, dirs);
+  const storage = await openStorage(context, dirs);
+  const core = await openCore(context, self, storage, onRemoved);
+  const fence = await prepareData(context, storage, core);
+  const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
+  const membership = await listenForPeers(context, self, core, connections);
+  const services = await openServices(context, self, storage, core);
+  const handlers = createHandlers(context, self, storage, core, services, audit, logLevel);
+  // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
+  const { clientMux, ...urls } = await listenForClients(context, storage, core, services, handlers, connections);
+  await startAndCatchUp(context, self, core, fence);
+  await startVersionMonitor(context, storage, core);
+  const { replica } = core;
+  await adoptPeerUrls(context, replica);
+  membership.start();
+  const joinToken = await self.pki?.start(replica);
+  handlers.onStarted();
+  clientMux.onStarted();
+
+  const { memberId, clusterId } = self.identity;
+  const { memory } = storage;
+  parts.add(
+    await startAutoMaintenance({
+      config,
+      core,
+      memory,
+      disk,
+      dirs,
+      clusterId,
+      clock,
+      random,
+      randomId,
+      logger,
+      metrics,
+    }),
+  );
+  const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
+  const { directoryId } = core.peerVerifier.identity;
+  await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });
+  const close = () => parts.close();
+  return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
+}
+
+type Self = Awaited<ReturnType<typeof identify>>;
+type Storage = Awaited<ReturnType<typeof openStorage>>;
+type Core = Awaited<ReturnType<typeof openCore>>;
+type Services = Awaited<ReturnType<typeof openServices>>;
+type Handlers = ReturnType<typeof createHandlers>;
+
+/** Loads the member's peer certificates and IDs. At the first start, it founds or joins a cluster to get them. */
+async function identify(context: MemberContext, { dir }: MemberDirs) {
+  const { env, config } = context;
+  const { clock, disk } = env;
   const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
-  const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
+  const dialTls = peerTls && (() => peerClientTls(peerTls));
   const timeouts = peerTimeouts(config.electionTimeoutMs);
-  const fetchClusterFrom = (urls: readonly string[]) =>
-    fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger: logger.child("peers/fetch-cluster"), ...callTls });
+  const logger = context.logger.child("peers/fetch-cluster");
+  const fetch = (urls: readonly string[]) =>
+    fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
   const listenerTls = await openTls(context, "peer", peerTls);
-  const identity = await loadIdentity(disk, dir, config, fetchClusterFrom, () =>
-    joinOverNetwork(context, dir, callTls, listenerTls, pki?.hasNewCas),
-  );
+  const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki?.hasNewCas);
+  const identity = await loadIdentity(disk, dir, config, fetch, join);
   // The certificate with which a member joins is not valid for its listener.
-  if (await pki?.afterJoin(identity)) await listenerTls.tls?.reload();
+  if (await pki?.afterJoin(identity)) await listenerTls?.reload();
+  const fetchMembers = memberListFetcher(config, identity, fetch);
+  return { identity, pki, dialTls, listenerTls, hasCrl: peerTls?.crlFile !== undefined, timeouts, fetchMembers };
+}
 
-  const store = await env.openStore(dir, metrics, logger.child("storage"));
+/** Opens the storage engine and divides the memory budget. */
+async function openStorage({ env, config, logger, metrics, parts }: MemberContext, dirs: MemberDirs) {
+  const store = await env.openStore(dirs.dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
-
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
   if (env.hasOwnProcess) {
     prepareForTransfers();
     parts.add(limitGarbage(memory.total.maxBytes / 2));
   }
+  return { dirs, store, memory };
+}
+
+/** Opens the WAL, the state machine and the replica, with a transport that dials real peers. Raft is not started. */
+async function openCore(context: MemberContext, self: Self, { dirs, store, memory }: Storage, onRemoved: () => void) {
+  const { env, config, random, logger, metrics, parts, onFailed } = context;
+  const { identity } = self;
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
-  const ready = createDeferred<void>();
-  let transport: PeerTransport | undefined;
-  const ownPeerUrls = (): readonly string[] =>
-    core.replica.machine.members.get(identity.memberId)?.peerUrls ?? config.initialAdvertisePeerUrls;
+  const hasLeader = createDeferred<void>();
   const supported = acceptedFeatureVersions(config);
-  const versions: PeerVersions = new PeerVersions({
-    supported,
-    current: () => core.replica.machine.featureVersion,
-    onFailed,
-  });
-  const core: MemberCore = await openMemberCore({
-    ...config,
-    ...env,
-    ...dirs,
-    fetchMembers: memberListFetcher(config, identity, fetchClusterFrom),
-    catchUpEntries: config.snapshotCatchUpEntries,
+  const versions = new PeerVersions({ supported, current: () => core.replica.machine.featureVersion, onFailed });
+  const core: MemberCore<PeerTransport> = await openMemberCore({
+    config,
+    forceNewCluster: config.forceNewCluster,
     identity,
+    disk: env.disk,
+    dir: dirs.dir,
+    walDir: dirs.walDir,
+    wal: env.wal,
+    leaseSlack: env.leaseSlack,
     store,
     memory,
+    clock: env.clock,
     random,
     logger,
     metrics,
     randomId,
-    createTransport: (peerHandler, peerVerifier) => {
-      transport = new PeerTransport({
+    fetchMembers: self.fetchMembers,
+    createTransport: (peerHandler, peerVerifier) =>
+      new PeerTransport({
         clusterId: identity.clusterId,
         ownId: identity.memberId,
-        clock,
+        clock: env.clock,
         random: random.fork("peers"),
         logger: logger.child("peers/peer-link"),
         metrics,
-        ...callTls,
-        ownPeerUrls,
+        tls: self.dialTls,
+        ownPeerUrls: () =>
+          core.replica.machine.members.get(identity.memberId)?.peerUrls ?? config.initialAdvertisePeerUrls,
         peerVerifier,
         versions,
-        timeouts,
+        timeouts: self.timeouts,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
         onRemoved: (url) => {
-          pki?.retire(url, identity, core.replica.machine.members);
+          self.pki?.retire(url, identity, core.replica.machine.members);
           peerHandler().onRemoved();
         },
-      });
-      return transport;
-    },
+      }),
     onEvents: (batch) => events.add(batch.eventCount),
     onRoleState: (state) => {
       reportRole(metrics, logger, identity, state);
-      if (state.leader !== undefined) ready.resolve();
+      if (state.leader !== undefined) hasLeader.resolve();
     },
     onRemoved,
     onFailed,
-    onOpened,
+    onOpened: (close) => parts.add(close),
   });
   parts.add(onBrokenInvariant((error) => core.replica.fail(error)));
-  await env.removeObsoleteStores?.(dir, logger.child("storage"));
-  const { replica, backend, hub } = core;
-  const { members } = replica.machine;
-  for (const sentence of ignoredBootstrapFlags(config, members.get(identity.memberId), members.list()))
-    logger.log("warn", sentence, { "local-member-id": identity.memberId.toString(16) });
+  return { ...core, versions, hasLeader: hasLeader.promise };
+}
+
+/** Does the work on the verified data that must precede Raft. Returns the fence of a restored data directory. */
+async function prepareData(
+  { env, config, logger, parts }: MemberContext,
+  { dirs }: Storage,
+  { replica, backend }: Core,
+) {
+  const { memberId, machine, maintenance } = replica;
+  await env.removeObsoleteStores?.(dirs.dir, logger.child("storage"));
+  for (const warning of ignoredBootstrapFlags(config, machine.members.get(memberId), machine.members.list()))
+    logger.log("warn", warning, { "local-member-id": memberId.toString(16) });
   await defragmentAtStart({
     sizeBytes: backend.sizeBytes(),
     thresholdMegabytes: config.defragmentThresholdMegabytes,
-    defragment: () => replica.maintenance.defragment(),
+    defragment: () => maintenance.defragment(),
     logger: logger.child("bootstrap/defragmentation"),
   });
-  const fence = await openRestoreFence({ disk, dir, clock, logger: logger.child("bootstrap/restore"), onOpened });
-  const connections = connectionLimits({ max: maxDescriptors(), inUse: descriptorsInUse() });
+  const { disk, clock } = env;
+  const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
+  return openRestoreFence({ disk, dir: dirs.dir, clock, logger: logger.child("bootstrap/restore"), onOpened });
+}
+
+/** Opens the peer ports, which serve Raft, joining and enrollment. Returns automatic membership, not yet started. */
+async function listenForPeers(context: MemberContext, self: Self, core: Core, connections: ConnectionLimits) {
+  const { env, config, logger, metrics, parts } = context;
+  const { identity, pki, listenerTls } = self;
+  const { replica, transport } = core;
+  const { machine } = replica;
   const tokenScope = () => ({
-    nowMs: clock.wallMs(),
-    historyId: replica.machine.historyId,
+    nowMs: env.clock.wallMs(),
+    historyId: machine.historyId,
     authority: pki?.tokenAuthority(),
   });
   const membership = openMembership(context, core, identity.clusterId, tokenScope);
-  if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
-  const listener = await openPeerListener(config, identity, core, {
+  if (self.hasCrl) listenerTls?.onChange(() => transport.reconnect());
+  const listener = new PeerListener({
+    clusterId: identity.clusterId,
+    ownId: identity.memberId,
+    reusePort: config.reusePort,
+    checksAddresses: config.verifyPeerAddresses,
     maxConnections: connections.peers,
-    onNewMember: (request) => membership.handle(request),
+    tls: listenerTls,
+    timeouts: self.timeouts,
+    handler: core.peerHandler,
+    peerVerifier: core.peerVerifier,
+    versions: core.versions,
+    members: () => machine.members.list(),
     protocol: pki?.enrollment(replica, tokenScope),
-    onCaller: (caller) => transport?.onPeerConnected(caller),
-    versions,
-    timeouts,
-    clock,
-    logger,
+    onNewMember: (request) => membership.handle(request),
+    onCaller: (caller) => transport.onPeerConnected(caller),
+    clock: env.clock,
+    logger: logger.child("peers/peer-listener"),
     metrics,
-    ...listenerTls,
   });
+  for (const url of config.listenPeerUrls) await listener.listen(url);
   parts.add(() => listener.close());
+  return membership;
+}
 
+/** Creates the gRPC services and the components that only they use. */
+async function openServices(context: MemberContext, { identity, pki }: Self, { dirs, memory }: Storage, core: Core) {
+  const { env, config, random, logger, metrics, parts } = context;
+  const { clock } = env;
+  const { replica } = core;
   const snapshots = new Snapshots({
     openDump: (tables) => replica.snapshotter.openDump(tables),
     dir: dirs.spoolDir,
@@ -320,23 +412,21 @@ async function buildMember(
   const auth = await openAuth(config, replica, clock);
   parts.add(() => auth.passwords.close());
   const serving = new ServingState();
-  const waitingCalls = new WaitingCalls(
-    new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") }),
-    memory.waitingCallsBytes,
-  );
+  const cleanup = new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") });
+  const waitingCalls = new WaitingCalls(cleanup, memory.waitingCallsBytes);
   const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
   parts.add(() => quotaMonitor.close());
-  const services = createServices({
-    ...config,
+  const bound = createServices({
+    config,
     clusterId: identity.clusterId,
     replica,
     checkPeerUrls: peerUrlChecker(config, replica),
-    storeSizeBytes: () => backend.sizeBytes(),
+    storeSizeBytes: () => core.backend.sizeBytes(),
     hasDivergedPeer: () => core.peerVerifier.hasDivergedPeer,
     snapshots,
     authComponents: auth,
     tokenAuthority: pki?.tokenAuthority,
-    hub,
+    hub: core.hub,
     responsePool: memory.transportPools.sendQuota.large,
     serving,
     waitingCalls,
@@ -346,32 +436,66 @@ async function buildMember(
     metrics,
     logger: logger.child("services/grpc"),
   });
-  let isStarting = true;
-  const routeOptions = { replica, metrics, isStarting: () => isStarting };
-  const routes = createHttpRoutes({ ...routeOptions, apiVersion: config.apiVersion });
-  const profiles = config.enablePprof ? new Profiles(clock) : undefined;
+  return { bound, access: auth.access, serving, waitingCalls };
+}
+
+/** Creates the HTTP handlers of the client and metrics ports. The APIs respond with 503 until `onStarted` is called. */
+function createHandlers(
+  { env, config, random, metrics, parts }: MemberContext,
+  { identity }: Self,
+  { dirs, memory }: Storage,
+  { replica, backend, hub }: Core,
+  services: Services,
+  audit: MemberAudit,
+  logLevel: MutableLogLevel,
+) {
+  let hasStarted = false;
+  const isStarting = (): boolean => !hasStarted;
+  const profiles = config.enablePprof ? new Profiles(env.clock) : undefined;
   if (profiles !== undefined) parts.add(() => profiles.close());
-  const debug = createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel });
-  const received = metrics.counter("etcd_network_client_grpc_received_bytes_total");
-  const sent = metrics.counter("etcd_network_client_grpc_sent_bytes_total");
   const callMetrics = createCallMetrics(metrics);
   metrics.beforeScrape(callMetrics.initializeSeries);
   const observer = audit.observe(callMetrics);
-  const httpHandler = createClientHttpHandler({
+  const clientHttp = createClientHttpHandler({
     config,
     memory,
-    access: auth.access,
-    services,
+    access: services.access,
+    services: services.bound,
     observer,
-    clock,
+    clock: env.clock,
     random: random.fork("v2"),
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
-    routes,
-    mounts: { debug },
-    isStarting: () => isStarting,
+    routes: createHttpRoutes({ replica, metrics, isStarting, apiVersion: config.apiVersion }),
+    mounts: { debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel }) },
+    isStarting,
   });
-  const hasHttpUrls = config.listenClientHttpUrls.length > 0;
+  const metricsHttp = guardMemberHttp(
+    config,
+    createHttpRoutes({ replica, metrics, isStarting, apiVersion: undefined }),
+  );
+  describeMember(metrics, config, identity, replica, backend, hub);
+  describeDisks(metrics, env.disk, dirs);
+  const onStarted = (): void => {
+    hasStarted = true;
+  };
+  return { clientHttp, metricsHttp, observer, onStarted };
+}
+
+/** Opens the client and metrics ports, and registers their graceful shutdown. */
+async function listenForClients(
+  context: MemberContext,
+  { dirs, memory }: Storage,
+  { replica }: Core,
+  services: Services,
+  { clientHttp, metricsHttp, observer }: Handlers,
+  connections: ConnectionLimits,
+) {
+  const { env, config, logger, metrics, parts } = context;
+  const { reusePort, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
+  const received = metrics.counter("etcd_network_client_grpc_received_bytes_total");
+  const sent = metrics.counter("etcd_network_client_grpc_sent_bytes_total");
+  const hasHttpUrls = listenClientHttpUrls.length > 0;
   const createGrpc = (maxConnections: number): GrpcServer =>
     new GrpcServer({
       pools: memory.transportPools,
@@ -382,7 +506,7 @@ async function buildMember(
         maxStreams: config.maxConcurrentStreams,
       },
       keepalive: config.keepalive,
-      ...(hasHttpUrls ? {} : { http: httpHandler }),
+      ...(hasHttpUrls ? {} : { http: clientHttp }),
       logger: logger.child("transport/grpc-server"),
       clock: callClock,
       observer,
@@ -392,101 +516,69 @@ async function buildMember(
       },
     });
   const grpc = createGrpc(connections.clients);
-  for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
-  describeMember(metrics, config, identity, replica, backend, hub);
-  describeDisks(metrics, disk, dirs);
+  for (const { definition, implementation } of services.bound) grpc.add(definition, implementation as never);
 
-  const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
-  const clientTls = await openTls(
-    context,
-    "client",
-    await certificatesOf(config.clientTls, dir, "client", listenUrls, clock),
-  );
-  const { reusePort } = config;
-  const clientMux = new ConnectionMux({
-    grpc,
-    http: httpHandler,
-    logger,
-    clock: callClock,
-    reusePort,
-    isStarting,
-    ...clientTls,
-  });
-  memory.trackConnections(() => clientMux.connectionCount, clientTls.tls !== undefined);
-  const metricsMux = new ConnectionMux({
-    grpc: createGrpc(connections.metrics),
-    http: guardMemberHttp(config, createHttpRoutes({ ...routeOptions, apiVersion: undefined })),
-    logger,
-    clock: callClock,
-    reusePort,
-    ...clientTls,
-  });
+  const allUrls = [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
+  const certificates = await certificatesOf(config.clientTls, dirs.dir, "client", allUrls, env.clock);
+  const tls = await openTls(context, "client", certificates);
+  const clock = callClock;
+  const clientMux = new ConnectionMux({ grpc, http: clientHttp, tls, reusePort, isStarting: true, logger, clock });
+  memory.trackConnections(() => clientMux.connectionCount, tls !== undefined);
+  const metricsGrpc = createGrpc(connections.metrics);
+  const metricsMux = new ConnectionMux({ grpc: metricsGrpc, http: metricsHttp, tls, reusePort, logger, clock });
   parts.add(async () => {
-    serving.set(false);
-    await waitingCalls.stop(drainMs.queues);
+    services.serving.set(false);
+    await services.waitingCalls.stop(drainMs.queues);
     await replica.leaderTransfer.transferToBest();
     await Promise.all([clientMux, metricsMux].map((mux) => mux.drain(drainMs.calls, drainMs.idle)));
   });
   const clientUrls: string[] = [];
-  for (const url of config.listenClientUrls) {
-    clientUrls.push((await clientMux.listen(url, hasHttpUrls ? "grpc" : "all")).url);
-  }
+  for (const url of listenClientUrls) clientUrls.push((await clientMux.listen(url, hasHttpUrls ? "grpc" : "all")).url);
   const httpUrls: string[] = [];
-  for (const url of config.listenClientHttpUrls) httpUrls.push((await clientMux.listen(url, "http")).url);
+  for (const url of listenClientHttpUrls) httpUrls.push((await clientMux.listen(url, "http")).url);
   const metricsUrls: string[] = [];
-  for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsMux.listen(url, "http")).url);
+  for (const url of listenMetricsUrls) metricsUrls.push((await metricsMux.listen(url, "http")).url);
+  return { clientMux, clientUrls, httpUrls, metricsUrls };
+}
 
-  // The listeners are opened first, so that probes and monitoring can tell a member without a quorum from a dead one.
+/** Starts Raft, and resolves once the member has a leader and its state is current. */
+async function startAndCatchUp(
+  context: MemberContext,
+  { identity }: Self,
+  core: Core,
+  fence: RestoreFence | undefined,
+) {
+  const { env, config, logger } = context;
   await fence?.wait();
   await core.start().catch((error: unknown) => {
     throw error instanceof DataDirMismatchError ? dataDirMismatchError(identity, config, error) : error;
   });
-  await ready.promise;
-  await waitForFirstRead(replica, clock);
-  await beginHistory(replica, fence?.lineageId ?? 0, { randomId, clock, logger });
+  await core.hasLeader;
+  await waitForFirstRead(core.replica, env.clock);
+  await beginHistory(core.replica, fence?.lineageId ?? 0, { randomId, clock: env.clock, logger });
   await fence?.finish();
-  if (config.initialCorruptCheck) await runInitialCorruptionCheck(replica);
-  const versionMonitor = new FeatureVersionMonitor({
+  if (config.initialCorruptCheck) await runInitialCorruptionCheck(core.replica);
+}
+
+async function startVersionMonitor(context: MemberContext, { dirs }: Storage, { replica, transport }: Core) {
+  const { env, config, logger, parts, onFailed } = context;
+  const monitor = new FeatureVersionMonitor({
     replica,
-    maxVersion: supported.max,
-    maxVersionOf: (id) => transport?.maxFeatureVersionOf(id),
-    record: (version) => recordFeatureVersion(disk, dir, version),
-    clock,
+    maxVersion: acceptedFeatureVersions(config).max,
+    maxVersionOf: (id) => transport.maxFeatureVersionOf(id),
+    record: (version) => recordFeatureVersion(env.disk, dirs.dir, version),
+    clock: env.clock,
     logger: logger.child("feature-version"),
     onFailed,
   });
-  parts.add(() => versionMonitor.close());
-  await versionMonitor.start();
-  await adoptPeerUrls(context, replica);
-  membership.start();
-  const joinToken = await pki?.start(replica);
-  isStarting = false;
-  clientMux.onStarted();
-
-  const maintenance = { ...env, ...identity, config, core, memory, dirs, random, randomId, logger, metrics };
-  parts.add(await startAutoMaintenance(maintenance));
-
-  const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
-  const { memberId: id } = identity;
-  const { directoryId } = core.peerVerifier.identity;
-  const attributes = { id, name: config.name, clientUrls: advertised, directoryId };
-  await publish(replica, attributes, { randomId, clock, logger });
-  return {
-    memberId: identity.memberId,
-    clusterId: identity.clusterId,
-    clientUrls,
-    httpUrls,
-    metricsUrls,
-    joinToken,
-    replica,
-    close: () => parts.close(),
-    [Symbol.asyncDispose]: () => parts.close(),
-  };
+  parts.add(() => monitor.close());
+  await monitor.start();
 }
 
 async function openAuth(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
+  const { authToken, bcryptCost, electionTimeoutMs } = config;
   try {
-    return await createAuthComponents({ ...config, replica, clock });
+    return await createAuthComponents({ replica, clock, authToken, bcryptCost, electionTimeoutMs });
   } catch (cause) {
     throw new StartError(`failed to load the keys in --auth-token: ${(cause as Error).message}`, { cause });
   }
@@ -517,28 +609,6 @@ async function runInitialCorruptionCheck(replica: Replica): Promise<void> {
     `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. To replace it, ` +
       `${replacementAdvice}. To start it as it is, disable the InitialCorruptCheck feature gate.`,
   );
-}
-
-async function openPeerListener(
-  config: MemberConfig,
-  identity: Identity,
-  { replica, peerHandler, peerVerifier }: MemberCore,
-  { logger, ...rest }: Omit<PeerListenerOptions, "clusterId" | "ownId" | "handler" | "peerVerifier" | "members">,
-): Promise<PeerListener> {
-  const { members } = replica.machine;
-  const listener = new PeerListener({
-    clusterId: identity.clusterId,
-    ownId: identity.memberId,
-    reusePort: config.reusePort,
-    checksAddresses: config.verifyPeerAddresses,
-    ...rest,
-    logger: logger.child("peers/peer-listener"),
-    handler: peerHandler,
-    peerVerifier,
-    members: () => members.list(),
-  });
-  for (const url of config.listenPeerUrls) await listener.listen(url);
-  return listener;
 }
 
 function reportRole(metrics: PrometheusMetrics, logger: Logger, identity: Identity, state: RoleState): void {

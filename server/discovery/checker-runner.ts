@@ -16,7 +16,8 @@ export interface CheckerSettings {
   readonly minIntervalMs: number;
 }
 
-export interface CheckerRunnerOptions extends CheckerSettings {
+export interface CheckerRunnerOptions {
+  readonly settings: CheckerSettings;
   readonly prefix: string;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -38,7 +39,8 @@ export class CheckerRunner {
   }
 
   async #start(client: Client, options: CheckerRunnerOptions): Promise<HealthChecker | undefined> {
-    const { prefix, allow, hostAddress, maxConcurrency, minIntervalMs: minInterval, clock } = options;
+    const { prefix, clock } = options;
+    const { allow, hostAddress, maxConcurrency, minIntervalMs: minInterval } = options.settings;
     const logger = createSampledLogger(options.logger, clock).child("discovery/checker-runner");
     const { signal } = this.#abort;
     while (!signal.aborted) {

@@ -95,14 +95,14 @@ export class DiscoveryServer {
 
   /** Starts listening immediately. Queries fail with a retryable error until the registry has been loaded. */
   static async start(options: DiscoveryOptions): Promise<DiscoveryServer> {
-    const view = new RegistryView(options.client, options);
+    const { client, prefix, datacenter, checker, metrics, clock, logger } = options;
+    const view = new RegistryView(client, options);
     const parts: Part[] = [view];
     try {
-      if (options.checker !== undefined)
-        parts.push(new CheckerRunner(options.client, { ...options, ...options.checker }));
+      if (checker !== undefined) parts.push(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
       const dns = options.dns === undefined ? undefined : await startDns(view, options, options.dns, parts);
       if (options.http === undefined) return new DiscoveryServer(view, { dns, http: undefined }, parts);
-      const http = await DiscoveryHttp.start({ ...options, ...options.http, view });
+      const http = await DiscoveryHttp.start({ ...options.http, view, datacenter, metrics, clock, logger });
       parts.push(http);
       return new DiscoveryServer(view, { dns, http: http.port }, parts);
     } catch (error) {

@@ -1,5 +1,5 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
-import type { MemberConfig } from "../config.ts";
+import type { AuditConfig, MemberConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { LogFields, Logger } from "../lib/logger.ts";
@@ -44,7 +44,7 @@ function streamAsFile(name: "stdout" | "stderr"): LogFile {
  * @throws StartError if the audit log file cannot be opened.
  */
 export function openAudit(
-  config: Pick<MemberConfig, "name" | "auditLog" | "auditLogWrites" | "slowCallMs">,
+  config: AuditConfig & Pick<MemberConfig, "name">,
   serverLog: Logger,
   clock: Clock,
   metrics: Metrics,

@@ -1,31 +1,20 @@
 // Wires up the maintenance that runs on a schedule: history retention, automatic defragmentation and backups.
 import { join } from "node:path";
-import type { MemberConfig } from "../config.ts";
+import type { AutoMaintenanceConfig } from "../config.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
-import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { type AutoCompaction, AutoCompactor, type CompactorState } from "../replica/maintenance/auto-compactor.ts";
 import { AutoDefragmenter } from "../replica/maintenance/auto-defragmenter.ts";
-import type { PrometheusMetrics } from "../services/metrics.ts";
-import type { MemberCore } from "./core.ts";
-import type { MemberDirs } from "./env.ts";
+import type { ReplicaConfig } from "../replica/options.ts";
 import type { MemberMemory } from "./memory.ts";
-import { startScheduledBackups } from "./scheduled-backups.ts";
+import { type ScheduledBackupsOptions, startScheduledBackups } from "./scheduled-backups.ts";
 
-export interface AutoMaintenanceOptions {
-  readonly config: Pick<MemberConfig, "autoCompaction" | "autoDefrag" | "backup">;
-  readonly core: Pick<MemberCore, "replica" | "backend" | "reforcedHistoryId">;
+export interface AutoMaintenanceOptions extends ScheduledBackupsOptions {
+  readonly config: AutoMaintenanceConfig & Pick<ReplicaConfig, "autoCompaction">;
   readonly memory: MemberMemory;
   readonly disk: Disk;
-  readonly dirs: MemberDirs;
-  readonly clusterId: bigint;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly randomId: () => bigint;
-  readonly logger: Logger;
-  readonly metrics: PrometheusMetrics;
 }
 
 const stateFileName = "compactor.json";
@@ -33,7 +22,7 @@ const stateFileName = "compactor.json";
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the maintenance. */
 export async function startAutoMaintenance(options: AutoMaintenanceOptions): Promise<() => Promise<void>> {
   const { autoCompaction, autoDefrag, backup } = options.config;
-  const stopBackups = backup && (await startScheduledBackups(backup, { ...options, ...options.core, ...options.dirs }));
+  const stopBackups = backup && (await startScheduledBackups(backup, options));
   const compactor = autoCompaction && startCompactor(autoCompaction, options);
   const defragmenter = autoDefrag ? startDefragmenter(options) : undefined;
   return async () => {

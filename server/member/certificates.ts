@@ -4,13 +4,11 @@ import { join } from "node:path";
 import type { AutoTls, TlsConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { PrometheusMetrics } from "../services/metrics.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 import { TlsContext } from "../transport/tls/tls-context.ts";
 import { describeCertificates } from "./certificate-metrics.ts";
-import type { DisposableStack } from "./disposable-stack.ts";
+import type { MemberContext } from "./context.ts";
 
 /** @throws StartError if the self-signed certificate cannot be created or read. */
 export async function certificatesOf(
@@ -38,22 +36,15 @@ export async function certificatesOf(
 
 /** Loads the files of a listener, which are then watched until the member stops. */
 export async function openTls(
-  { env, logger, metrics, parts }: TlsDependencies,
+  { env, logger, metrics, parts }: MemberContext,
   side: "client" | "peer",
   certificates: TlsConfig | undefined,
-): Promise<{ readonly tls?: TlsContext }> {
-  if (certificates === undefined) return {};
+): Promise<TlsContext | undefined> {
+  if (certificates === undefined) return undefined;
   const tls = await TlsContext.open(certificates, env.clock, logger);
   parts.add(() => tls.close());
   describeCertificates(metrics, side, tls, certificates);
-  return { tls };
-}
-
-interface TlsDependencies {
-  readonly env: { readonly clock: Clock };
-  readonly logger: Logger;
-  readonly metrics: PrometheusMetrics;
-  readonly parts: DisposableStack;
+  return tls;
 }
 
 function hostsOf(urls: readonly string[]): readonly string[] {

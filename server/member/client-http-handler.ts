@@ -1,9 +1,10 @@
 // Assembles the HTTP handler of the client URLs: health and metrics endpoints, the JSON gateway, the v2 API and access
 // control.
 import { hostname } from "node:os";
-import type { MemberConfig } from "../config.ts";
+import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
+import type { ReplicaConfig } from "../replica/options.ts";
 import type { Access } from "../services/auth/access.ts";
 import { BasicAuth } from "../services/basic-auth.ts";
 import { createGateway } from "../services/gateway/gateway.ts";
@@ -25,7 +26,7 @@ import { parseListenUrl } from "../transport/listen-url.ts";
 import type { MemberMemory } from "./memory.ts";
 
 export interface ClientHttpHandlerOptions {
-  readonly config: MemberConfig;
+  readonly config: ApiConfig & ListenerConfig & Pick<ReplicaConfig, "maxRequestBytes">;
   readonly memory: MemberMemory;
   readonly access: Access;
   readonly services: readonly BoundService[];
@@ -49,17 +50,8 @@ const unavailable: HttpResponse = {
   body: errorJson({ code: statusCode.unavailable, details: "etcdserver: no leader" }),
 };
 
-export function createClientHttpHandler({
-  config,
-  memory,
-  services,
-  observer,
-  routes,
-  mounts: others,
-  isStarting,
-  ...options
-}: ClientHttpHandlerOptions): HttpHandler {
-  const { clock } = options;
+export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {
+  const { config, memory, services, observer, routes, isStarting, clusterId, appliedIndex, clock, random } = options;
   const calls = new LocalCalls(services, { observer, clock });
   const maxMessageBytes = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
@@ -69,23 +61,24 @@ export function createClientHttpHandler({
     clock,
   );
   const bodyPool = memory.transportPools.receive;
-  const auth = new BasicAuth(calls, clock);
+  const basicAuth = new BasicAuth(calls, clock);
   const mounts: { [name: string]: Mounts[string] } = {};
   if (config.enableGrpcGateway) {
     const gateway = createGateway({ calls, callers, maxMessageBytes, bodyPool, clock });
     for (const root of gatewayRoots) mounts[root] = gateway;
-    mounts["events"] = createKeyEvents({ calls, callers, basicAuth: auth, clock });
+    mounts["events"] = createKeyEvents({ calls, callers, basicAuth, clock });
   }
-  if (config.enableV2) mounts["v2"] = createV2({ ...options, calls, callers, basicAuth: auth, bodyPool });
+  if (config.enableV2)
+    mounts["v2"] = createV2({ calls, callers, basicAuth, bodyPool, clusterId, appliedIndex, clock, random });
   for (const [name, handler] of Object.entries(mounts)) {
     mounts[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
-  const router = createRouter({ ...others, ...mounts }, routes);
+  const router = createRouter({ ...options.mounts, ...mounts }, routes);
   return requireListedHost(config.httpAccess.hostWhitelist, guardMemberHttp(config, router));
 }
 
 /** Keeps foreign web pages away from a listener of the member. The hosts of the member's own URLs are not foreign. */
-export function guardMemberHttp(config: MemberConfig, handler: HttpHandler): HttpHandler {
+export function guardMemberHttp(config: ApiConfig & ListenerConfig, handler: HttpHandler): HttpHandler {
   const { httpAccess, advertiseClientUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
   const ownHosts = [...advertiseClientUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls]
     .map((url) => parseListenUrl(url).target)

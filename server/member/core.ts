@@ -22,7 +22,7 @@ import type { PeerVerifier } from "../peers/peer-verifier.ts";
 import { bootstrapSnapshot } from "../raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../raft/types.ts";
 import { decodeConfState, encodeConfState } from "../replica/membership/conf-state-codec.ts";
-import type { ReplicaOptions } from "../replica/options.ts";
+import type { ReplicaConfig, ReplicaOptions } from "../replica/options.ts";
 import { Replica } from "../replica/replica.ts";
 import type { ReceivedSnapshot } from "../replica/snapshot/snapshotter.ts";
 import type { PeerHandler, Transport } from "../replica/transport.ts";
@@ -36,28 +36,11 @@ import { WatchHub } from "../watch/watch-hub.ts";
 import type { WatchLimits } from "../watch/watch-stream.ts";
 import type { MemberMemory } from "./memory.ts";
 
-/** Replica options that come from the member's configuration. */
-type ReplicaSettings = Pick<
-  ReplicaOptions,
-  | "heartbeatIntervalMs"
-  | "electionTimeoutMs"
-  | "leaseSlack"
-  | "maxRequestBytes"
-  | "quotaBytes"
-  | "autoCompaction"
-  | "autoDisarm"
-  | "catchUpEntries"
-  | "slowApplyMs"
-  | "strictReconfigCheck"
-  | "preVote"
-  | "maintenanceIntervals"
-  | "authTokenTtlMs"
->;
-
 /** Interval for polling whether WAL replay has finished. */
 const replayPollMs = 5;
 
-export interface MemberCoreOptions extends ReplicaSettings {
+export interface MemberCoreOptions<T extends Transport = Transport> {
+  readonly config: ReplicaConfig;
   readonly identity: Identity;
   readonly disk: Disk;
   /** The member directory. It must exist, and its parent must have been fsynced. */
@@ -70,14 +53,15 @@ export interface MemberCoreOptions extends ReplicaSettings {
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** Overrides the WAL's segment, frame and cache sizes. */
-  readonly wal?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
+  readonly wal?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes"> | undefined;
+  readonly leaseSlack?: ReplicaOptions["leaseSlack"];
   readonly watchLimits?: WatchLimits;
   /** Sizes caches and buffers, unless `wal` or `watchLimits` override it. Default: each component's own limit. */
   readonly memory?: MemberMemory;
   /** Thresholds above which commands are applied incrementally. */
   readonly commandSteps?: StateMachineOptions;
   /** Creates the peer transport. `peerHandler` must not be called before the core has been opened. */
-  readonly createTransport: (peerHandler: () => PeerHandler, peerVerifier: PeerVerifier) => Transport;
+  readonly createTransport: (peerHandler: () => PeerHandler, peerVerifier: PeerVerifier) => T;
   readonly fetchMembers: RegistrationOptions["fetchMembers"];
   /** Returns a unique 64-bit ID for a data directory or a history. */
   readonly randomId: () => bigint;
@@ -92,11 +76,11 @@ export interface MemberCoreOptions extends ReplicaSettings {
   readonly onOpened: (close: () => Promise<void> | void) => void;
 }
 
-export interface MemberCore {
+export interface MemberCore<T extends Transport = Transport> {
   /** Not running until {@link MemberCore.start} is called. */
   readonly replica: Replica;
   readonly peerVerifier: PeerVerifier;
-  readonly transport: Transport;
+  readonly transport: T;
   /** Receives messages and requests from peers. */
   readonly peerHandler: PeerHandler;
   /**
@@ -116,53 +100,12 @@ export interface MemberCore {
  *
  * @throws StartError, WalError, StorageError, CorruptRecordError
  */
-export async function openMemberCore(options: MemberCoreOptions): Promise<MemberCore> {
-  const { identity, disk, dir, clock, random, logger, metrics, memory, onOpened } = options;
-  const { walDir = defaultWalDir(dir) } = options;
-  if (!options.forceNewCluster) checkNotQuarantined(disk, dir);
-  const directories = await openDirectories(disk, dir, options.randomId);
-  onOpened(() => directories.close());
-  await claimWalDir(disk, dir, walDir, directories);
-  const backend: Backend = new BufferedBackend(options.store, clock);
-  onOpened(() => backend.close());
-  const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
-  const bootstrap = bootstrapPositionOf(identity);
-  if (identity.initialMembers.length > 0) {
-    machine.bootstrap(identity.initialMembers, bootstrap.index, bootstrap.term);
-    if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(bootstrap.confState));
-  }
-
-  const wal = await Wal.open({
-    ...(memory && { cacheBytes: memory.walCacheBytes }),
-    ...options.wal,
-    disk,
-    dir: walDir,
-    clock,
-    logger: logger.child("wal/wal"),
-    metrics,
-    random: random.fork("log"),
-    bootstrap: {
-      base: { index: bootstrap.index, term: bootstrap.term },
-      hardState: { term: bootstrap.term, vote: undefined, commit: bootstrap.index },
-    },
-    onSaved: (saveId) => replica.onSaved(saveId),
-    onFailed: (error) => replica.fail(error),
-  });
-  onOpened(() => wal.close());
-  const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
-  const unfinished = checkWalMatchesStore(wal, machine, snapshots, walDir);
-  if (unfinished !== undefined)
-    logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });
-  const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
-  const confState = unfinished?.meta.confState ?? applied;
-
-  const isForcedAgain = options.forceNewCluster && directories.isForced && machine.members.list().length === 1;
-  const reforcedHistoryId = isForcedAgain ? machine.historyId : undefined;
-  if (options.forceNewCluster) {
-    const force = { ...options, wal, machine, confState, directories, historyId: options.randomId() };
-    if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
-    else checkNotQuarantined(disk, dir);
-  } else await directories.setForced(false);
+export async function openMemberCore<T extends Transport>(options: MemberCoreOptions<T>): Promise<MemberCore<T>> {
+  const { config, identity, disk, dir, clock, random, logger, metrics, memory, fetchMembers, onOpened } = options;
+  const { directories, backend, machine, wal, snapshots, unfinished, confState, reforcedHistoryId } = await openData(
+    options,
+    () => replica,
+  );
   const committed = wal.hardState.commit;
   const caughtUp = createDeferred<void>();
   const peerVerifier = createPeerVerifier(identity, confState, {
@@ -194,7 +137,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const transport = options.createTransport(() => replica.peerHandler, peerVerifier);
   const initialPeers = identity.initialPeers.map(({ id, peerUrls }) => ({ id, peerUrls }));
   const replica: Replica = new Replica({
-    ...options,
+    config,
     memory: memory?.replica,
     memberId: identity.memberId,
     confState,
@@ -205,6 +148,15 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     snapshots,
     unfinished,
     transport,
+    disk,
+    dir,
+    clock,
+    random,
+    logger,
+    metrics,
+    leaseSlack: options.leaseSlack,
+    onRoleState: options.onRoleState,
+    onRemoved: options.onRemoved,
     hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
     onFailed: withQuarantine({ disk, dir }, options.onFailed),
     onStateReplaced: () => hub.onStateReplaced(),
@@ -222,9 +174,11 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   watchReplay();
   const start = async (): Promise<void> => {
     const current = await waitForRegistration({
-      ...options,
+      identity,
       peerVerifier,
       transport,
+      fetchMembers,
+      clock,
       logger: logger.child("bootstrap/register-data-dir"),
     });
     // `member update` may have corrected a peer URL since this member joined.
@@ -241,6 +195,66 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     openSnapshot: (message) => (hasStarted ? replica.peerHandler.openSnapshot(message) : undefined),
   };
   return { replica, peerVerifier, transport, peerHandler, start, backend, hub, reforcedHistoryId };
+}
+
+/** Opens the store and the WAL, verifies that they match, and applies `--force-new-cluster`. */
+async function openData(options: MemberCoreOptions, replica: () => Replica) {
+  const { identity, disk, dir, clock, random, logger, metrics, memory, fetchMembers, onOpened } = options;
+  const { walDir = defaultWalDir(dir) } = options;
+  if (!options.forceNewCluster) checkNotQuarantined(disk, dir);
+  const directories = await openDirectories(disk, dir, options.randomId);
+  onOpened(() => directories.close());
+  await claimWalDir(disk, dir, walDir, directories);
+  const backend: Backend = new BufferedBackend(options.store, clock);
+  onOpened(() => backend.close());
+  const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
+  const bootstrap = bootstrapPositionOf(identity);
+  if (identity.initialMembers.length > 0) {
+    machine.bootstrap(identity.initialMembers, bootstrap.index, bootstrap.term);
+    if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(bootstrap.confState));
+  }
+
+  const wal = await Wal.open({
+    ...(memory && { cacheBytes: memory.walCacheBytes }),
+    ...options.wal,
+    disk,
+    dir: walDir,
+    clock,
+    logger: logger.child("wal/wal"),
+    metrics,
+    random: random.fork("log"),
+    bootstrap: {
+      base: { index: bootstrap.index, term: bootstrap.term },
+      hardState: { term: bootstrap.term, vote: undefined, commit: bootstrap.index },
+    },
+    onSaved: (saveId) => replica().onSaved(saveId),
+    onFailed: (error) => replica().fail(error),
+  });
+  onOpened(() => wal.close());
+  const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
+  const unfinished = checkWalMatchesStore(wal, machine, snapshots, walDir);
+  if (unfinished !== undefined)
+    logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });
+  const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
+  const confState = unfinished?.meta.confState ?? applied;
+
+  const isForcedAgain = options.forceNewCluster && directories.isForced && machine.members.list().length === 1;
+  const reforcedHistoryId = isForcedAgain ? machine.historyId : undefined;
+  if (options.forceNewCluster) {
+    const force = {
+      identity,
+      wal,
+      machine,
+      confState,
+      directories,
+      historyId: options.randomId(),
+      fetchMembers,
+      logger,
+    };
+    if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
+    else checkNotQuarantined(disk, dir);
+  } else await directories.setForced(false);
+  return { directories, backend, machine, wal, snapshots, unfinished, confState, reforcedHistoryId };
 }
 
 /** Returns the initial position and configuration of a new member's WAL and state. */

@@ -278,7 +278,7 @@ export class ManagedPki {
       replica,
       tokenScope,
       checksAddresses,
-      ...env,
+      clock: env.clock,
       logger: this.#logger,
     });
     return {

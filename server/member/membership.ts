@@ -41,26 +41,44 @@ export class Membership {
   #isStarted = false;
 
   constructor(options: MembershipOptions) {
-    const { config, core } = options;
+    const { config, core, clusterId, hasTls, verifyToken, onTokenUsed, checkPeerUrls, clock, logger } = options;
+    const { maxLearners, electionTimeoutMs, autoRemoveAfterMs } = config;
+    const { replica, transport } = core;
     this.#options = options;
     this.#intervalMs = config.heartbeatIntervalMs * heartbeatsPerTick;
-    const shared = { ...config, ...options, replica: core.replica };
-    this.#autopilot = new Autopilot({ ...shared, transport: core.transport, intervalMs: this.#intervalMs });
+    this.#autopilot = new Autopilot({
+      replica,
+      transport,
+      intervalMs: this.#intervalMs,
+      electionTimeoutMs,
+      autoRemoveAfterMs,
+      clock,
+      logger,
+      onFailed: options.onFailed,
+    });
     this.#handler = new JoinHandler({
-      ...shared,
+      replica,
       autopilot: this.#autopilot,
+      clusterId,
+      maxLearners,
+      electionTimeoutMs,
+      hasTls,
+      verifyToken,
+      onTokenUsed,
+      checkPeerUrls,
       beforeAdd: (peerUrls) => this.#protectFounder(peerUrls),
+      logger,
     });
   }
 
   /** Call once the member has caught up with the cluster. */
   start(): void {
-    const { config, core, rejoinFile: file, onFailed } = this.#options;
+    const { config, core, rejoinFile: file, clusterId, randomId, onFailed } = this.#options;
     this.#isStarted = true;
     this.#autopilot.start();
     if (file === undefined) return;
     const hasJoinFlag = config.join !== undefined;
-    this.#writer = new RejoinFileWriter({ ...this.#options, replica: core.replica, file, hasJoinFlag });
+    this.#writer = new RejoinFileWriter({ file, replica: core.replica, clusterId, hasJoinFlag, randomId });
     this.#updateRejoinFile(this.#writer).catch(onFailed);
   }
 

@@ -3,16 +3,16 @@ import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Replica } from "../replica/replica.ts";
 import type { PrometheusMetrics } from "../services/metrics.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
+import type { MemberCore } from "./core.ts";
+import type { MemberDirs } from "./env.ts";
 
 export interface ScheduledBackupsOptions {
-  readonly replica: Replica;
+  readonly core: Pick<MemberCore, "replica" | "backend" | "reforcedHistoryId">;
   readonly clusterId: bigint;
-  readonly reforcedHistoryId: bigint | undefined;
-  readonly spoolDir: string;
+  readonly dirs: MemberDirs;
   readonly randomId: () => bigint;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -24,7 +24,8 @@ export async function startScheduledBackups(
   config: BackupConfig,
   options: ScheduledBackupsOptions,
 ): Promise<() => Promise<void>> {
-  const { replica, clock, metrics } = options;
+  const { core, clusterId, dirs, randomId, clock, metrics } = options;
+  const { replica, reforcedHistoryId } = core;
   const { machine } = replica;
   const logger = options.logger.child("backup/scheduler");
   const { openBackupLocation } = await import("../backup/location.ts");
@@ -38,12 +39,13 @@ export async function startScheduledBackups(
   // Separate from the snapshots of clients, whose concurrency limit must not block a backup.
   const snapshots = new Snapshots({
     openDump: (tables) => replica.snapshotter.openDump(tables, onSeal),
-    dir: options.spoolDir,
+    dir: dirs.spoolDir,
     clock,
     logger,
   });
   const ledger = new BackupLedger({
-    ...options,
+    clusterId,
+    randomId,
     logger,
     historyId: () => machine.historyId,
     hasSettings: () => machine.featureVersion >= requiredFeatureVersions.setting,
@@ -53,12 +55,15 @@ export async function startScheduledBackups(
       if (result.kind === "rejected") throw result.error;
     },
   });
-  if (options.reforcedHistoryId !== undefined) await ledger.takeOverFrom(options.reforcedHistoryId);
+  if (reforcedHistoryId !== undefined) await ledger.takeOverFrom(reforcedHistoryId);
   const scheduler = new BackupScheduler({
-    ...config,
-    ...options,
     location,
+    intervalMs: config.intervalMs,
+    maxBackups: config.maxBackups,
+    clusterId,
+    clock,
     logger,
+    metrics,
     isLeader: () => replica.roleState.role === "leader",
     catchUp: async () => {
       await replica.readBarrier();

@@ -1,6 +1,6 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 import { randomBytes } from "node:crypto";
-import { findFormerCluster } from "../bootstrap/former-cluster.ts";
+import { type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
@@ -12,8 +12,6 @@ import {
   type RunningCluster,
   StartError,
 } from "../datadir/identity.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
 import { isLocalHost } from "../lib/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
@@ -33,19 +31,10 @@ import {
 import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
+import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
-import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
 import { Membership } from "./membership.ts";
-
-export interface MembershipContext {
-  readonly env: Env;
-  readonly config: MemberConfig;
-  readonly logger: Logger;
-  readonly metrics: Metrics;
-  readonly parts: DisposableStack;
-  readonly onFailed: (error: unknown) => void;
-}
 
 const maxConnections = 64;
 /** How long a new member waits for its first message from the leader before it logs a warning. */
@@ -67,10 +56,10 @@ export function rejoinFileOf(
  * @param hasNewCas Whether `init` has just created the CAs, for which it has listened for former peers already.
  */
 export async function joinOverNetwork(
-  { env, config, logger, metrics, parts }: MembershipContext,
+  { env, config, logger, metrics, parts }: MemberContext,
   dir: string,
-  dialing: Pick<DialOptions, "tls">,
-  listening: { readonly tls?: TlsContext },
+  tls: DialOptions["tls"],
+  listenerTls: TlsContext | undefined,
   hasNewCas = false,
 ): Promise<JoinedCluster | undefined> {
   const { clock, disk } = env;
@@ -80,7 +69,7 @@ export async function joinOverNetwork(
   parts.add(() => stopped.abort());
   const listen = async (handlers: Pick<NewMemberListenerOptions, "onNewMember" | "onHello">) => {
     const listener = new PeerListener({
-      ...listening,
+      tls: listenerTls,
       ...handlers,
       reusePort: config.reusePort,
       checksAddresses: config.verifyPeerAddresses,
@@ -94,21 +83,26 @@ export async function joinOverNetwork(
     for (const url of config.listenPeerUrls) await listener.listen(url);
     return () => listener.close();
   };
-  const shared = { config, disk, dir, clock, logger: logger.child("bootstrap/join"), signal: stopped.signal };
+  const { signal } = stopped;
+  const joinLogger = logger.child("bootstrap/join");
   const stillStarting: NewMemberResponse = { kind: "wait", reason: "it is starting" };
+  const listenForHellos: FormerClusterOptions["listen"] = (onHello) =>
+    listen({ onHello, onNewMember: async () => stillStarting });
   return joinIfNeeded({
-    ...shared,
+    config,
+    disk,
+    dir,
+    clock,
+    logger: joinLogger,
+    signal,
     rejoinFile: rejoinFileOf(env, config),
-    send: (url, request) => sendNewMemberRequest(url, request, { ...dialing, clock, timeoutMs: timeouts.requestMs }),
+    send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs: timeouts.requestMs }),
     fetchMembers: async (urls) =>
-      (await fetchCluster(urls, { ...dialing, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
+      (await fetchCluster(urls, { tls, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
     findFormerCluster: async () =>
       hasNewCas
         ? undefined
-        : findFormerCluster({
-            ...shared,
-            listen: (onHello) => listen({ onHello, onNewMember: async () => stillStarting }),
-          }),
+        : findFormerCluster({ config, disk, dir, clock, logger: joinLogger, signal, listen: listenForHellos }),
     // This also finds a port that is in use before the cluster has added the member.
     listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
     randomId,
@@ -160,7 +154,7 @@ export function peerUrlChecker(
 }
 
 export function openMembership(
-  context: MembershipContext,
+  context: MemberContext,
   core: MemberCore,
   clusterId: bigint,
   tokenScope: () => TokenScope,
@@ -214,7 +208,7 @@ export function openMembership(
 }
 
 /** See {@link shouldAdoptPeerUrls}. */
-export async function adoptPeerUrls({ config, logger }: MembershipContext, replica: Replica): Promise<void> {
+export async function adoptPeerUrls({ config, logger }: MemberContext, replica: Replica): Promise<void> {
   if (!shouldAdoptPeerUrls(config, replica.machine.members.list())) return;
   const peerUrls = [...config.initialAdvertisePeerUrls].sort();
   await replica.changeMembership({ kind: "member-update", id: replica.memberId, peerUrls }, systemUser);

@@ -11,7 +11,7 @@ import type { PeerClientTls } from "./peer-tls.ts";
 export interface DialOptions {
   readonly clock: Clock;
   /** TLS options for `https` and `unixs` URLs. Called for each connection, because certificates can be rotated. */
-  readonly tls?: () => Promise<PeerClientTls>;
+  readonly tls?: (() => Promise<PeerClientTls>) | undefined;
   readonly timeoutMs: number;
 }
 

@@ -33,14 +33,14 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly timeouts: PeerTimeouts;
-  readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** Called when a peer reports that this member was removed from the cluster. */
   readonly onRemoved: (url: string) => void;
 }
 
-export interface PeerLinkOptions extends PeerLinkContext {
+export interface PeerLinkOptions {
+  readonly random: Random;
   readonly peerId: bigint;
   readonly peerUrls: readonly string[];
   readonly onUnreachable: () => void;
@@ -73,6 +73,7 @@ interface Connected {
 type LinkState = { readonly kind: "connecting" } | Connected | { readonly kind: "closed" };
 
 export class PeerLink {
+  readonly #context: PeerLinkContext;
   readonly #options: PeerLinkOptions;
   readonly #sentBytes: Counter;
   /** Counts failed connection attempts too, because followers send each other no messages that could fail. */
@@ -95,14 +96,15 @@ export class PeerLink {
   #lastRequestId = 0;
   readonly #requests = new Map<number, Deferred<PeerResponse>>();
 
-  constructor(options: PeerLinkOptions) {
+  constructor(context: PeerLinkContext, options: PeerLinkOptions) {
+    this.#context = context;
     this.#options = options;
     const labels = { To: options.peerId.toString(16) };
-    this.#sentBytes = options.metrics.counter("etcd_network_peer_sent_bytes_total", labels);
-    this.#failures = options.metrics.counter("etcd_network_peer_sent_failures_total", labels);
-    this.#roundTrips = options.metrics.histogram("etcd_network_peer_round_trip_time_seconds", labels);
-    this.#isActive = options.metrics.gauge("etcd_network_active_peers", {
-      Local: options.ownId.toString(16),
+    this.#sentBytes = context.metrics.counter("etcd_network_peer_sent_bytes_total", labels);
+    this.#failures = context.metrics.counter("etcd_network_peer_sent_failures_total", labels);
+    this.#roundTrips = context.metrics.histogram("etcd_network_peer_round_trip_time_seconds", labels);
+    this.#isActive = context.metrics.gauge("etcd_network_active_peers", {
+      Local: context.ownId.toString(16),
       Remote: labels.To,
     });
     this.#isActive.set(0);
@@ -115,7 +117,7 @@ export class PeerLink {
 
   /** Age of the current connection; undefined while disconnected. */
   get connectedMs(): number | undefined {
-    return this.#state.kind === "connected" ? this.#options.clock.nowMs() - this.#state.sinceMs : undefined;
+    return this.#state.kind === "connected" ? this.#context.clock.nowMs() - this.#state.sinceMs : undefined;
   }
 
   /** The highest feature version that the connected peer supports; undefined without a connection. */
@@ -165,7 +167,7 @@ export class PeerLink {
     const id = ++this.#lastRequestId;
     const answer = createDeferred<PeerResponse>();
     this.#requests.set(id, answer);
-    const timer = this.#options.clock.setTimer(this.#options.timeouts.requestMs, () => {
+    const timer = this.#context.clock.setTimer(this.#context.timeouts.requestMs, () => {
       this.#requests.delete(id);
       answer.reject(new ReplicaError("timed-out"));
     });
@@ -198,7 +200,7 @@ export class PeerLink {
   /** Sends a snapshot over a separate connection, so that it does not delay heartbeats. */
   async sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void> {
     try {
-      await sendSnapshot(await this.#dial("snapshot", this.#url), message, snapshot, this.#options.clock);
+      await sendSnapshot(await this.#dial("snapshot", this.#url), message, snapshot, this.#context.clock);
     } catch (error) {
       this.#failures.add(1);
       throw error;
@@ -214,7 +216,8 @@ export class PeerLink {
 
   /** @throws PeerProtocolError if the connection fails or the peer fails verification. */
   async #dial(purpose: HelloPurpose, url: string): Promise<Dialled> {
-    const { clusterId, ownId: from, peerId: to, peerVerifier, versions, ownPeerUrls } = this.#options;
+    const { clusterId, ownId: from, peerVerifier, versions, ownPeerUrls, clock, tls, timeouts } = this.#context;
+    const { peerId: to } = this.#options;
     await peerVerifier.ready;
     // WAL replay may have removed the peer meanwhile.
     if (this.#state.kind === "closed") throw new PeerProtocolError("peer link is closed");
@@ -229,7 +232,7 @@ export class PeerLink {
       peerUrls: ownPeerUrls(),
       versions: versions.own,
     };
-    const dialled = await dial(url, hello, { ...this.#options, timeoutMs: this.#options.timeouts.dialMs });
+    const dialled = await dial(url, hello, { clock, tls, timeoutMs: timeouts.dialMs });
     const { response: answer, socket } = dialled;
     if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
@@ -316,9 +319,9 @@ export class PeerLink {
       discard();
       const other = answer.kind === "welcome" ? "connection closed" : "unexpected handshake response";
       const reason = answer.kind === "refused" ? answer.reason : other;
-      if (reason === "removed") this.#options.onRemoved(url);
+      if (reason === "removed") this.#context.onRemoved(url);
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
-        this.#options.peerVerifier.onRejectedBy(this.#options.peerId, reason);
+        this.#context.peerVerifier.onRejectedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
       return;
     }
@@ -328,7 +331,8 @@ export class PeerLink {
       this.#connect();
       return;
     }
-    const { clock, logger, peerId, timeouts } = this.#options;
+    const { clock, logger, timeouts } = this.#context;
+    const { peerId } = this.#options;
     logger.log("info", "connected to peer", { peer: peerId.toString(16), url });
     this.#failedAttempts = 0;
     this.#reported.clear();
@@ -354,7 +358,7 @@ export class PeerLink {
   }
 
   #onPong(payload: Buffer, pingedMs: number): void {
-    const roundTripMs = this.#options.clock.nowMs() - pingedMs;
+    const roundTripMs = this.#context.clock.nowMs() - pingedMs;
     this.#roundTrips.observe(roundTripMs / 1000);
     // Builds before 0.3 send an empty pong.
     if (payload.length > 0 && roundTripMs <= maxClockSampleMs)
@@ -372,7 +376,7 @@ export class PeerLink {
   #onClosed(state: Connected, url: string, reason: Error | undefined, wasSilent: boolean): void {
     if (this.#state !== state) return;
     // After a silence, the next URL is more promising than the same one.
-    const redialsNow = this.#options.clock.nowMs() - state.sinceMs >= stableMs && !wasSilent;
+    const redialsNow = this.#context.clock.nowMs() - state.sinceMs >= stableMs && !wasSilent;
     this.#state = { kind: "connecting" };
     state.control.close();
     state.bulk.close();
@@ -391,7 +395,8 @@ export class PeerLink {
   /** @param redialsNow Whether to dial the same URL again immediately, instead of the next one after a backoff. */
   #onFailed(url: string, reason: string, redialsNow = false): void {
     if (this.#state.kind === "closed") return;
-    const { clock, logger, random, peerId } = this.#options;
+    const { clock, logger } = this.#context;
+    const { random, peerId } = this.#options;
     const report = `${url} ${reason}`;
     if (!this.#reported.has(report) && this.#reported.size < maxReports) {
       this.#reported.add(report);

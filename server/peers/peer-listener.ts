@@ -68,7 +68,7 @@ export interface PeerListenerOptions {
   readonly onNewMember?: (request: NewMemberRequest) => Promise<NewMemberResponse>;
   readonly protocol?: PeerProtocol | undefined;
   /** Required for `https` URLs. */
-  readonly tls?: TlsContext;
+  readonly tls?: TlsContext | undefined;
   /** Whether a peer must connect from one of the hosts that its certificate names. Default: false. */
   readonly checksAddresses?: boolean;
 }

@@ -1,5 +1,6 @@
 // The replica's `Transport` over TCP, with one link to each peer.
 
+import type { Random } from "../lib/random.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
@@ -8,6 +9,7 @@ import type { PeerLinkContext } from "./peer-link.ts";
 import { PeerLink } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
+  readonly random: Random;
   readonly onUnreachable: (id: bigint) => void;
   readonly onRefused: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
@@ -64,8 +66,7 @@ export class PeerTransport implements Transport {
 
   #createLink(peerId: bigint, peerUrls: readonly string[]): PeerLink {
     const { onUnreachable, onRefused, onConnected, random } = this.#options;
-    return new PeerLink({
-      ...this.#options,
+    return new PeerLink(this.#options, {
       peerId,
       peerUrls,
       random: random.fork(`link ${peerId}`),

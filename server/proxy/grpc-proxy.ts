@@ -97,12 +97,12 @@ export class GrpcProxy implements AsyncDisposable {
 
     const callMetrics = createCallMetrics(metrics);
     metrics.beforeScrape(callMetrics.initializeSeries);
-    const routes = createPages({ client, metrics, endpoints, tls: options.memberTls });
-    const pages = guardHttp(options.allowedSites ?? noOtherSites, routes);
+    const unguarded = createRoutes({ client, metrics, endpoints, tls: options.memberTls });
+    const routes = guardHttp(options.allowedSites ?? noOtherSites, unguarded);
     const grpc = new GrpcServer({
       limits: options.limits,
       keepalive: options.keepalive,
-      http: pages,
+      http: routes,
       logger,
       clock,
       observer: callMetrics,
@@ -152,14 +152,14 @@ export class GrpcProxy implements AsyncDisposable {
     const services = createPassedServices(upstream, own, rewrites, queuePool);
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
-    const tls = options.tls === undefined ? {} : { tls: options.tls };
-    const mux = new ConnectionMux({ grpc, http: pages, logger, clock, ...tls });
+    const { tls } = options;
+    const mux = new ConnectionMux({ grpc, http: routes, logger, clock, tls });
     const metricsMux = new ConnectionMux({
-      grpc: new GrpcServer({ http: pages, clock }),
-      http: pages,
+      grpc: new GrpcServer({ http: routes, clock }),
+      http: routes,
       logger,
       clock,
-      ...tls,
+      tls,
     });
     const stopping = new AbortController();
     const proxy = new GrpcProxy((await mux.listen(options.listenUrl)).url, [mux, metricsMux], () => {
@@ -204,7 +204,7 @@ interface PagesOptions {
 const maxBodyBytes = 64 * 1024;
 const healthMs = 5_000;
 
-function createPages({ client, metrics, endpoints, tls }: PagesOptions): HttpHandler {
+function createRoutes({ client, metrics, endpoints, tls }: PagesOptions): HttpHandler {
   /** The cluster is healthy if it responds to a linearizable read. An auth error counts as a response. */
   const health = async (): Promise<HttpResponse> => {
     let reason = "";

@@ -42,14 +42,13 @@ export interface ApplyLoopOptions {
   /** No new entry is applied while this returns true. Call {@link ApplyLoop.resume} when that may have changed. */
   readonly isPaused: () => boolean;
   /** A warning is logged if one command or one batch takes this long to apply. Default: 100. */
-  readonly slowMs: number | undefined;
+  readonly slowMs: number;
   readonly logger: Logger;
   /** Called if an entry could not be applied. The state may be inconsistent, so the process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
 
 /** Same as etcd's default. */
-const slowMsDefault = 100;
 /** Time budgets per event loop turn: for applying entries, and for an incremental delete. */
 const batchMs = 4;
 const deletionMs = 2;
@@ -288,7 +287,7 @@ export class ApplyLoop {
   }
 
   #recordDuration(tookMs: number, what: string, entry?: Entry): void {
-    const { slowMs = slowMsDefault, logger } = this.#options;
+    const { slowMs, logger } = this.#options;
     if (tookMs < slowMs) return;
     this.#slowApplies.add(1);
     logger.log("warn", "apply request took too long", {

@@ -1,21 +1,26 @@
 // Monitors this member's storage. If it is full or stalled, reports that, transfers leadership to a healthier member,
 // and raises the cluster's NOSPACE alarm if the other members cannot continue alone. See "Full and stalled disks" in
 // DESIGN.md.
-import type { Timer } from "../lib/clock.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
 import type { Gauge, Metrics } from "../lib/metrics.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";
 import type { Alarm } from "../state/command.ts";
 import type { StateMachine } from "../state/state-machine.ts";
-import { DiskSpace, type DiskSpaceOptions } from "./disk-space.ts";
+import type { DiskSpace } from "./disk-space.ts";
 import { ReplicaError } from "./errors.ts";
-import { SpaceAlarm, type SpaceAlarmOptions } from "./space-alarm.ts";
+import type { SpaceAlarm } from "./space-alarm.ts";
 import type { PeerResponse, Transport } from "./transport.ts";
 
-export interface MemberHealthOptions extends DiskSpaceOptions, Omit<SpaceAlarmOptions, "alarms"> {
+export interface MemberHealthOptions {
+  readonly diskSpace: DiskSpace;
+  readonly spaceAlarm: SpaceAlarm;
   readonly node: Pick<RawNode, "status">;
   readonly machine: Pick<StateMachine, "alarms" | "appliedIndex">;
   readonly transport: Pick<Transport, "call">;
+  readonly clock: Clock;
+  readonly logger: Logger;
   readonly metrics: Metrics;
   readonly electionTimeoutMs: number;
   /** Whether committed entries wait because the store's flush is too far behind. */
@@ -72,10 +77,9 @@ export class MemberHealth {
   #isClosed = false;
 
   constructor(options: MemberHealthOptions) {
-    const logger = options.logger.child("replica/member-health");
-    this.#options = { ...options, logger };
-    this.diskSpace = new DiskSpace(this.#options);
-    this.#spaceAlarm = new SpaceAlarm({ ...this.#options, alarms: options.machine.alarms });
+    this.#options = options;
+    this.diskSpace = options.diskSpace;
+    this.#spaceAlarm = options.spaceAlarm;
     this.#detector = new StallDetector(Math.max(minStallMs, 3 * options.electionTimeoutMs) / checkIntervalMs);
     this.#stalledGauge = options.metrics.gauge("quorate_storage_stalled");
     this.#stalledGauge.set(0);

@@ -26,7 +26,36 @@ export interface ReplicaMemory {
   readonly maxResponseBytes: () => number;
 }
 
+/** The part of a member's configuration that the replica uses. */
+export interface ReplicaConfig {
+  /** Raft heartbeat interval, in milliseconds. Default 100. */
+  readonly heartbeatIntervalMs: number;
+  /** Raft election timeout, in milliseconds. Default 1000. */
+  readonly electionTimeoutMs: number;
+  /** Enables Raft's Pre-Vote, which keeps a rejoining member from disrupting the leader. Default true. */
+  readonly preVote: boolean;
+  /** Rejects membership changes that could cause a loss of quorum. Default true. */
+  readonly strictReconfigCheck: boolean;
+  /** Number of applied entries that the WAL retains for lagging followers. Default 5000. */
+  readonly snapshotCatchUpEntries: number;
+  /** Maximum size of a client request, in bytes. Default 1.5 MiB. */
+  readonly maxRequestBytes: number;
+  /** Store size, in bytes, at which NOSPACE is raised; 0 for no limit. `--quota-backend-bytes`, default 2 GiB. */
+  readonly quotaBytes: number;
+  /** History retention of auto-compaction. Undefined disables it. Default: `adaptive`, 24 hours. */
+  readonly autoCompaction: AutoCompaction | undefined;
+  /** Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it. Default true. */
+  readonly autoDisarm: boolean;
+  /** Applies that take this many milliseconds are logged. `--warning-apply-duration`, default 100. */
+  readonly slowApplyMs: number;
+  /** Intervals of the corruption checks and of scrubbing. */
+  readonly maintenanceIntervals: MaintenanceIntervals;
+  /** How long a simple token stays valid after its last use, in milliseconds. Default: 5 minutes. */
+  readonly authTokenTtlMs: number;
+}
+
 export interface ReplicaOptions {
+  readonly config: ReplicaConfig;
   /** Default: each component's own limit, and no limit for responses. */
   readonly memory?: ReplicaMemory | undefined;
   readonly memberId: bigint;
@@ -48,30 +77,8 @@ export interface ReplicaOptions {
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly heartbeatIntervalMs: number;
-  readonly electionTimeoutMs: number;
   /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
-  readonly leaseSlack?: number;
-  /** Maximum size of a command, in bytes. */
-  readonly maxRequestBytes: number;
-  /** Maximum size of the store, in bytes; 0 or less for no limit. */
-  readonly quotaBytes: number;
-  /** In `adaptive` mode, history is compacted early near the quota. Default: it is not. */
-  readonly autoCompaction?: AutoCompaction | undefined;
-  /** Disarms the NOSPACE alarm for an exceeded quota once the store is smaller. Default: false. */
-  readonly autoDisarm?: boolean;
-  /** Number of entries before the last flush that the WAL retains for lagging followers. */
-  readonly catchUpEntries: number;
-  /** A warning is logged if a command takes this long to apply. Default: 100. */
-  readonly slowApplyMs?: number;
-  /** Rejects membership changes that could cause a loss of quorum. */
-  readonly strictReconfigCheck: boolean;
-  /** Enables Raft's Pre-Vote. */
-  readonly preVote: boolean;
-  /** Default: the `maintenanceIntervals` constant. */
-  readonly maintenanceIntervals?: MaintenanceIntervals;
-  /** How long a simple token stays valid after its last use on this member. */
-  readonly authTokenTtlMs: number;
+  readonly leaseSlack?: number | undefined;
   /** Whether a member with a diverged history of this cluster is running. */
   readonly hasDivergedPeer: () => boolean;
   /** Called in order with the events of each applied command, before its proposer gets the response. */

@@ -21,13 +21,13 @@ import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { ApplyLoop } from "./apply-loop.ts";
 import { ClusterClock } from "./cluster-clock.ts";
+import { DiskSpace } from "./disk-space.ts";
 import { ReplicaError } from "./errors.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { LeaderForwarder } from "./leader-forwarder.ts";
 import { Lessor } from "./lessor.ts";
 import { Flusher } from "./maintenance/flusher.ts";
 import { Maintenance } from "./maintenance/maintenance.ts";
-import { maintenanceIntervals } from "./maintenance/maintenance-intervals.ts";
 import { WalRetention } from "./maintenance/wal-retention.ts";
 import { MemberHealth } from "./member-health.ts";
 import { MembershipChanges } from "./membership/changes.ts";
@@ -44,6 +44,7 @@ import { ReadyLoop } from "./ready-loop.ts";
 import { SimpleTokenTable } from "./simple-token-table.ts";
 import { SnapshotInstaller } from "./snapshot/snapshot-installer.ts";
 import { Snapshotter } from "./snapshot/snapshotter.ts";
+import { SpaceAlarm } from "./space-alarm.ts";
 import type { PeerHandler } from "./transport.ts";
 
 /** Ticks are finer than the heartbeat interval, which spreads out the randomized election timeouts. */
@@ -85,8 +86,8 @@ export class Replica {
   #isClosed = false;
 
   constructor(options: ReplicaOptions) {
+    const { config, machine, transport, clock, metrics, logger } = options;
     this.#options = options;
-    const { machine, wal, clock, metrics, logger, transport } = options;
     this.memberId = options.memberId;
     this.machine = machine;
     this.#storeInUseBytes = options.backend.sizeBytes().inUse;
@@ -95,11 +96,35 @@ export class Replica {
     const peerOffsetsMs = () => transport.wallClockOffsetsMs?.() ?? [];
     this.#clusterClock = new ClusterClock({ clock, peerOffsetsMs, logger: logger.child("replica/cluster-clock") });
     // Same as etcd's request timeout: five seconds plus two election timeouts.
-    const timeoutMs = 5000 + 2 * options.electionTimeoutMs;
-    const tickMs = options.heartbeatIntervalMs / ticksPerHeartbeat;
-    this.#node = new RawNode({
-      ...options.memory?.raft,
-      id: options.memberId,
+    const timeoutMs = 5000 + 2 * config.electionTimeoutMs;
+    const tickMs = config.heartbeatIntervalMs / ticksPerHeartbeat;
+    this.#node = this.#createNode(options, tickMs);
+    const proposer = options.random.fork("proposals").below(0x1_0000_0000);
+    this.#proposals = new ProposalTable({ proposer, clock, timeoutMs, metrics });
+    this.#route = this.#createRoute(options);
+    this.#linearizable = this.#createReadIndex(options, timeoutMs, () => machine.appliedIndex);
+    this.#leadership = this.#createReadIndex(options, timeoutMs, () => Number.POSITIVE_INFINITY);
+    this.#flusher = this.#createFlusher(options);
+    this.health = this.#createHealth(options);
+    this.#walRetention = this.#createWalRetention(options);
+    this.maintenance = this.#createMaintenance(options);
+    this.snapshotter = this.#createSnapshotter(options);
+    this.#membership = this.#createMembership(options, timeoutMs);
+    this.#admission = this.#createAdmission(options);
+    this.#applyLoop = this.#createApplyLoop(options);
+    this.#installer = this.#createInstaller(options);
+    this.lessor = this.#createLessor(options);
+    this.simpleTokens = new SimpleTokenTable(clock, config.authTokenTtlMs);
+    this.leaderForwarder = this.#createLeaderForwarder(options, timeoutMs);
+    this.leaderTransfer = this.#createLeaderTransfer(options);
+    this.#readyLoop = this.#createReadyLoop(options, tickMs);
+    this.peerHandler = this.#createPeerHandler(options);
+  }
+
+  #createNode({ config, machine, wal, confState, memory, random }: ReplicaOptions, tickMs: number): RawNode {
+    return new RawNode({
+      ...memory?.raft,
+      id: this.memberId,
       log: {
         firstIndex: () => wal.firstIndex(),
         lastIndex: () => wal.lastIndex(),
@@ -108,169 +133,255 @@ export class Replica {
         // Snapshots are not stored; the one to send is always the current state.
         snapshot: () => this.#snapshotMeta(),
       },
-      random: options.random,
+      random,
       hardState: wal.hardState,
-      confState: options.confState,
+      confState,
       appliedIndex: machine.appliedIndex,
       removed: machine.members.removedIds(),
-      preVote: options.preVote,
+      preVote: config.preVote,
       holdCommits: true,
       heartbeatTicks: ticksPerHeartbeat,
-      electionTicks: Math.max(ticksPerHeartbeat + 1, Math.round(options.electionTimeoutMs / tickMs)),
+      electionTicks: Math.max(ticksPerHeartbeat + 1, Math.round(config.electionTimeoutMs / tickMs)),
     });
-    const proposer = options.random.fork("proposals").below(0x1_0000_0000);
-    this.#proposals = new ProposalTable({ proposer, clock, timeoutMs, metrics });
-    this.#route = new ProposalRoute({
+  }
+
+  #createRoute({ config, machine, transport, clock }: ReplicaOptions): ProposalRoute {
+    return new ProposalRoute({
       node: this.#node,
       transport,
       table: this.#proposals,
       clock,
-      electionTimeoutMs: options.electionTimeoutMs,
+      electionTimeoutMs: config.electionTimeoutMs,
       isSoleVoter: () => this.#membership.isSoleVoter,
-      isRemoved: () => machine.members.wasRemoved(options.memberId),
+      isRemoved: () => machine.members.wasRemoved(this.memberId),
       schedule: () => this.#readyLoop.schedule(),
     });
-    // What most components need from the replica.
-    const shared = {
-      ...options,
+  }
+
+  #createReadIndex({ clock, metrics }: ReplicaOptions, timeoutMs: number, appliedIndex: () => number): ReadIndex {
+    const isSingleMemberLeader = () => this.#isSingleMemberLeader;
+    const schedule = () => this.#readyLoop.schedule();
+    return new ReadIndex({ node: this.#node, clock, metrics, timeoutMs, appliedIndex, isSingleMemberLeader, schedule });
+  }
+
+  #createFlusher({ backend, memory, clock, logger }: ReplicaOptions): Flusher {
+    return new Flusher({
+      backend,
+      maxMemoryBytes: memory?.maxWriteBufferBytes,
+      clock,
+      logger: logger.child("replica/flusher"),
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
+      onSeal: () => this.#onSeal().index,
+      onFlushed: (index) => this.#onFlushed(index),
+      onFailed: (error) => this.fail(error),
+    });
+  }
+
+  #createHealth(options: ReplicaOptions): MemberHealth {
+    const { config, memberId, machine, backend, wal, disk, dir, transport, clock, metrics } = options;
+    const logger = options.logger.child("replica/member-health");
+    const isWriteFailing = () => this.#flusher.isDiskFull || wal.isOutOfSpace;
+    const onFull = () => this.#flusher.flushSoon();
+    const proposeAlarm = this.#proposeAlarm;
+    return new MemberHealth({
       node: this.#node,
-      timeoutMs,
+      machine,
+      transport,
+      diskSpace: new DiskSpace({ disk, dir, backend, clock, logger, isWriteFailing, onFull }),
+      spaceAlarm: new SpaceAlarm({ memberId, alarms: machine.alarms, disk, dir, logger, proposeAlarm }),
+      clock,
+      logger,
+      metrics,
+      electionTimeoutMs: config.electionTimeoutMs,
+      isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
+      transferLeadership: (to) => this.leaderTransfer.moveTo(to),
+      onFailed: (error) => this.fail(error),
+    });
+  }
+
+  #createWalRetention({ config, wal, clock, logger }: ReplicaOptions): WalRetention {
+    return new WalRetention({
+      wal,
+      node: this.#node,
+      clock,
+      logger: logger.child("replica/wal-retention"),
+      catchUpEntries: config.snapshotCatchUpEntries,
+      storeBytes: () => this.#storeInUseBytes,
+      isDiskFull: () => this.#flusher.isDiskFull,
+      isLowOnSpace: () => this.health.diskSpace.isFull,
+      onFailed: (error) => this.fail(error),
+    });
+  }
+
+  #createMaintenance(options: ReplicaOptions): Maintenance {
+    const { config, memberId, machine, backend, disk, dir, transport, clock, logger, metrics } = options;
+    return new Maintenance({
+      config,
+      memberId,
+      machine,
+      backend,
+      disk,
+      dir,
+      diskSpace: this.health.diskSpace,
+      transport,
+      clock,
+      logger,
+      metrics,
       roleState: () => this.#roleState,
       storeBytes: () => this.#storeInUseBytes,
-      schedule: () => this.#readyLoop.schedule(),
       waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
-      raiseAlarm: (alarm: Alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
-      proposeAlarm: (alarm: Alarm, isRaised: boolean) =>
-        this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
-      onFailed: (error: unknown) => this.fail(error),
-    };
-    const reads = { ...shared, isSingleMemberLeader: () => this.#isSingleMemberLeader };
-    this.#linearizable = new ReadIndex({ ...reads, appliedIndex: () => machine.appliedIndex });
-    this.#leadership = new ReadIndex({ ...reads, appliedIndex: () => Number.POSITIVE_INFINITY });
-    this.#flusher = new Flusher({
-      ...shared,
-      maxMemoryBytes: options.memory?.maxWriteBufferBytes,
-
-      logger: logger.child("replica/flusher"),
-      onSeal: () => this.#onSeal().index,
-
-      onFlushed: (index) => this.#onFlushed(index),
-    });
-    this.health = new MemberHealth({
-      ...shared,
-      isWriteFailing: () => this.#flusher.isDiskFull || wal.isOutOfSpace,
-      isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
-      onFull: () => this.#flusher.flushSoon(),
-      transferLeadership: (to) => this.leaderTransfer.moveTo(to),
-    });
-    const { diskSpace } = this.health;
-    this.#walRetention = new WalRetention({
-      ...shared,
-      logger: logger.child("replica/wal-retention"),
-
-      isDiskFull: () => this.#flusher.isDiskFull,
-      isLowOnSpace: () => diskSpace.isFull,
-    });
-    this.maintenance = new Maintenance({
-      ...shared,
-      diskSpace,
-      times: options.maintenanceIntervals ?? maintenanceIntervals,
-
-      transferLeadership: () => this.leaderTransfer.transferToBest(),
-
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
-      onWrites: () => this.#flusher.onWrites(),
       flush: () => this.#flusher.flush(),
       propose: (command, request) => this.propose(command, request, systemUser),
+      proposeAlarm: this.#proposeAlarm,
+      transferLeadership: () => this.leaderTransfer.transferToBest(),
+      onWrites: () => this.#flusher.onWrites(),
       onDefragmented: () => this.#measureStore(),
+      onFailed: (error) => this.fail(error),
     });
-    this.snapshotter = new Snapshotter({
-      ...shared,
+  }
+
+  #createSnapshotter(options: ReplicaOptions): Snapshotter {
+    const { backend, snapshots, unfinished, transport, clock, logger, metrics } = options;
+    return new Snapshotter({
+      backend,
+      snapshots,
+      unfinished,
+      transport,
+      clock,
       logger: logger.child("replica/snapshotter"),
-
-      onSeal: () => this.#onSeal(),
-
+      metrics,
+      waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       report: (id, status) => {
         this.#node.reportSnapshot(id, status);
         this.#readyLoop.schedule();
       },
+      onSeal: () => this.#onSeal(),
+      onFailed: (error) => this.fail(error),
     });
-    this.#membership = new MembershipChanges({
-      ...shared,
+  }
+
+  #createMembership(options: ReplicaOptions, timeoutMs: number): MembershipChanges {
+    const { config, memberId, machine, confState, initialPeers, transport, clock, logger } = options;
+    return new MembershipChanges({
+      memberId,
+      machine,
+      node: this.#node,
+      confState,
+      initialPeers,
+      transport,
+      clock,
       logger: logger.child("replica/membership"),
-
-      isStrict: options.strictReconfigCheck,
-
+      timeoutMs,
+      isStrict: config.strictReconfigCheck,
       nextId: () => this.#proposals.nextId(),
       admit: (command, sizeBytes) => this.#admit(command, sizeBytes),
       awaitOutcome: (id, command, outcome) => outcomeOf((waiter) => this.#route.wait(id, command, outcome, waiter)),
     });
-    this.#admission = new Admission({
-      ...shared,
-      alarms: machine.alarms,
-      featureVersion: () => machine.featureVersion,
-      logger: logger.child("replica/admission"),
+  }
 
-      storeBytes: () => this.#storeInUseBytes + options.backend.memoryBytes,
-      backlog: () => this.#applyLoop.backlog,
-      isDiskFull: () => diskSpace.isFull,
+  #createAdmission({ config, memberId, machine, backend, wal, logger }: ReplicaOptions): Admission {
+    return new Admission({
+      memberId,
+      wal,
+      alarms: machine.alarms,
       health: this.health,
+      logger: logger.child("replica/admission"),
+      maxRequestBytes: config.maxRequestBytes,
+      quotaBytes: config.quotaBytes,
+      featureVersion: () => machine.featureVersion,
+      storeBytes: () => this.#storeInUseBytes + backend.memoryBytes,
+      backlog: () => this.#applyLoop.backlog,
+      isDiskFull: () => this.health.diskSpace.isFull,
       reclaim: () => this.maintenance.quotaCompactor?.reclaim() ?? false,
       raiseAlarm: () => this.maintenance.quotaAlarm.raise(),
     });
-    this.#applyLoop = new ApplyLoop({
-      ...shared,
+  }
+
+  #createApplyLoop({ config, machine, memory, clock, logger, metrics, onEvents }: ReplicaOptions): ApplyLoop {
+    return new ApplyLoop({
+      machine,
       proposals: this.#proposals,
-      onOutcome: (outcome) => this.#onOutcome(outcome),
+      memory,
+      clock,
+      logger: logger.child("replica/apply-loop"),
+      metrics,
+      slowMs: config.slowApplyMs,
+      isPaused: () => this.#flusher.isOverfull || this.#installer.isInstalling,
       applyConfChange: (entry) => this.#membership.apply(entry),
+      onEvents,
+      onOutcome: (outcome) => this.#onOutcome(outcome),
       onEntry: (entry, id) => this.#route.onEntry(entry, id),
       onApplied: (index) => this.#onApplied(index),
-      isPaused: () => this.#flusher.isOverfull || this.#installer.isInstalling,
-      slowMs: options.slowApplyMs,
-      logger: logger.child("replica/apply-loop"),
+      onFailed: (error) => this.fail(error),
     });
-    this.#installer = new SnapshotInstaller({
-      ...shared,
+  }
+
+  #createInstaller({ machine, logger }: ReplicaOptions): SnapshotInstaller {
+    return new SnapshotInstaller({
+      node: this.#node,
+      machine,
       snapshotter: this.snapshotter,
       applyLoop: this.#applyLoop,
+      logger,
       step: (message) => {
         if (this.#isClosed) return;
         this.#node.step(message);
         this.#readyLoop.run();
       },
       onInstalled: (snapshot) => this.#onSnapshotInstalled(snapshot),
+      onFailed: (error) => this.fail(error),
     });
-    this.lessor = new Lessor({
-      ...shared,
-      leases: machine.leases,
-      logger: logger.child("replica/lessor"),
+  }
 
-      slack: options.leaseSlack,
+  #createLessor({ config, machine, leaseSlack, clock, logger, metrics }: ReplicaOptions): Lessor {
+    return new Lessor({
+      leases: machine.leases,
+      clock,
+      logger: logger.child("replica/lessor"),
+      metrics,
+      electionTimeoutMs: config.electionTimeoutMs,
+      slack: leaseSlack,
       revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
       checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
     });
-    this.simpleTokens = new SimpleTokenTable(clock, options.authTokenTtlMs);
-    this.leaderForwarder = new LeaderForwarder({
-      ...shared,
+  }
+
+  #createLeaderForwarder({ transport, clock }: ReplicaOptions, timeoutMs: number): LeaderForwarder {
+    return new LeaderForwarder({
       lessor: this.lessor,
+      pendingLeaseChanges: this.#pendingLeaseChanges,
+      transport,
+      clock,
+      timeoutMs,
+      roleState: () => this.#roleState,
       readBarrier: () => this.readBarrier(),
       leadershipBarrier: () => this.leadershipBarrier(),
-      pendingLeaseChanges: this.#pendingLeaseChanges,
       promote: (id) => this.#membership.promote(id),
     });
-    this.leaderTransfer = new LeaderTransfer({
-      ...shared,
-      logger: logger.child("replica/leader-transfer"),
+  }
 
+  #createLeaderTransfer({ config, memberId, clock, logger }: ReplicaOptions): LeaderTransfer {
+    return new LeaderTransfer({
+      memberId,
+      node: this.#node,
+      clock,
+      logger: logger.child("replica/leader-transfer"),
+      electionTimeoutMs: config.electionTimeoutMs,
+      roleState: () => this.#roleState,
       voters: () => this.#membership.confState.voters,
+      schedule: () => this.#readyLoop.schedule(),
     });
-    this.#readyLoop = new ReadyLoop({
+  }
+
+  #createReadyLoop({ config, wal, transport, clock, metrics }: ReplicaOptions, tickMs: number): ReadyLoop {
+    return new ReadyLoop({
       node: this.#node,
       wal,
       transport,
       clock,
       tickMs,
-      heartbeats: new HeartbeatMonitor(options),
+      heartbeats: new HeartbeatMonitor({ clock, metrics, heartbeatIntervalMs: config.heartbeatIntervalMs }),
       beforeReady: () => {
         this.#linearizable.request();
         this.#leadership.request();
@@ -287,12 +398,13 @@ export class Replica {
       onForwarded: (message) => this.#route.onForwarded(message),
       onRejections: (rejections) => this.#route.onRejections(rejections),
     });
-    this.peerHandler = this.#createPeerHandler();
   }
 
+  readonly #proposeAlarm = (alarm: Alarm, isRaised: boolean): Promise<ApplyOutcome> =>
+    this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser);
+
   /** If Raft throws, its state may be half updated. That fails the replica, never just the connection. */
-  #createPeerHandler(): PeerHandler {
-    const { logger, metrics } = this.#options;
+  #createPeerHandler({ logger, metrics, onRemoved }: ReplicaOptions): PeerHandler {
     const suspicions = metrics.counter("quorate_leader_suspicions_total");
     return {
       onMessage: (message) => {
@@ -327,7 +439,7 @@ export class Replica {
         this.#readyLoop.schedule();
       },
       onConnected: (id) => this.#route.onConnected(id),
-      onRemoved: this.#options.onRemoved,
+      onRemoved,
       isRemoved: (id) => this.#membership.isRemoved(id),
     };
   }

@@ -31,6 +31,10 @@ export interface CallContext {
   readonly sendQuota?: ClientSendQuota | undefined;
   /** Aborted when the call is cancelled, for any reason. */
   readonly signal: AbortSignal;
+  /** The size of a unary request in bytes. The caller sets it before the handler runs. */
+  requestBytes?: number;
+  /** The authenticated user's name as a byte string. The services set it for the logs. */
+  user?: string | undefined;
 }
 
 /**

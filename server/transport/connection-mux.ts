@@ -27,7 +27,7 @@ export interface ConnectionMuxOptions {
   /** Handles HTTP/1.1 requests. Pass the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is rejected. */
   readonly http?: HttpHandler;
   /** Required for `https` and `unixs` URLs. */
-  readonly tls?: TlsContext;
+  readonly tls?: TlsContext | undefined;
   /** Sets SO_REUSEPORT, so that other processes can listen on the same ports. Default: false. */
   readonly reusePort?: boolean;
   /**

@@ -118,7 +118,8 @@ export class Wal implements LogReader {
     }
     // The previous process may have stopped between renaming a segment and the fsync of this directory.
     if (last !== undefined) await disk.syncDir(dir);
-    const pool = new SegmentPool({ ...options, segmentBytes: options.segmentBytes ?? segmentBytesDefault });
+    const { clock, segmentBytes = segmentBytesDefault } = options;
+    const pool = new SegmentPool({ disk, dir, clock, logger: options.logger, segmentBytes });
     const end = { offset: recovered.endOffset, checksum: recovered.lastChecksum };
     const store = new Wal(options, pool, recovered.index, segments, end);
     if (last === undefined) {

@@ -12,32 +12,28 @@ import type { StateMachine } from "../../state/state-machine.ts";
 import { type Backend, StorageError } from "../../storage/backend.ts";
 import type { DiskSpace } from "../disk-space.ts";
 import { ReplicaError, toFlushTimeout } from "../errors.ts";
+import type { ReplicaConfig } from "../options.ts";
+import { SpaceAlarm } from "../space-alarm.ts";
 import type { Transport } from "../transport.ts";
-import type { AutoCompaction } from "./auto-compactor.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
 import { KeyHashes } from "./key-hashes.ts";
-import type { MaintenanceIntervals } from "./maintenance-intervals.ts";
 import { PhysicalCompactor } from "./physical-compactor.ts";
 import { clearRatio, QuotaAlarm } from "./quota-alarm.ts";
 import { QuotaCompactor } from "./quota-compactor.ts";
 import { Scrubber } from "./scrubber.ts";
 
 export interface MaintenanceOptions {
+  readonly config: Pick<ReplicaConfig, "quotaBytes" | "autoCompaction" | "autoDisarm" | "maintenanceIntervals">;
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly backend: Backend;
   readonly disk: Disk;
   /** The member's directory on the data volume. */
   readonly dir: string;
-  /** Maximum size of the store, in bytes; 0 or less for no limit. */
-  readonly quotaBytes: number;
-  readonly autoCompaction?: AutoCompaction | undefined;
-  readonly autoDisarm?: boolean;
   readonly transport: Transport;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly times: MaintenanceIntervals;
   readonly roleState: () => RoleState;
   /** Returns the bytes in use in the store's file. */
   readonly storeBytes: () => number;
@@ -50,7 +46,6 @@ export interface MaintenanceOptions {
   /** Flushes the store. */
   readonly flush: () => Promise<void>;
   readonly diskSpace: Pick<DiskSpace, "isFull" | "totalBytes" | "withReserve">;
-  readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
   readonly proposeAlarm: (alarm: Alarm, isRaised: boolean) => Promise<unknown>;
   readonly propose: (command: CompactCommand, request: Uint8Array) => Promise<ApplyOutcome>;
   /** Called when defragmentation has changed the store's size. */
@@ -85,60 +80,77 @@ export class Maintenance {
   #loggedAlarms: readonly Alarm[] = [];
 
   constructor(options: MaintenanceOptions) {
-    const { memberId, machine, logger, times, roleState } = options;
+    const { config, memberId, machine, backend, disk, dir, diskSpace, transport, clock, logger, metrics } = options;
+    const { waitForCommandBoundary, isPaused, proposeAlarm, onWrites, onFailed } = options;
     const { mvcc, alarms } = machine;
     this.#options = options;
+    const isLeader = (): boolean => options.roleState().role === "leader";
     const onCorruption = (error: CorruptRecordError): void => this.reportCorruption(error);
-    this.keyHashes = new KeyHashes({ ...options, mvcc, onCorruption });
+    this.keyHashes = new KeyHashes({ mvcc, clock, metrics, waitForCommandBoundary, onCorruption });
     // On a small volume, the WAL and the copy that defragmentation writes need the other half.
-    const capacityBytes = (): number => Math.min(this.#quotaBytes, options.diskSpace.totalBytes / 2);
+    const capacityBytes = (): number => Math.min(this.#quotaBytes, diskSpace.totalBytes / 2);
     this.#physicalCompactor = new PhysicalCompactor({
-      ...options,
       mvcc,
+      clock,
       logger: logger.child("replica/maintenance"),
+      isPaused,
       fillRatio: () => this.#storeBytes / capacityBytes(),
+      onWrites,
+      onFailed,
     });
     this.checks = new CorruptionChecks({
-      ...options,
+      memberId,
+      times: config.maintenanceIntervals,
       mvcc,
       keyHashes: this.keyHashes,
+      transport,
+      clock,
       logger: logger.child("replica/corruption-checks"),
       others: () => this.#others,
-      isLeader: () => roleState().role === "leader",
+      isLeader,
       raiseAlarm: async (id) => {
         const alarm = { memberId: id, type: "corrupt" } as const;
-        if (!alarms.has(alarm)) await options.raiseAlarm(alarm);
+        if (!alarms.has(alarm)) await proposeAlarm(alarm, true);
       },
     });
     this.#scrubber = new Scrubber({
-      ...options,
       mvcc,
-      periodMs: times.scrubPeriodMs,
+      clock,
+      periodMs: config.maintenanceIntervals.scrubPeriodMs,
+      storeBytes: options.storeBytes,
+      isPaused,
       onCorruption,
       onDone: () => logger.log("debug", "finished scrubbing the store", { "local-member-id": hex(memberId) }),
     });
-    this.#quotaBytes = options.quotaBytes > 0 ? options.quotaBytes : Number.POSITIVE_INFINITY;
-    const quota = {
-      ...options,
-      logger: logger.child("replica/quota"),
-      quotaBytes: this.#quotaBytes,
-      storeBytes: () => this.#storeBytes,
-    };
+    this.#quotaBytes = config.quotaBytes > 0 ? config.quotaBytes : Number.POSITIVE_INFINITY;
+    const quotaLogger = logger.child("replica/quota");
     this.quotaAlarm = new QuotaAlarm({
-      ...quota,
-      autoDisarm: options.autoDisarm ?? false,
-      isDiskFull: () => options.diskSpace.isFull,
-      isLeader: () => roleState().role === "leader",
+      alarm: new SpaceAlarm({ memberId, alarms, disk, dir, logger: quotaLogger, proposeAlarm }, "quota"),
+      proposeAlarm,
+      machine,
+      clock,
+      logger: quotaLogger,
+      quotaBytes: this.#quotaBytes,
+      autoDisarm: config.autoDisarm,
+      storeBytes: () => this.#storeBytes,
+      isDiskFull: () => diskSpace.isFull,
+      isLeader,
+      onFailed,
     });
-    if (options.autoCompaction?.mode !== "adaptive") return;
+    if (config.autoCompaction?.mode !== "adaptive") return;
     this.quotaCompactor = new QuotaCompactor({
-      ...quota,
       mvcc,
+      backend,
+      clock,
+      logger: quotaLogger,
+      quotaBytes: this.#quotaBytes,
       capacityBytes,
+      storeBytes: () => this.#storeBytes,
       hasAlarm: () => alarms.has({ memberId, type: "no-space" }),
       compact: (revision) => this.compact(revision, "quota"),
       waitForFreedSpace: () => this.#waitForFreedSpace(),
       raiseAlarm: () => this.quotaAlarm.raise(),
+      onFailed,
     });
   }
 
@@ -209,7 +221,7 @@ export class Maintenance {
   }
 
   async #handleCorruption(error: CorruptRecordError): Promise<void> {
-    const { logger, memberId, raiseAlarm, transferLeadership, onFailed } = this.#options;
+    const { logger, memberId, proposeAlarm, transferLeadership, onFailed } = this.#options;
     const othersHaveQuorum = this.#othersHaveQuorum();
     logger.log("error", "found a corrupt record in the store", {
       "local-member-id": hex(memberId),
@@ -217,7 +229,7 @@ export class Maintenance {
       "others-can-go-on": othersHaveQuorum,
     });
     if (!othersHaveQuorum) {
-      await raiseAlarm({ memberId, type: "corrupt" }).catch((cause: unknown) => {
+      await proposeAlarm({ memberId, type: "corrupt" }, true).catch((cause: unknown) => {
         // The next scrub finds the row again and retries.
         logger.log("warn", "failed to raise the CORRUPT alarm", { error: String(cause) });
       });
@@ -299,7 +311,8 @@ export class Maintenance {
 
   /** Call when a compaction has been applied. */
   onCompacted(): void {
-    const { machine, logger, metrics, quotaBytes } = this.#options;
+    const { machine, logger, metrics } = this.#options;
+    const { quotaBytes } = this.#options.config;
     const isEarly = machine.compactions.lastReason === "quota";
     this.keyHashes.onCompacted(isEarly);
     this.#physicalCompactor.start();

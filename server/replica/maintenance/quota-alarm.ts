@@ -3,9 +3,10 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { ReplicaError } from "../errors.ts";
-import { SpaceAlarm, type SpaceAlarmOptions } from "../space-alarm.ts";
+import type { SpaceAlarm, SpaceAlarmOptions } from "../space-alarm.ts";
 
-export interface QuotaAlarmOptions extends Omit<SpaceAlarmOptions, "alarms"> {
+export interface QuotaAlarmOptions extends Pick<SpaceAlarmOptions, "logger" | "proposeAlarm"> {
+  readonly alarm: SpaceAlarm;
   readonly machine: Pick<StateMachine, "alarms" | "members">;
   readonly clock: Clock;
   /** Infinite if there is no quota. */
@@ -30,7 +31,7 @@ export class QuotaAlarm {
 
   constructor(options: QuotaAlarmOptions) {
     this.#options = options;
-    this.#alarm = new SpaceAlarm({ ...options, alarms: options.machine.alarms }, "quota");
+    this.#alarm = options.alarm;
   }
 
   /** @throws ReplicaError */

@@ -30,7 +30,7 @@ export interface JoinHandlerOptions {
   /** Returns the reason why a join token is invalid, or undefined if it is valid. */
   readonly verifyToken: (token: string) => string | undefined;
   /** Records that a request is about to succeed with its token. Returns the reason why it must not, if any. */
-  readonly onTokenUsed?: (request: JoinRequest) => Promise<string | undefined>;
+  readonly onTokenUsed?: ((request: JoinRequest) => Promise<string | undefined>) | undefined;
   /** Returns the reason why a member at these URLs could not exchange messages with the others, if any. */
   readonly checkPeerUrls: (peerUrls: readonly string[]) => Promise<string | undefined>;
   /** Called before a member is added. Returns the reason why the cluster must not grow yet, if any. */

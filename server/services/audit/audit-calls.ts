@@ -7,7 +7,7 @@ import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
 import type { AuditEvent } from "./audit-log.ts";
-import { operationOf, requestFieldsOf } from "./request-fields.ts";
+import { requestFieldsOf, wireRequestOf } from "./request-fields.ts";
 
 const writes = /\/(Put|DeleteRange|Txn|LeaseGrant|LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign)$/;
 const reads =
@@ -23,10 +23,9 @@ const isDenial = (status: GrpcStatus): boolean =>
  * The history names the author of a write only until the next compaction, which a large delete can itself trigger. A txn
  * is exempt if it is known to have deleted nothing by range, because every instance that registers sends one.
  */
-function isRangeDelete({ request, hasDeletedRange }: ObservedCall): boolean {
-  if (hasDeletedRange !== undefined) return hasDeletedRange;
-  const operation = operationOf(request);
-  return operation !== undefined && deletesRange(operation);
+function isRangeDelete(call: ObservedCall): boolean {
+  const request = wireRequestOf(call.request);
+  return request !== undefined && (request.hasDeletedRange ?? deletesRange(request.operation));
 }
 
 /**

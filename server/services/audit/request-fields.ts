@@ -4,6 +4,7 @@ import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { LogFields } from "../../lib/logger.ts";
 import { describeCommand, hex, loggedText, maxLoggedBytes } from "../../replica/describe-command.ts";
 import type { Operation } from "../../state/command.ts";
+import type { WireRequest } from "../grpc/definitions.ts";
 
 /** Fields that hold a member or lease ID. */
 const idFields = new Set(["ID", "memberID", "targetID", "lease"]);
@@ -26,15 +27,15 @@ const enumNames: { readonly [field: string]: readonly string[] } = {
 const maxListItems = 8;
 
 /** Returns the operation of a KV request, which is decoded into a command; undefined for any other request. */
-export const operationOf = (request: unknown): Operation | undefined =>
+export const wireRequestOf = (request: unknown): WireRequest<Operation> | undefined =>
   typeof request === "object" && request !== null && "operation" in request && "bytes" in request
-    ? (request.operation as Operation)
+    ? (request as WireRequest<Operation>)
     : undefined;
 
 /** Returns the loggable fields of a decoded request. */
 export function requestFieldsOf(request: unknown): LogFields {
   if (typeof request !== "object" || request === null) return {};
-  const operation = operationOf(request);
+  const operation = wireRequestOf(request)?.operation;
   if (operation !== undefined) return describeCommand(operation);
   const entries = Object.entries(request).filter(([name]) => loggedFields.has(name));
   const nameOf = (name: string): string => (name === "action" && "alarm" in request ? "alarmAction" : name);

@@ -6,7 +6,6 @@ import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import { StateError } from "../../state/errors.ts";
 import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
-import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import { AccessError } from "./access-error.ts";
 import type { AccessRule } from "./access-table.ts";
 import { AuthChangePoller } from "./auth-change-poller.ts";
@@ -82,7 +81,7 @@ export class Access {
    *
    * @throws AccessError `invalid-token`, synchronously or as a rejection.
    */
-  callerOf(context: Pick<CallContext, "metadata" | "connection">): Caller | Promise<Caller> {
+  callerOf(context: Pick<CallContext, "metadata" | "connection" | "user">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
     const caller = this.#identify(context);
     return caller instanceof Promise ? caller.then((known) => recordUser(context, known)) : recordUser(context, caller);
@@ -116,8 +115,8 @@ export class Access {
   }
 }
 
-function recordUser(context: object, caller: Caller): Caller {
-  (context as Pick<ObservedCall, "user">).user = caller.principal;
+function recordUser(context: Pick<CallContext, "user">, caller: Caller): Caller {
+  context.user = caller.principal;
   return caller;
 }
 

@@ -53,8 +53,7 @@ export class WaitingCalls {
   async run<T>(context: CallContext, nameBytes: number, work: (caller: LocalCaller) => Promise<T>): Promise<T> {
     if (this.#isStopped) throw new ReplicaError("stopped");
     const caller = callerOf(context, "write");
-    const { requestBytes = 0 } = context as { readonly requestBytes?: number };
-    const release = this.#reserve(caller.connection, requestBytes, nameBytes);
+    const release = this.#reserve(caller.connection, context.requestBytes ?? 0, nameBytes);
     // Avoid AbortSignal.any with a member-wide signal, which would retain a reference for every call.
     const controller = new AbortController();
     const cancel = (): void => controller.abort(new AbortError());

@@ -1,6 +1,10 @@
 // The Auth service: users, roles, permissions and login. Its authorization rules are in access-table.ts.
 
-import { AuthDefinition, type ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  AuthDefinition,
+  type AuthRoleGrantPermissionRequest,
+  type ResponseHeader,
+} from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { AuthCommand } from "../../state/auth/auth-command.ts";
@@ -15,7 +19,6 @@ import {
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
@@ -41,29 +44,17 @@ const maxLoginPasswordLength = 4096;
 const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`;
 
 export function createAuthService(options: AuthServiceOptions): ServiceImplementation<typeof AuthDefinition> {
-  const { replica, header, interceptor, tokens, passwords } = options;
+  const { replica, header, interceptor, passwords } = options;
   const { auth } = replica.machine;
 
-  async function change(command: AuthCommand, { principal: author }: Caller): Promise<{ header: ResponseHeader }> {
-    const { result } = await replica.proposeInternal(command, author);
+  async function change(command: AuthCommand, { principal }: Caller): Promise<{ header: ResponseHeader }> {
+    const { result } = await replica.proposeInternal(command, principal);
     return { header: header.fields(expectResult(result, "auth").revision) };
   }
 
   /** Creates a handler that proposes a single auth command. */
   const changing = <Request>(method: string, toCommand: (request: Request) => AuthCommand) =>
     interceptor.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
-
-  async function authenticate(name: string, password: string, context: CallContext): Promise<string> {
-    for (;;) {
-      if (!auth.isEnabled) throw new StateError("auth-not-enabled");
-      const user = auth.user(nameOfText(name));
-      const isMatch = await passwords.verify(name, password, user?.passwordHash, context);
-      if (user?.hasNoPassword) throw new AccessError("no-password");
-      if (user === undefined || !isMatch) throw new AccessError("authentication-failed");
-      const token = await tokens.issue(user);
-      if (token !== undefined) return token;
-    }
-  }
 
   return {
     authEnable: changing("AuthEnable", () => ({ kind: "auth-enable" })),
@@ -76,21 +67,17 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       path("Authenticate"),
       async ({ name, password }, context) => {
         await replica.readBarrier();
-        const token = await authenticate(name, password, context);
-        (context as Partial<ObservedCall>).user = nameOfText(name);
+        const token = await authenticate(options, name, password, context);
+        context.user = nameOfText(name);
         return { header: header.fields(), token };
       },
-      ({ name, password }) => {
-        // Reject before waiting for anything, so that anonymous clients cannot make the member hold large requests.
-        if (name.length <= maxNameBytes && password.length <= maxLoginPasswordLength) return;
-        throw auth.isEnabled ? new AccessError("authentication-failed") : new StateError("auth-not-enabled");
-      },
+      ({ name, password }) => checkLoginSize(name, password, auth.isEnabled),
     ),
 
-    userAdd: interceptor.unary(path("UserAdd"), async ({ name, password, options: wanted }, context, caller) => {
+    userAdd: interceptor.unary(path("UserAdd"), async ({ name, password, options: userOptions }, context, caller) => {
       const user = checkedName(name);
       if (user === "") throw new StateError("user-empty");
-      const hasNoPassword = wanted?.noPassword ?? false;
+      const hasNoPassword = userOptions?.noPassword ?? false;
       const passwordHash = hasNoPassword ? "" : await passwords.hash(name, password, context);
       return change({ kind: "user-add", name: user, passwordHash, hasNoPassword }, caller);
     }),
@@ -142,19 +129,48 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       return { header: header.fields(), roles: auth.roleNames().map(textOfName) };
     }),
     roleDelete: changing("RoleDelete", ({ role }) => ({ kind: "role-delete", name: nameOfText(role) })),
-    roleGrantPermission: changing("RoleGrantPermission", ({ name, perm }) => {
-      if (perm === undefined) throw new AccessError("permission-missing");
-      const range = keyRangeOf(byteStringFrom(perm.key), byteStringFrom(perm.rangeEnd));
-      if (startOf(range) === "" || isEmptyRange(range)) throw new StateError("invalid-auth-management");
-      const permission = { type: permissionTypeOf(perm.permType), range };
-      return { kind: "role-grant-permission", name: nameOfText(name), permission };
-    }),
+    roleGrantPermission: changing("RoleGrantPermission", ({ name, perm }) => ({
+      kind: "role-grant-permission",
+      name: nameOfText(name),
+      permission: checkedPermission(perm),
+    })),
     roleRevokePermission: changing("RoleRevokePermission", ({ role, key, rangeEnd }) => ({
       kind: "role-revoke-permission",
       name: nameOfText(role),
       range: keyRangeOf(byteStringFrom(key), byteStringFrom(rangeEnd)),
     })),
   };
+}
+
+async function authenticate(
+  { replica, tokens, passwords }: AuthServiceOptions,
+  name: string,
+  password: string,
+  context: CallContext,
+): Promise<string> {
+  const { auth } = replica.machine;
+  for (;;) {
+    if (!auth.isEnabled) throw new StateError("auth-not-enabled");
+    const user = auth.user(nameOfText(name));
+    const isMatch = await passwords.verify(name, password, user?.passwordHash, context);
+    if (user?.hasNoPassword) throw new AccessError("no-password");
+    if (user === undefined || !isMatch) throw new AccessError("authentication-failed");
+    const token = await tokens.issue(user);
+    if (token !== undefined) return token;
+  }
+}
+
+/** Runs before the call waits for anything, so that anonymous clients cannot make the member hold large requests. */
+function checkLoginSize(name: string, password: string, isAuthEnabled: boolean): void {
+  if (name.length <= maxNameBytes && password.length <= maxLoginPasswordLength) return;
+  throw isAuthEnabled ? new AccessError("authentication-failed") : new StateError("auth-not-enabled");
+}
+
+function checkedPermission(perm: AuthRoleGrantPermissionRequest["perm"]): Permission {
+  if (perm === undefined) throw new AccessError("permission-missing");
+  const range = keyRangeOf(byteStringFrom(perm.key), byteStringFrom(perm.rangeEnd));
+  if (startOf(range) === "" || isEmptyRange(range)) throw new StateError("invalid-auth-management");
+  return { type: permissionTypeOf(perm.permType), range };
 }
 
 /** The permission reported for the root role, which has full access without any stored permissions. */

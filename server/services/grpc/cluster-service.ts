@@ -25,7 +25,7 @@ export interface ClusterServiceOptions {
   readonly initialClusterToken: string;
   readonly maxLearners: number;
   /** Returns the reason why a new member could not work with these peer URLs, if any. Default: no check. */
-  readonly checkPeerUrls?: (peerUrls: readonly string[]) => Promise<string | undefined>;
+  readonly checkPeerUrls?: ((peerUrls: readonly string[]) => Promise<string | undefined>) | undefined;
 }
 
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;

@@ -16,6 +16,8 @@ import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn 
 export interface WireRequest<Operation> {
   readonly operation: Operation;
   readonly bytes: Uint8Array;
+  /** Whether a txn has deleted keys by range. The KV service sets it for the audit log once the txn is applied. */
+  hasDeletedRange?: boolean;
 }
 
 function kvMethod<Operation>(name: string, decode: (reader: WireReader) => Operation) {

@@ -24,7 +24,6 @@ import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
@@ -68,118 +67,91 @@ const reducedChunkBytes = 32_000;
 const maxPreAuthTxnBytes = 16 * 1024;
 
 export function createKvService(options: KvServiceOptions): ServiceImplementation<typeof kvWireDefinition> {
-  const { replica, header, interceptor, reads, clock, metrics } = options;
+  const { replica, header, interceptor } = options;
+  const { range, readTxn } = createReads(options);
+  const encodePut = (result: CommandResult): EncodedMessage => toPutResponse(header, expectResult(result, "put"));
+  const toDeletionResponse = (result: CommandResult): EncodedMessage =>
+    toDeleteRangeResponse(header, expectResult(result, "delete-range"));
+
+  return {
+    range: interceptor.unaryCallback<WireRequest<RangeOperation>, EncodedMessage>(
+      kvWireDefinition.range.path,
+      ({ operation }, reply, context, caller) => range(operation, reply, context, caller),
+      ({ operation }) => checkRangeRequest(operation),
+    ),
+    rangeStream: interceptor.stream(
+      kvWireDefinition.rangeStream.path,
+      // A sort target without an order sorts ascending, as in Range.
+      ({ operation }, context, caller) =>
+        operation.sortTarget === "key"
+          ? stream(options, operation, context, caller)
+          : streamSorted(options, operation, context, caller),
+      ({ operation }) => {
+        checkRangeRequest(operation);
+        checkStreamable(operation);
+      },
+    ),
+    put: interceptor.unaryCallback<WireRequest<PutOperation>, EncodedMessage>(
+      kvWireDefinition.put.path,
+      ({ operation, bytes }, reply, { peer }, { principal }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, encodePut), principal, peer);
+      },
+      ({ operation }) => {
+        replica.checkQuota(operation);
+        checkPutRequest(operation);
+      },
+    ),
+    deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, EncodedMessage>(
+      kvWireDefinition.deleteRange.path,
+      ({ operation, bytes }, reply, { peer }, { principal }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), principal, peer);
+      },
+      ({ operation }) => checkDeleteRangeRequest(operation),
+    ),
+    txn: interceptor.unaryCallback<WireRequest<TxnOperation>, EncodedMessage>(
+      kvWireDefinition.txn.path,
+      (request, reply, context, caller) => {
+        const { operation, bytes } = request;
+        if (!isReadOnly(operation)) {
+          if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
+          const toResponse = (applied: CommandResult): EncodedMessage => {
+            const result = expectResult(applied, "txn");
+            request.hasDeletedRange = hasDeletedRange(operation, result);
+            return toTxnResponse(header, result);
+          };
+          replica.submit(operation, bytes, new ReplyWaiter(reply, toResponse), caller.principal, context.peer);
+          return;
+        }
+        readTxn(operation, context, caller).then(
+          (response) => reply.respond(response),
+          (error: unknown) => reply.fail(error),
+        );
+      },
+      ({ operation, bytes }) => {
+        replica.checkQuota(operation);
+        checkTxnLists(operation, options.maxTxnOps);
+        if (bytes.length <= maxPreAuthTxnBytes) checkTxnWrites(operation);
+      },
+    ),
+    compact: interceptor.unary(kvWireDefinition.compact.path, async ({ operation, bytes }, _context, { principal }) => {
+      const { result } = await replica.propose(operation, bytes, principal);
+      const { compactions, mvcc } = replica.machine;
+      const isCompacted = result.kind === "rejected" && result.error.code === "compacted";
+      const wasPreempted = isCompacted && compactions.acceptPreempted(operation.revision);
+      const revision = wasPreempted ? mvcc.currentRevision : expectResult(result, "compact").revision;
+      if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
+      return toPutResponse(header, { kind: "put", revision, previous: undefined });
+    }),
+  };
+}
+
+/** Creates the handlers of Range and of read-only txns, which are served without a proposal. */
+function createReads({ replica, header, reads, clock, metrics }: KvServiceOptions) {
   const { machine } = replica;
   const requestsOf = (type: string) => new OutcomeDurations(metrics, "etcd_server_request_duration_seconds", { type });
   const rangeRequests = requestsOf("Range");
   const readOnlyTxnRequests = requestsOf("ReadonlyTxn");
   const storeRanges = new OutcomeDurations(metrics, "etcd_server_range_duration_seconds");
-
-  /** Returns the barrier to await before reading. Throws ReplicaError if this member cannot serve the read. */
-  function barrierFor(operation: RangeOperation): Promise<void> | undefined {
-    if (replica.isLearner && !operation.isSerializable) throw new ReplicaError("not-for-learners");
-    return operation.isSerializable ? replica.localBarrier() : replica.readBarrier();
-  }
-
-  /** Streams a range at a single revision. Each chunk is read only after the previous one has been sent. */
-  async function* stream(
-    operation: RangeOperation,
-    context: CallContext,
-    caller: Caller,
-  ): AsyncIterable<EncodedMessage> {
-    const barrier = barrierFor(operation);
-    if (barrier !== undefined) await barrier;
-    const headerRevision = machine.mvcc.currentRevision;
-    const revision = machine.mvcc.resolveRevision(operation.revision);
-    const pin = new ReadPin(machine.mvcc, revision);
-    let hasStarted = false;
-    try {
-      for await (const chunk of streamAt(revision, pin, headerRevision, operation, context)) {
-        // Authorize each chunk, because permissions may be revoked during a long stream.
-        caller.check(operation);
-        hasStarted = true;
-        yield chunk;
-      }
-      return;
-    } catch (error) {
-      // The latest revision can be compacted only if a snapshot replaced the state or the read lost its pin. If nothing
-      // has been sent yet, restart at the new revision.
-      const isReplaced = error instanceof StateError && error.code === "compacted" && operation.revision <= 0;
-      if (!isReplaced || hasStarted) throw error;
-    } finally {
-      pin.release();
-    }
-    yield* stream(operation, context, caller);
-  }
-
-  async function* streamAt(
-    revision: number,
-    pin: ReadPin,
-    headerRevision: number,
-    operation: RangeOperation,
-    context: CallContext,
-  ): AsyncIterable<EncodedMessage> {
-    const { limit } = operation;
-    let { generation } = machine.mvcc;
-    const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
-      // The revision is no longer pinned if a snapshot was installed since the previous chunk.
-      const isHeld = machine.mvcc.generation === generation && !pin.isRevoked;
-      pin.hasProgressed = true;
-      const readOptions = { isCounted, isPinned: isHeld, maxBytes: chunkBytesFor(context) };
-      const read = machine.readRange({ ...operation, ...part, range, revision }, readOptions);
-      generation = machine.mvcc.generation;
-      return reads.run(read, context);
-    };
-    let rest = operation.range;
-    let maxKeys = firstChunkKeys;
-    let sent = 0;
-    for (;;) {
-      const left = limit > 0 ? limit - sent : Number.POSITIVE_INFINITY;
-      const { isCountOnly } = operation;
-      const chunk = await readPart(rest, isCountOnly ? {} : { limit: Math.min(maxKeys, left) }, isCountOnly);
-      const { hasMore, keyValues } = chunk;
-      sent += keyValues.length;
-      if (hasMore) rest = after(rest, keyOfKeyValue(lastOf(keyValues)));
-      if (!hasMore || keyValues.length >= left) {
-        const unsent = hasMore ? (await readPart(rest, { isCountOnly: true }, true)).count : 0;
-        const count = isCountOnly ? chunk.count : sent + unsent;
-        yield encodeRangeStreamResponse(header, keyValues, { ...chunk, count, revision: headerRevision });
-        return;
-      }
-      yield encodeRangeStreamResponse(header, keyValues, undefined);
-      if (keyValues.length === maxKeys) maxKeys *= 2;
-    }
-  }
-
-  /** Streams a range that is not sorted by key. The whole range must be read before the first chunk is sent. */
-  async function* streamSorted(
-    operation: RangeOperation,
-    context: CallContext,
-    caller: Caller,
-  ): AsyncIterable<EncodedMessage> {
-    const barrier = barrierFor(operation);
-    if (barrier !== undefined) await barrier;
-    const held = await readSorted(operation, context);
-    try {
-      caller.check(operation);
-      for (let chunk = held.content.next(); chunk.done !== true; chunk = held.content.next()) {
-        yield chunk.value;
-        held.advance(chunk.value.sizeBytes);
-      }
-    } finally {
-      held.release();
-    }
-  }
-
-  async function readSorted(operation: RangeOperation, context: CallContext) {
-    const result = await reads.run(machine.readRange(operation), context);
-    const holding = { sendQuota: context.sendQuota, signal: context.signal, clock };
-    return new HeldResponse(chunksOf(header, result, context), sizeBytesOf(result.keyValues), holding);
-  }
-
-  const encodePut = (result: CommandResult): EncodedMessage => toPutResponse(header, expectResult(result, "put"));
-  const toDeletionResponse = (result: CommandResult): EncodedMessage =>
-    toDeleteRangeResponse(header, expectResult(result, "delete-range"));
 
   async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<EncodedMessage> {
     const startMs = clock.nowMs();
@@ -231,7 +203,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       return read(clock.nowMs());
     };
     try {
-      const barrier = barrierFor(operation);
+      const barrier = barrierFor(replica, operation);
       const pending = barrier === undefined ? read(startMs) : barrier.then(readAfterBarrier);
       if (pending instanceof Promise) pending.catch(fail);
     } catch (error) {
@@ -239,76 +211,118 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     }
   }
 
-  return {
-    range: interceptor.unaryCallback<WireRequest<RangeOperation>, EncodedMessage>(
-      kvWireDefinition.range.path,
-      ({ operation }, reply, context, caller) => range(operation, reply, context, caller),
-      ({ operation }) => checkRangeRequest(operation),
-    ),
-    rangeStream: interceptor.stream(
-      kvWireDefinition.rangeStream.path,
-      // A sort target without an order sorts ascending, as in Range.
-      ({ operation }, context, caller) =>
-        operation.sortTarget === "key" ? stream(operation, context, caller) : streamSorted(operation, context, caller),
-      ({ operation }) => {
-        checkRangeRequest(operation);
-        checkStreamable(operation);
-      },
-    ),
-    put: interceptor.unaryCallback<WireRequest<PutOperation>, EncodedMessage>(
-      kvWireDefinition.put.path,
-      ({ operation, bytes }, reply, { peer }, { principal }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, encodePut), principal, peer);
-      },
-      ({ operation }) => {
-        replica.checkQuota(operation);
-        checkPutRequest(operation);
-      },
-    ),
-    deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, EncodedMessage>(
-      kvWireDefinition.deleteRange.path,
-      ({ operation, bytes }, reply, { peer }, { principal }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), principal, peer);
-      },
-      ({ operation }) => checkDeleteRangeRequest(operation),
-    ),
-    txn: interceptor.unaryCallback<WireRequest<TxnOperation>, EncodedMessage>(
-      kvWireDefinition.txn.path,
-      ({ operation, bytes }, reply, context, caller) => {
-        if (!isReadOnly(operation)) {
-          if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
-          const toResponse = (applied: CommandResult): EncodedMessage => {
-            const result = expectResult(applied, "txn");
-            (context as Partial<ObservedCall>).hasDeletedRange = hasDeletedRange(operation, result);
-            return toTxnResponse(header, result);
-          };
-          replica.submit(operation, bytes, new ReplyWaiter(reply, toResponse), caller.principal, context.peer);
-          return;
-        }
-        readTxn(operation, context, caller).then(
-          (response) => reply.respond(response),
-          (error: unknown) => reply.fail(error),
-        );
-      },
-      ({ operation, bytes }) => {
-        replica.checkQuota(operation);
-        checkTxnLists(operation, options.maxTxnOps);
-        if (bytes.length <= maxPreAuthTxnBytes) checkTxnWrites(operation);
-      },
-    ),
-    compact: interceptor.unary(
-      kvWireDefinition.compact.path,
-      async ({ operation, bytes }, _context, { principal: author }) => {
-        const { result } = await replica.propose(operation, bytes, author);
-        const { compactions, mvcc } = replica.machine;
-        const isCompacted = result.kind === "rejected" && result.error.code === "compacted";
-        const wasPreempted = isCompacted && compactions.acceptPreempted(operation.revision);
-        const revision = wasPreempted ? mvcc.currentRevision : expectResult(result, "compact").revision;
-        if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
-        return toPutResponse(header, { kind: "put", revision, previous: undefined });
-      },
-    ),
+  return { range, readTxn };
+}
+
+/** Returns the barrier to await before reading. Throws ReplicaError if this member cannot serve the read. */
+function barrierFor(replica: Replica, operation: RangeOperation): Promise<void> | undefined {
+  if (replica.isLearner && !operation.isSerializable) throw new ReplicaError("not-for-learners");
+  return operation.isSerializable ? replica.localBarrier() : replica.readBarrier();
+}
+
+/** Streams a range at a single revision. Each chunk is read only after the previous one has been sent. */
+async function* stream(
+  options: KvServiceOptions,
+  operation: RangeOperation,
+  context: CallContext,
+  caller: Caller,
+): AsyncIterable<EncodedMessage> {
+  const barrier = barrierFor(options.replica, operation);
+  if (barrier !== undefined) await barrier;
+  const { machine } = options.replica;
+  const headerRevision = machine.mvcc.currentRevision;
+  const revision = machine.mvcc.resolveRevision(operation.revision);
+  const pin = new ReadPin(machine.mvcc, revision);
+  let hasStarted = false;
+  try {
+    for await (const chunk of streamAt(options, revision, pin, headerRevision, operation, context)) {
+      // Authorize each chunk, because permissions may be revoked during a long stream.
+      caller.check(operation);
+      hasStarted = true;
+      yield chunk;
+    }
+    return;
+  } catch (error) {
+    // The latest revision can be compacted only if a snapshot replaced the state or the read lost its pin. If nothing
+    // has been sent yet, restart at the new revision.
+    const isReplaced = error instanceof StateError && error.code === "compacted" && operation.revision <= 0;
+    if (!isReplaced || hasStarted) throw error;
+  } finally {
+    pin.release();
+  }
+  yield* stream(options, operation, context, caller);
+}
+
+async function* streamAt(
+  { replica, header, reads }: KvServiceOptions,
+  revision: number,
+  pin: ReadPin,
+  headerRevision: number,
+  operation: RangeOperation,
+  context: CallContext,
+): AsyncIterable<EncodedMessage> {
+  const { machine } = replica;
+  const { limit } = operation;
+  let { generation } = machine.mvcc;
+  const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
+    // The revision is no longer pinned if a snapshot was installed since the previous chunk.
+    const isHeld = machine.mvcc.generation === generation && !pin.isRevoked;
+    pin.hasProgressed = true;
+    const readOptions = { isCounted, isPinned: isHeld, maxBytes: chunkBytesFor(context) };
+    const read = machine.readRange({ ...operation, ...part, range, revision }, readOptions);
+    generation = machine.mvcc.generation;
+    return reads.run(read, context);
   };
+  let rest = operation.range;
+  let maxKeys = firstChunkKeys;
+  let sent = 0;
+  for (;;) {
+    const left = limit > 0 ? limit - sent : Number.POSITIVE_INFINITY;
+    const { isCountOnly } = operation;
+    const chunk = await readPart(rest, isCountOnly ? {} : { limit: Math.min(maxKeys, left) }, isCountOnly);
+    const { hasMore, keyValues } = chunk;
+    sent += keyValues.length;
+    if (hasMore) rest = after(rest, keyOfKeyValue(lastOf(keyValues)));
+    if (!hasMore || keyValues.length >= left) {
+      const unsent = hasMore ? (await readPart(rest, { isCountOnly: true }, true)).count : 0;
+      const count = isCountOnly ? chunk.count : sent + unsent;
+      yield encodeRangeStreamResponse(header, keyValues, { ...chunk, count, revision: headerRevision });
+      return;
+    }
+    yield encodeRangeStreamResponse(header, keyValues, undefined);
+    if (keyValues.length === maxKeys) maxKeys *= 2;
+  }
+}
+
+/** Streams a range that is not sorted by key. The whole range must be read before the first chunk is sent. */
+async function* streamSorted(
+  options: KvServiceOptions,
+  operation: RangeOperation,
+  context: CallContext,
+  caller: Caller,
+): AsyncIterable<EncodedMessage> {
+  const barrier = barrierFor(options.replica, operation);
+  if (barrier !== undefined) await barrier;
+  const held = await readSorted(options, operation, context);
+  try {
+    caller.check(operation);
+    for (let chunk = held.content.next(); chunk.done !== true; chunk = held.content.next()) {
+      yield chunk.value;
+      held.advance(chunk.value.sizeBytes);
+    }
+  } finally {
+    held.release();
+  }
+}
+
+async function readSorted(
+  { replica, header, reads, clock }: KvServiceOptions,
+  operation: RangeOperation,
+  context: CallContext,
+) {
+  const result = await reads.run(replica.machine.readRange(operation), context);
+  const holding = { sendQuota: context.sendQuota, signal: context.signal, clock };
+  return new HeldResponse(chunksOf(header, result, context), sizeBytesOf(result.keyValues), holding);
 }
 
 function chunkBytesFor(context: CallContext): number {

@@ -10,7 +10,9 @@ export function createMembershipService({
   replica,
   header,
   interceptor,
-}: ClusterServiceOptions): ServiceImplementation<typeof MembershipDefinition> {
+}: Pick<ClusterServiceOptions, "replica" | "header" | "interceptor">): ServiceImplementation<
+  typeof MembershipDefinition
+> {
   const { settings, members } = replica.machine;
   return {
     resize: interceptor.unary(`/${MembershipDefinition.fullName}/Resize`, async ({ size }, _context, caller) => {

@@ -14,6 +14,7 @@ import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import type { TokenAuthority } from "../../pki/join-token.ts";
+import type { ReplicaConfig } from "../../replica/options.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
 import type { AuthComponents } from "../auth/auth-components.ts";
 import { WaitQueues } from "../concurrency/wait-queues.ts";
@@ -23,8 +24,7 @@ import { LocalStore } from "../local-store.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { createAuthService } from "./auth-service.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
-import type { ClusterServiceOptions } from "./cluster-service.ts";
-import { createClusterService } from "./cluster-service.ts";
+import { type ClusterServiceOptions, createClusterService } from "./cluster-service.ts";
 import {
   keepAliveWireDefinition,
   kvWireDefinition,
@@ -42,16 +42,25 @@ import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
 import { createLineageService } from "./lineage-service.ts";
 import { createLockService } from "./lock-service.ts";
-import type { MaintenanceServiceOptions } from "./maintenance-service.ts";
-import { createMaintenanceService } from "./maintenance-service.ts";
+import { createMaintenanceService, type MaintenanceServiceOptions } from "./maintenance-service.ts";
 import { createMembershipService } from "./membership-service.ts";
 import { createQuotaService } from "./quota-service.ts";
 import { RangeReads } from "./range-reads.ts";
 import { createTokenService } from "./token-service.ts";
 import { createWatchService } from "./watch-service.ts";
 
+/** The part of a member's configuration that the gRPC services use. */
+interface ServicesConfig
+  extends Pick<ReplicaConfig, "electionTimeoutMs" | "maxRequestBytes" | "quotaBytes">,
+    Pick<ClusterServiceOptions, "initialClusterToken" | "maxLearners">,
+    Pick<MaintenanceServiceOptions, "apiVersion"> {
+  readonly maxTxnOps: number;
+  readonly watchProgressIntervalMs: number;
+}
+
 export interface ServicesOptions
-  extends Omit<MaintenanceServiceOptions & ClusterServiceOptions, "header" | "interceptor"> {
+  extends Omit<MaintenanceServiceOptions & ClusterServiceOptions, "header" | "interceptor" | keyof ServicesConfig> {
+  readonly config: ServicesConfig;
   readonly clusterId: bigint;
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
@@ -66,10 +75,6 @@ export interface ServicesOptions
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly maxTxnOps: number;
-  readonly maxRequestBytes: number;
-  readonly electionTimeoutMs: number;
-  readonly watchProgressIntervalMs: number;
 }
 
 /** Allowance for gRPC overhead on top of --max-request-bytes, as in etcd. */
@@ -77,7 +82,9 @@ export const grpcOverheadBytes = 512 * 1024;
 
 /** Returns the services for a GrpcServer and for local calls. */
 export function createServices(options: ServicesOptions): BoundService[] {
-  const { replica, clock, random, maxRequestBytes } = options;
+  const { config, replica, hub, snapshots, quotaMonitor, clock, random, logger, metrics } = options;
+  const { checkPeerUrls, tokenAuthority, storeSizeBytes, hasDivergedPeer } = options;
+  const { electionTimeoutMs, maxTxnOps, initialClusterToken, maxLearners, apiVersion, quotaBytes } = config;
   const header = new Header({
     clusterId: options.clusterId,
     memberId: replica.memberId,
@@ -87,8 +94,8 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const { access, tokens, passwords } = options.authComponents;
   const interceptor = new Interceptor({
     access,
-    quotaMonitor: options.quotaMonitor,
-    logger: options.logger,
+    quotaMonitor,
+    logger,
     clock,
     // A stalled follower delivers no events, so treat it as partitioned. It can still forward lease renewals.
     hasLeader: (path) =>
@@ -96,33 +103,51 @@ export function createServices(options: ServicesOptions): BoundService[] {
       (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
     isLearner: () => replica.isLearner,
     onCorruption: (error) => replica.maintenance.reportCorruption(error),
-    electionTimeoutMs: options.electionTimeoutMs,
+    electionTimeoutMs,
   });
-  const { maxTxnOps } = options;
   const reads = new RangeReads(clock, options.responsePool);
-  const shared = { ...options, header, interceptor, reads };
-  const kv = bindService(kvWireDefinition, createKvService(shared));
+  const kv = bindService(
+    kvWireDefinition,
+    createKvService({ replica, header, interceptor, reads, clock, metrics, maxTxnOps }),
+  );
   const watch = bindService(
     watchWireDefinition,
     createWatchService({
-      ...shared,
+      hub,
+      header,
+      interceptor,
+      logger,
+      clock,
+      metrics,
       random: random.fork("watch"),
-      progressIntervalMs: options.watchProgressIntervalMs,
-      fragmentBytes: maxRequestBytes + grpcOverheadBytes,
+      progressIntervalMs: config.watchProgressIntervalMs,
+      fragmentBytes: config.maxRequestBytes + grpcOverheadBytes,
     }),
   );
-  const leaseOptions = {
-    ...shared,
-    random: random.fork("lease"),
-    // As in etcd, the minimum lease TTL is 1.5 election timeouts.
-    minTtlSeconds: Math.ceil((options.electionTimeoutMs * 1.5) / 1000),
-  };
+  // As in etcd, the minimum lease TTL is 1.5 election timeouts.
+  const minTtlSeconds = Math.ceil((electionTimeoutMs * 1.5) / 1000);
+  const leaseOptions = { replica, header, interceptor, reads, clock, random: random.fork("lease"), minTtlSeconds };
   const lease = bindService(leaseDefinition, createLeaseService(leaseOptions));
   const leaseTimeToLive = bindService(leaseTimeToLiveWireDefinition, createLeaseTimeToLiveService(leaseOptions));
   const keepAlive = bindService(keepAliveWireDefinition, createKeepAliveService(leaseOptions));
-  const cluster = bindService(ClusterDefinition, createClusterService(shared));
-  const maintenance = bindService(MaintenanceDefinition, createMaintenanceService(shared));
-  const auth = bindService(AuthDefinition, createAuthService({ ...shared, tokens, passwords }));
+  const cluster = bindService(
+    ClusterDefinition,
+    createClusterService({ replica, header, interceptor, clock, initialClusterToken, maxLearners, checkPeerUrls }),
+  );
+  const maintenance = bindService(
+    MaintenanceDefinition,
+    createMaintenanceService({
+      replica,
+      header,
+      interceptor,
+      snapshots,
+      apiVersion,
+      quotaBytes,
+      storeSizeBytes,
+      hasDivergedPeer,
+    }),
+  );
+  const auth = bindService(AuthDefinition, createAuthService({ replica, header, interceptor, tokens, passwords }));
   const health = bindService(HealthDefinition, createHealthService(options.serving, interceptor));
   const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
   const queues = new WaitQueues({
@@ -135,10 +160,12 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
   const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
-  all.push(bindService(MembershipDefinition, createMembershipService(shared)));
-  all.push(bindService(JoinTokensDefinition, createTokenService(shared)));
-  all.push(bindService(HistoryDefinition, createHistoryService(shared)));
-  all.push(bindService(QuotaDefinition, createQuotaService(shared)));
-  all.push(bindService(LineageDefinition, createLineageService(shared)));
+  all.push(bindService(MembershipDefinition, createMembershipService({ replica, header, interceptor })));
+  all.push(
+    bindService(JoinTokensDefinition, createTokenService({ replica, header, interceptor, clock, tokenAuthority })),
+  );
+  all.push(bindService(HistoryDefinition, createHistoryService({ replica, header, interceptor })));
+  all.push(bindService(QuotaDefinition, createQuotaService({ replica, header, interceptor, quotaMonitor, clock })));
+  all.push(bindService(LineageDefinition, createLineageService({ replica, header, interceptor })));
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

@@ -7,7 +7,6 @@ import { assert } from "../../lib/assert.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { describeRange, loggedText } from "../../replica/describe-command.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import type { ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import type { Access } from "../auth/access.ts";
@@ -59,7 +58,7 @@ export class WatchAuthorizer {
   /** Returns the cancel reason. The stream stays open, so the denial is audited here and not with the RPC. */
   #deny(error: unknown, { range }: WatcherOptions): string {
     const reason = reasonOf(error);
-    const { user, peer } = this.#context as CallContext & Partial<ObservedCall>;
+    const { user, peer } = this.#context;
     const event = { outcome: "denied", user: user && loggedText(user), address: peer, error: reason };
     this.#logger.log("debug", "denied a watch", { audit: "Watch/Watch", ...event, ...describeRange(range) });
     return reason;

@@ -7,8 +7,6 @@ export interface ObservedCall {
   readonly peer: string;
   /** The authenticated user's name as a byte string. Set by the services on the call's context. */
   user: string | undefined;
-  /** Whether a txn has deleted keys by range. Set by the KV service on the call's context once the txn is applied. */
-  hasDeletedRange?: boolean | undefined;
   /** The decoded request; undefined if it is a stream or has not arrived. It may contain secrets. */
   readonly request: unknown;
   readonly requestBytes: number;

@@ -70,7 +70,6 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
   /** The status has been sent, or the stream was aborted. */
   isFinished = false;
   user: string | undefined = undefined;
-  hasDeletedRange: boolean | undefined = undefined;
   request: unknown = undefined;
   requestBytes = 0;
   responseBytes = 0;

@@ -7,7 +7,7 @@ import type { TransportLimits } from "../limits.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
 import { H2Session, type H2SessionOptions } from "./h2-session.ts";
 
-export interface H2ConnectionOptions extends Omit<H2SessionOptions, "requestFlush" | "onFinished"> {
+export interface H2ConnectionOptions extends H2SessionOptions {
   readonly socket: ByteSocket;
   readonly flushQueue: FlushQueue;
   /** Called once when the socket has closed. `reason` is for logging. */
@@ -49,8 +49,7 @@ export class H2Connection implements Flushable {
     this.#socketPool = options.socketPool;
     this.#onClosed = options.onClosed;
     this.#onBytes = options.onBytes;
-    this.session = new H2Session({
-      ...options,
+    this.session = new H2Session(options, {
       requestFlush: () => options.flushQueue.add(this),
       onFinished: (reason, isGraceful) => this.#onFinished(reason, isGraceful),
     });

@@ -40,6 +40,9 @@ export interface H2SessionOptions {
   readonly socketPool: MemoryBudget;
   readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
+}
+
+export interface H2SessionOwner {
   /** Called when output is pending. The owner must flush {@link Sender.output} and then call {@link Sender.onFlush}. */
   readonly requestFlush: () => void;
   /**
@@ -71,7 +74,7 @@ export class H2Session implements FrameSink {
   readonly #requests: RequestFrames;
   readonly #settings = new PeerSettings();
   readonly #keepalive: Keepalive;
-  readonly #onFinished: H2SessionOptions["onFinished"];
+  readonly #onFinished: H2SessionOwner["onFinished"];
   #isFinished = false;
   #prefaceBytes = 0;
   #hasSettings = false;
@@ -84,18 +87,18 @@ export class H2Session implements FrameSink {
   /** Graceful shutdown state. Set when the first GOAWAY is sent; `isFinal` is set with the second. */
   #drain: { readonly startedAtMs: number; isFinal: boolean } | undefined;
 
-  constructor(options: H2SessionOptions) {
+  constructor(options: H2SessionOptions, { requestFlush, onFinished }: H2SessionOwner) {
     const nowMs = options.clock.nowMs();
     this.#limits = options.limits;
     this.#clock = options.clock;
-    this.#onFinished = options.onFinished;
+    this.#onFinished = onFinished;
     this.#keepalive = new Keepalive(options.keepalive, nowMs);
     this.sender = new Sender({
       slabs: options.slabs,
       sendQuota: options.sendQuota,
       maxBacklogBytes: options.limits.maxSocketBacklogBytes,
       socketPool: options.socketPool,
-      requestFlush: options.requestFlush,
+      requestFlush,
       nowMs,
     });
     const { limits, streamBudgets } = options;

@@ -12,6 +12,7 @@ import { DataDirMismatchError } from "../../../server/peers/peer-verifier.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { RoleState } from "../../../server/raft/types.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
+import type { ReplicaConfig } from "../../../server/replica/options.ts";
 import type { EventBatch } from "../../../server/state/mvcc/events.ts";
 import { StorageError } from "../../../server/storage/backend.ts";
 import { createMemoryImage, type MemoryImage } from "../../../server/storage/memory-store.ts";
@@ -84,6 +85,27 @@ export interface Life {
 export const memberDir = "/member";
 const urlOf = (id: bigint): readonly string[] => [`sim://${id}`];
 const peerOf = (id: bigint): InitialPeer => ({ id, name: "", peerUrls: urlOf(id), isLearner: false });
+
+const replicaConfigOf = (profile: FaultProfile): ReplicaConfig => ({
+  heartbeatIntervalMs: profile.heartbeatIntervalMs,
+  electionTimeoutMs: profile.electionTimeoutMs,
+  preVote: profile.preVote,
+  authTokenTtlMs: 300_000,
+  strictReconfigCheck: profile.strictReconfigCheck,
+  // Members are removed while their NOSPACE alarm is raised, and there is no operator to disarm it.
+  autoDisarm: true,
+  autoCompaction: undefined,
+  snapshotCatchUpEntries: profile.catchUpEntries,
+  maxRequestBytes: 1 << 20,
+  quotaBytes: 0,
+  slowApplyMs: 100,
+  maintenanceIntervals: {
+    corruptCheckIntervalMs: 3000,
+    corruptCheckDelayMs: 1000,
+    compactHashCheckIntervalMs: 1000,
+    scrubPeriodMs: 5000,
+  },
+});
 
 export class SimMember {
   readonly id: bigint;
@@ -208,14 +230,8 @@ export class SimMember {
 
   readonly #closers: (() => Promise<void> | void)[] = [];
 
-  async #run(life: Life): Promise<void> {
-    const { id, scheduler, network, profile, random, observer, initialIds, peers, endpoint } = this.#options;
-    const { process } = life;
-    const startedMs = scheduler.nowMs;
-    this.#closers.length = 0;
-    const disk = this.#disk;
-    disk.makeDir(memberDir);
-    await disk.syncDir("/");
+  #createStore(process: Life["process"]): SimStore {
+    const { observer } = this.#options;
     const store = new SimStore({
       image: this.#image,
       schedule: (commit) => {
@@ -236,7 +252,37 @@ export class SimMember {
         return "io";
       },
     });
-    this.#store = store;
+    return store;
+  }
+
+  async #fetchMembers(process: Life["process"], asked: readonly { readonly id: bigint }[]) {
+    const { id, network, endpoint } = this.#options;
+    await new Promise<void>((resolve) => process.clock.setTimer(network.delayMs(), resolve));
+    const isReached = (other: bigint): boolean => !network.isCut(id, other) && !network.isCut(other, id);
+    const answering = asked.find((peer) => isReached(peer.id) && endpoint(peer.id) !== undefined);
+    return answering && endpoint(answering.id)?.members();
+  }
+
+  #checkNoEntryLost(lastIndex: number): void {
+    if (this.damagedAfter !== undefined && lastIndex < this.damagedAfter)
+      this.#options.observer.onViolation(
+        this,
+        `had entries up to ${this.damagedAfter} on disk and starts with ${lastIndex}`,
+        undefined,
+      );
+    this.damagedAfter = undefined;
+  }
+
+  async #run(life: Life): Promise<void> {
+    const { id, scheduler, network, profile, random, observer, initialIds, peers } = this.#options;
+    const { process } = life;
+    const { segmentBytes, cacheBytes } = profile;
+    const startedMs = scheduler.nowMs;
+    this.#closers.length = 0;
+    const disk = this.#disk;
+    disk.makeDir(memberDir);
+    await disk.syncDir("/");
+    this.#store = this.#createStore(process);
     const lifeRandom = random.fork(`life ${life.number}`);
     const ready = createDeferred<void>();
     let transport: SimTransport | undefined;
@@ -251,42 +297,17 @@ export class SimMember {
       },
       disk,
       dir: memberDir,
-      store,
+      store: this.#store,
       clock: process.clock,
       random: lifeRandom,
       logger: this.#logger(),
       metrics: noMetrics,
-      heartbeatIntervalMs: profile.heartbeatIntervalMs,
-      electionTimeoutMs: profile.electionTimeoutMs,
-      preVote: profile.preVote,
-      authTokenTtlMs: 300_000,
-      strictReconfigCheck: profile.strictReconfigCheck,
-      // Members are removed while their NOSPACE alarm is raised, and there is no operator to disarm it.
-      autoDisarm: true,
-      catchUpEntries: profile.catchUpEntries,
-      maxRequestBytes: 1 << 20,
-      quotaBytes: 0,
-      slowApplyMs: 100,
-      maintenanceIntervals: {
-        corruptCheckIntervalMs: 3000,
-        corruptCheckDelayMs: 1000,
-        compactHashCheckIntervalMs: 1000,
-        scrubPeriodMs: 5000,
-      },
-      wal: {
-        segmentBytes: profile.segmentBytes,
-        frameBytes: profile.segmentBytes / 4,
-        cacheBytes: profile.cacheBytes,
-      },
+      config: replicaConfigOf(profile),
+      wal: { segmentBytes, frameBytes: segmentBytes / 4, cacheBytes },
       watchLimits: profile.watchLimits,
       randomId: () => this.#randomId(),
       forceNewCluster: false,
-      fetchMembers: async (asked) => {
-        await new Promise<void>((resolve) => process.clock.setTimer(network.delayMs(), resolve));
-        const isReached = (other: bigint): boolean => !network.isCut(id, other) && !network.isCut(other, id);
-        const answering = asked.find((peer) => isReached(peer.id) && endpoint(peer.id) !== undefined);
-        return answering && endpoint(answering.id)?.members();
-      },
+      fetchMembers: (asked) => this.#fetchMembers(process, asked),
       createTransport: (handler, peerVerifier) => {
         transport = new SimTransport({
           ownId: id,
@@ -335,14 +356,7 @@ export class SimMember {
       onFailed: (error) => this.#onFailed(life, error),
     });
     if (extension !== undefined) this.#closers.push(extension.close);
-    const { lastIndex } = replica.raftStatus();
-    if (this.damagedAfter !== undefined && lastIndex < this.damagedAfter)
-      observer.onViolation(
-        this,
-        `had entries up to ${this.damagedAfter} on disk and starts with ${lastIndex}`,
-        undefined,
-      );
-    this.damagedAfter = undefined;
+    this.#checkNoEntryLost(replica.raftStatus().lastIndex);
     await core.start();
     this.isRegistered = true;
     if (this.isEmptied) observer.onViolation(this, "takes part, and has forgotten what it acknowledged", undefined);

@@ -211,7 +211,7 @@ test("a stopping leader transfers to a live member rather than an equally up-to-
 });
 
 test("a follower that fell behind the log gets a snapshot: state, members, leases, alarms, and goes on from there", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   await world.value(leader.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 1000 }));
   for (let i = 0; i < 60; i++)
@@ -241,7 +241,7 @@ test("a follower that fell behind the log gets a snapshot: state, members, lease
 });
 
 test("a failed snapshot installation stops the member, and succeeds after a restart", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
   await world.clock.advance(12_000);
@@ -257,7 +257,7 @@ test("a failed snapshot installation stops the member, and succeeds after a rest
 });
 
 test("snapshot installation waits for free disk space", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
   await world.clock.advance(12_000);

@@ -49,7 +49,7 @@ test("repeated probes do not queue copies of a large entry", async () => {
 });
 
 test("a snapshot to one follower does not wait for a slow transfer to another", async () => {
-  const { world, leader, second, third } = await start(5, { catchUpEntries: 5, wal: { segmentBytes: 8192 } });
+  const { world, leader, second, third } = await start(5, { snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   for (const member of [second, third]) world.cut(member, ...world.members);
   for (let i = 0; i < 60; i++) await world.value(leader.put("k", `${i}`.padEnd(400)));
   await world.clock.advance(12_000);

@@ -10,7 +10,7 @@ import { World, type WorldMember } from "./world.ts";
 
 /** Creates three members; the third is partitioned and misses more entries than the WAL retains. */
 async function withStraggler(write: (leader: WorldMember, i: number) => Promise<unknown>, worlds = World) {
-  const world = await worlds.start(3, { catchUpEntries: 5, wal: { segmentBytes: 8192 } });
+  const world = await worlds.start(3, { snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   const leader = world.leader as WorldMember;
   const [second, third] = world.followers as [WorldMember, WorldMember];
   await world.value(leader.put("watched", "x"));

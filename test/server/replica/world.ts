@@ -10,6 +10,8 @@ import { type MemberCore, type MemberCoreOptions, openMemberCore } from "../../.
 import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import type { Message, SnapshotMessage } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
+import { maintenanceIntervals } from "../../../server/replica/maintenance/maintenance-intervals.ts";
+import type { ReplicaConfig } from "../../../server/replica/options.ts";
 import type { Replica } from "../../../server/replica/replica.ts";
 import type { PeerAddress, PeerHandler, Transport } from "../../../server/replica/transport.ts";
 import type { ApplyOutcome } from "../../../server/state/outcome.ts";
@@ -22,19 +24,24 @@ import { VirtualClock } from "../../support/virtual-clock.ts";
 const folder = "/data/member";
 const hopMs = 1;
 
-type Settings = Partial<
-  Pick<
-    MemberCoreOptions,
-    | "quotaBytes"
-    | "electionTimeoutMs"
-    | "catchUpEntries"
-    | "strictReconfigCheck"
-    | "maxRequestBytes"
-    | "wal"
-    | "commandSteps"
-    | "maintenanceIntervals"
-  >
-> & { readonly capacityBytes?: number };
+type Settings = Partial<ReplicaConfig & Pick<MemberCoreOptions, "wal" | "commandSteps">> & {
+  readonly capacityBytes?: number;
+};
+
+const defaults: ReplicaConfig = {
+  quotaBytes: 0,
+  snapshotCatchUpEntries: 1000,
+  strictReconfigCheck: false,
+  maxRequestBytes: 1024 * 1024,
+  preVote: true,
+  authTokenTtlMs: 300_000,
+  heartbeatIntervalMs: 100,
+  electionTimeoutMs: 1000,
+  slowApplyMs: 100,
+  autoCompaction: undefined,
+  autoDisarm: false,
+  maintenanceIntervals,
+};
 
 const urlOf = (id: bigint): string => `http://10.0.0.${id}:2380`;
 
@@ -268,14 +275,7 @@ export class WorldMember {
     const initialPeers = others.map((peer) => ({ ...peer, name: `m${peer.id}`, isLearner: false }));
     const core = await openMemberCore({
       fetchMembers: async () => undefined,
-      quotaBytes: 0,
-      catchUpEntries: 1000,
-      strictReconfigCheck: false,
-      maxRequestBytes: 1024 * 1024,
-      preVote: true,
-      authTokenTtlMs: 300_000,
-      heartbeatIntervalMs: 100,
-      electionTimeoutMs: 1000,
+      config: { ...defaults, ...this.#settings },
       ...this.#settings,
       identity: { memberId: this.id, clusterId: 1n, initialMembers, initialPeers },
       disk: this.disk,

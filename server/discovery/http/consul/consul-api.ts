@@ -79,10 +79,11 @@ export class ConsulApi {
     const readings = new Readings({ view, catalog: this.#catalog, datacenter, clock });
     const logger = createSampledLogger(options.logger, clock).child("discovery/consul-api");
     if (features !== undefined) {
-      const { registration } = features;
-      this.#callers = new Callers({ ...features, clock });
-      const common = { callers: this.#callers, held, clock, logger };
-      this.#agent = registration && new ConsulAgent({ ...common, ...registration, view, localHost, recent });
+      const { registration, connect, hasCertificate } = features;
+      this.#callers = new Callers({ connect, hasCertificate, clock });
+      const callers = this.#callers;
+      this.#agent =
+        registration && new ConsulAgent({ ...registration, view, localHost, recent, callers, held, clock, logger });
     }
     const prefixes = features?.kvPrefixes ?? [];
     this.#kv = new ConsulKv({ prefixes, callers: this.#callers, held, clock, random, logger });

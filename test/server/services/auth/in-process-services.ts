@@ -67,8 +67,8 @@ export class InProcessServices {
       for (const close of closers.reverse()) await close();
     });
     const { replica, backend, hub, peerVerifier, start } = await openMemberCore({
-      ...config,
-      catchUpEntries: config.snapshotCatchUpEntries,
+      config,
+      forceNewCluster: false,
       identity: {
         memberId: peer.id,
         clusterId: 1n,
@@ -118,7 +118,7 @@ export class InProcessServices {
     const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics: noMetrics });
     closers.push(() => quotaMonitor.close());
     const services = createServices({
-      ...config,
+      config,
       clusterId: 1n,
       metrics: noMetrics,
       replica,
