@@ -1,11 +1,22 @@
-// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, file length, links,
+// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, function length, links,
 // lint and up-to-date generated code.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative, sep } from "node:path";
 import { test } from "node:test";
+import { isCallExpression, isFunctionLikeDeclaration, type Node, type SourceFile } from "typescript/unstable/ast";
+import { API } from "typescript/unstable/sync";
 import { repositoryRoot } from "./support/paths.ts";
 
 type Rule = { readonly prefix: string; readonly may: readonly string[] };
@@ -319,21 +330,7 @@ const impure =
 /** Modules whose subdirectories must not depend on each other cyclically. */
 const modulesWithSubdirs = ["server/transport", "sdk", "recipes"];
 
-/** A longer file usually has two responsibilities. One that does not is listed here with the reason, not split to fit. */
-const maxFileLines = 500;
-const longFiles: { readonly [file: string]: string } = {
-  "sdk/client.ts": "the public Client class with its docstrings",
-  "recipes/internal/leased-key/leased-key-reconciler.ts": "one state machine",
-  "recipes/config/config.ts": "the public Config class with its docstrings",
-  "recipes/config/config-releases.ts": "the public ConfigReleases class with its docstrings",
-  "server/server.ts": "the composition root: all wiring, in start order",
-  "server/replica/replica.ts": "the composition root of the replica",
-  "server/watch/watch-hub.ts": "the states of a watcher and all transitions between them",
-  "server/state/mvcc/mvcc-store.ts": "the read side of the MVCC tables",
-  "test/tidy.test.ts": "the rules of the tree and their checks",
-  "server/cli/serve/flags-table.ts": "one declaration for each server flag",
-  "test/e2e/cli/flags.test.ts": "one test for each group of server flags",
-};
+const maxFunctionLines = 100;
 
 const topLevel = [
   "package.json",
@@ -562,14 +559,47 @@ test("tests start asynchronous child processes only through the launcher", () =>
   assert.deepEqual(found, [], "use launch or run from test/support/process.ts");
 });
 
-test("files stay within the line limit or are listed as exceptions", () => {
-  const long = sources
-    .filter((file) => !file.startsWith("proto/gen/"))
-    .map((file) => ({ file, lines: (textOf.get(file) ?? "").split("\n").length }))
-    .filter(({ file, lines }) => lines > maxFileLines && longFiles[file] === undefined)
-    .map(({ file, lines }) => `${file}: ${lines} lines`);
-  assert.deepEqual(long, []);
+test("no function exceeds the line limit", () => {
+  const scratch = mkdtempSync(join(tmpdir(), "quorate-functions-"));
+  const api = new API({ cwd: repositoryRoot });
+  try {
+    const scripts = filesBelow("scripts").filter((file) => file.endsWith(".mjs") && !file.includes("node_modules/"));
+    const files = [...sources.filter((file) => !file.startsWith("proto/gen/")), ...scripts];
+    const paths = files.map((file) => join(repositoryRoot, file));
+    const project = join(scratch, "tsconfig.json");
+    const compilerOptions = { allowJs: true, noResolve: true, noLib: true, types: [] };
+    writeFileSync(project, JSON.stringify({ compilerOptions, files: paths }));
+    const { program } = api.updateSnapshot({ openProjects: [project] }).getProject(project)!;
+    const long = files.flatMap((file, at) =>
+      longFunctions(program.getSourceFile(paths[at]!)!).map((found) => `${file}:${found}`),
+    );
+    assert.deepEqual(long, []);
+  } finally {
+    api.close();
+    rmSync(scratch, { recursive: true, force: true });
+  }
 });
+
+/**
+ * Counts every line, including comments, which Biome's rule for this omits. The only exception is a list of tests: a
+ * function is measured without the tests that it declares, and each of those is measured by itself.
+ */
+function longFunctions(source: SourceFile): string[] {
+  const found: string[] = [];
+  const lineOf = (position: number): number => source.getLineAndCharacterOfPosition(position).line + 1;
+  /** Returns the number of lines in `node` that belong to tests. */
+  const visit = (node: Node): number => {
+    const isTest = isCallExpression(node) && /^(t\.test|test|it|describe|on)$/.test(node.expression.getText());
+    const isFunction = isFunctionLikeDeclaration(node);
+    const lines = isTest || isFunction ? lineOf(node.end) - lineOf(node.getStart()) + 1 : Number.POSITIVE_INFINITY;
+    let testLines = 0;
+    if (lines > maxFunctionLines) node.forEachChild((child) => void (testLines += visit(child)));
+    if (isFunction && lines - testLines > maxFunctionLines) found.push(`${lineOf(node.getStart())}: ${lines} lines`);
+    return isTest ? lines : testLines;
+  };
+  visit(source);
+  return found;
+}
 
 test("every product file is reachable from an entry point", () => {
   const reached = new Set<string>();

@@ -3,7 +3,7 @@
 
 import type { LeaseLostReason } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { listen } from "./listen.ts";
+import { type Listeners, listen } from "./listen.ts";
 import { requestCode } from "./status-names.ts";
 
 interface Labels {
@@ -78,6 +78,18 @@ const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeM
  */
 export function collectMetrics(prometheus: PrometheusModule, options: MetricsOptions = {}): () => void {
   checkOptions(options, ["prefix", "registry", "groupOf"], "collectMetrics");
+  const instruments = createInstruments(prometheus, options);
+  const stop = listen({ ...clientListeners(instruments), ...recipeListeners(instruments) });
+  return () => {
+    stop();
+    instruments.removeAll();
+  };
+}
+
+type Instruments = ReturnType<typeof createInstruments>;
+
+/** Returns functions that each register a metric and return the function that updates it. */
+function createInstruments(prometheus: PrometheusModule, options: MetricsOptions) {
   const { prefix = "quorate_", registry = prometheus.register, groupOf } = options;
   const names: string[] = [];
   const describe = (name: string, help: string, labelNames: readonly string[]): MetricConfiguration => {
@@ -107,7 +119,13 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
   };
   const grouped = groupOf === undefined ? [] : ["name"];
   const groupLabel = (name: string): Labels => (groupOf === undefined ? {} : { name: groupOf(name) });
+  const removeAll = (): void => {
+    for (const name of names) registry.removeSingleMetric(name);
+  };
+  return { counter, histogram, level, grouped, groupLabel, removeAll };
+}
 
+function clientListeners({ counter, histogram, level }: Instruments): Listeners {
   const onCall = counter(
     "calls_total",
     "Total number of calls, by method and error code (OK on success)",
@@ -131,6 +149,41 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
   const onLate = counter("lease_renewals_late_total", "Total number of overdue keepalives");
   const onLoss = counter("leases_lost_total", "Total number of lost leases, excluding released ones", "reason");
   const onStall = histogram("event_loop_stall_seconds", "Duration of event loop stalls in seconds", stallSeconds);
+
+  for (const open of [connections, watches, leases]) open(0);
+  for (const reason of leaseLosses) onLoss({ reason }, 0);
+  return {
+    call: ({ method: path, durationMs, attempts, error }) => {
+      const method = path.slice(1);
+      onCall({ method, code: error?.code ?? "OK" });
+      onCallEnd({ method }, durationMs);
+      if (attempts > 1) onRetry({ method }, attempts - 1);
+      if (error?.outcome === "unknown") onUnknown();
+    },
+    connection: ({ event }) => {
+      onConnection({ event });
+      if (event === "open") connections(1);
+      else if (event === "closed") connections(-1);
+    },
+    watch: ({ event }) => {
+      onWatch({ event });
+      if (event === "start") watches(1);
+      else if (event === "end") watches(-1);
+    },
+    lease: ({ event, ms, reason }) => {
+      if (event === "grant") leases(1);
+      else if (event === "renew") onRenewal();
+      else if (event === "late") onLate();
+      else if (event === "stall") onStall({}, ms);
+      else {
+        leases(-1);
+        if (reason !== undefined && reason !== "released") onLoss({ reason });
+      }
+    },
+  };
+}
+
+function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Instruments): Listeners {
   const waitLabels = ["kind", "result", ...grouped];
   const onWaited = histogram(
     "lock_wait_seconds",
@@ -184,39 +237,10 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
     "event",
   );
 
-  for (const open of [connections, watches, leases]) open(0);
-  for (const reason of leaseLosses) onLoss({ reason }, 0);
   for (const event of ["applied", "rejected", "last-good", "incomplete"]) onConfig({ event }, 0);
 
   const states = new Map<string, Labels>();
-  const stop = listen({
-    call: ({ method: path, durationMs, attempts, error }) => {
-      const method = path.slice(1);
-      onCall({ method, code: error?.code ?? "OK" });
-      onCallEnd({ method }, durationMs);
-      if (attempts > 1) onRetry({ method }, attempts - 1);
-      if (error?.outcome === "unknown") onUnknown();
-    },
-    connection: ({ event }) => {
-      onConnection({ event });
-      if (event === "open") connections(1);
-      else if (event === "closed") connections(-1);
-    },
-    watch: ({ event }) => {
-      onWatch({ event });
-      if (event === "start") watches(1);
-      else if (event === "end") watches(-1);
-    },
-    lease: ({ event, ms, reason }) => {
-      if (event === "grant") leases(1);
-      else if (event === "renew") onRenewal();
-      else if (event === "late") onLate();
-      else if (event === "stall") onStall({}, ms);
-      else {
-        leases(-1);
-        if (reason !== undefined && reason !== "released") onLoss({ reason });
-      }
-    },
+  return {
     ownership: ({ kind, event, name, ms }) => {
       const labels = { kind, ...groupLabel(name) };
       if (event === "held" || event === "failed") onWaited({ ...labels, result: event }, ms);
@@ -249,9 +273,5 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
       onRequestRetry(labels, Math.max(0, request.attempts - 1));
     },
     config: ({ event }) => onConfig({ event }),
-  });
-  return () => {
-    stop();
-    for (const name of names) registry.removeSingleMetric(name);
   };
 }

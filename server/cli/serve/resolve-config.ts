@@ -120,17 +120,90 @@ function resolveMember(
   problems: Problem[],
   warnings: string[],
 ): MemberConfig {
-  const expect = (isValid: boolean, name: string, expected: string, example: string): void => {
-    const found = `"${table.string(name)}"`;
-    if (!isValid)
-      problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
-  };
-
   const name = table.string("name");
   const peerUrls = table.list("initial-advertise-peer-urls");
   const initialCluster =
     table.setting("initial-cluster") === undefined ? [{ name, peerUrls }] : clusterOf(table.list("initial-cluster"));
   checkUrls(table, problems);
+  checkRanges(table, problems);
+  if (table.setting("initial-cluster") !== undefined) checkCluster(table, initialCluster, problems);
+  if (table.setting("listen-client-urls") !== undefined && table.setting("advertise-client-urls") === undefined) {
+    problems.push({
+      label: "--advertise-client-urls",
+      found: `not set, but ${table.label("listen-client-urls")} is set`,
+      expected: "the URLs that clients use to reach this member",
+      type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
+    });
+  }
+  const backup = resolveBackup(table, problems, warnings);
+  const maxFeatureVersion = table.integer("max-feature-version");
+  const progressMs = table.durationMs("watch-progress-notify-interval");
+  const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
+  return {
+    name,
+    dataDir,
+    walDir: table.string("wal-dir") === "" ? undefined : table.string("wal-dir"),
+    listenClientUrls: table.list("listen-client-urls"),
+    listenClientHttpUrls: table.list("listen-client-http-urls"),
+    advertiseClientUrls: table.list("advertise-client-urls"),
+    listenMetricsUrls: table.list("listen-metrics-urls"),
+    listenPeerUrls: table.list("listen-peer-urls"),
+    initialAdvertisePeerUrls: peerUrls,
+    initialCluster,
+    initialClusterState: table.string("initial-cluster-state") === "existing" ? "existing" : "new",
+    initialClusterToken: table.string("initial-cluster-token"),
+    ...resolveJoin(table, dataDir, environment, problems),
+    forceNewCluster: table.boolean("force-new-cluster"),
+    strictReconfigCheck: table.boolean("strict-reconfig-check"),
+    authToken: resolveAuthToken(table, problems),
+    authTokenTtlMs: table.integer("auth-token-ttl") * 1000,
+    bcryptCost: table.integer("bcrypt-cost"),
+    maxLearners: table.integer("max-learners"),
+    ...(maxFeatureVersion === 0 ? {} : { maxFeatureVersion }),
+    preVote: table.boolean("pre-vote"),
+    snapshotCatchUpEntries: table.integer("snapshot-catchup-entries"),
+    enableGrpcGateway: table.boolean("enable-grpc-gateway"),
+    enableV2: table.boolean("enable-v2"),
+    httpAccess: resolveHttpAccess(table, problems),
+    clientTls: resolveTls(table, "client", problems),
+    peerTls: resolveTls(table, "peer", problems),
+    verifyPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
+    ...resolveConnections(table, warnings),
+    heartbeatIntervalMs: table.integer("heartbeat-interval"),
+    electionTimeoutMs: table.integer("election-timeout"),
+    maxTxnOps: table.integer("max-txn-ops"),
+    maxRequestBytes: table.integer("max-request-bytes"),
+    auditLog: table.string("audit-log") || "default",
+    auditLogWrites: table.boolean("audit-log-writes"),
+    slowCallMs: table.durationMs("warning-unary-request-duration") || 300,
+    slowApplyMs: table.durationMs("warning-apply-duration") || 100,
+    defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
+    quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
+    memoryBudgetBytes:
+      table.integer("memory-budget-bytes") || defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
+    maintenanceIntervals: {
+      ...maintenanceIntervals,
+      corruptCheckIntervalMs: Math.max(0, table.durationMs("corrupt-check-time")),
+      compactHashCheckIntervalMs: Math.max(0, table.durationMs("compact-hash-check-time")),
+    },
+    initialCorruptCheck: table.gate("InitialCorruptCheck"),
+    autoCompaction: resolveAutoCompaction(table, problems, warnings),
+    ...(backup && { backup }),
+    autoDefrag: table.boolean("auto-defrag"),
+    autoDisarm: table.boolean("auto-disarm"),
+    watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(minWatchProgressMs, progressMs),
+    enablePprof: table.boolean("enable-pprof"),
+    apiVersion: apiVersionOf(environment, problems),
+  };
+}
+
+/** Reports each flag whose value has the right type but is out of range. */
+function checkRanges(table: SettingsTable, problems: Problem[]): void {
+  const expect = (isValid: boolean, name: string, expected: string, example: string): void => {
+    const found = `"${table.string(name)}"`;
+    if (!isValid)
+      problems.push({ label: table.label(name), found, expected, type: typedAs(table.label(name), example) });
+  };
 
   const heartbeatIntervalMs = table.integer("heartbeat-interval");
   const electionTimeoutMs = table.integer("election-timeout");
@@ -164,74 +237,8 @@ function resolveMember(
   expect(table.integer("auth-token-ttl") > 0, "auth-token-ttl", "at least 1 second", "300");
   const cost = table.integer("bcrypt-cost");
   expect(cost >= 4 && cost <= 31, "bcrypt-cost", "an integer from 4 to 31", "10");
+  const name = table.string("name");
   expect(name !== "" && !/[=,]/.test(name), "name", 'a non-empty name without "=" or ","', "a");
-  if (table.setting("initial-cluster") !== undefined) checkCluster(table, initialCluster, problems);
-  if (table.setting("listen-client-urls") !== undefined && table.setting("advertise-client-urls") === undefined) {
-    problems.push({
-      label: "--advertise-client-urls",
-      found: `not set, but ${table.label("listen-client-urls")} is set`,
-      expected: "the URLs that clients use to reach this member",
-      type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
-    });
-  }
-  const backup = resolveBackup(table, problems, warnings);
-  const progressMs = table.durationMs("watch-progress-notify-interval");
-  const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
-  return {
-    name,
-    dataDir,
-    walDir: table.string("wal-dir") === "" ? undefined : table.string("wal-dir"),
-    listenClientUrls: table.list("listen-client-urls"),
-    listenClientHttpUrls: table.list("listen-client-http-urls"),
-    advertiseClientUrls: table.list("advertise-client-urls"),
-    listenMetricsUrls: table.list("listen-metrics-urls"),
-    listenPeerUrls: table.list("listen-peer-urls"),
-    initialAdvertisePeerUrls: peerUrls,
-    initialCluster,
-    initialClusterState: table.string("initial-cluster-state") === "existing" ? "existing" : "new",
-    initialClusterToken: table.string("initial-cluster-token"),
-    ...resolveJoin(table, dataDir, environment, problems),
-    forceNewCluster: table.boolean("force-new-cluster"),
-    strictReconfigCheck: table.boolean("strict-reconfig-check"),
-    authToken: resolveAuthToken(table, problems),
-    authTokenTtlMs: table.integer("auth-token-ttl") * 1000,
-    bcryptCost: table.integer("bcrypt-cost"),
-    maxLearners: table.integer("max-learners"),
-    ...(maxFeatureVersion === 0 ? {} : { maxFeatureVersion }),
-    preVote: table.boolean("pre-vote"),
-    snapshotCatchUpEntries: table.integer("snapshot-catchup-entries"),
-    enableGrpcGateway: table.boolean("enable-grpc-gateway"),
-    enableV2: table.boolean("enable-v2"),
-    httpAccess: resolveHttpAccess(table, problems),
-    clientTls: resolveTls(table, "client", problems),
-    peerTls: resolveTls(table, "peer", problems),
-    verifyPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
-    ...resolveConnections(table, warnings),
-    heartbeatIntervalMs,
-    electionTimeoutMs,
-    maxTxnOps: table.integer("max-txn-ops"),
-    maxRequestBytes: table.integer("max-request-bytes"),
-    auditLog: table.string("audit-log") || "default",
-    auditLogWrites: table.boolean("audit-log-writes"),
-    slowCallMs: table.durationMs("warning-unary-request-duration") || 300,
-    slowApplyMs: table.durationMs("warning-apply-duration") || 100,
-    defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
-    quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
-    memoryBudgetBytes: memoryBudgetBytes || defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
-    maintenanceIntervals: {
-      ...maintenanceIntervals,
-      corruptCheckIntervalMs: Math.max(0, table.durationMs("corrupt-check-time")),
-      compactHashCheckIntervalMs: Math.max(0, table.durationMs("compact-hash-check-time")),
-    },
-    initialCorruptCheck: table.gate("InitialCorruptCheck"),
-    autoCompaction: resolveAutoCompaction(table, problems, warnings),
-    ...(backup && { backup }),
-    autoDefrag: table.boolean("auto-defrag"),
-    autoDisarm: table.boolean("auto-disarm"),
-    watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(minWatchProgressMs, progressMs),
-    enablePprof: table.boolean("enable-pprof"),
-    apiVersion: apiVersionOf(environment, problems),
-  };
 }
 
 /** Converts etcd's convention (0: default, negative: unlimited) to MemberConfig's (0: unlimited). */

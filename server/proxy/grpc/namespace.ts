@@ -72,52 +72,8 @@ export function createNamespace(prefix: Uint8Array): Namespace {
   const stripKeyValue = <Found extends KeyValue | undefined>(kv: Found): Found =>
     kv === undefined ? kv : { ...kv, key: stripKey(kv.key) };
 
-  const prefixTxn = (request: TxnRequest): TxnRequest => ({
-    compare: request.compare.map(prefixRange),
-    success: request.success.map(prefixOperation),
-    failure: request.failure.map(prefixOperation),
-  });
-  const prefixOperation = ({ request }: TxnRequest["success"][number]): TxnRequest["success"][number] => {
-    switch (request?.$case) {
-      case "requestRange":
-        return { request: { ...request, value: prefixRange(request.value) } };
-      case "requestPut":
-        return { request: { ...request, value: withPrefixedKey(request.value) } };
-      case "requestDeleteRange":
-        return { request: { ...request, value: prefixRange(request.value) } };
-      case "requestTxn":
-        return { request: { ...request, value: prefixTxn(request.value) } };
-      case undefined:
-        return { request };
-    }
-  };
-  const stripRange = (response: RangeResponse): RangeResponse => ({
-    ...response,
-    kvs: response.kvs.map(stripKeyValue),
-  });
-  const stripPut = (response: PutResponse): PutResponse => ({ ...response, prevKv: stripKeyValue(response.prevKv) });
-  const stripDelete = (response: DeleteRangeResponse): DeleteRangeResponse => ({
-    ...response,
-    prevKvs: response.prevKvs.map(stripKeyValue),
-  });
-  const stripTxn = (response: TxnResponse): TxnResponse => ({
-    ...response,
-    responses: response.responses.map(stripResult),
-  });
-  const stripResult = ({ response }: TxnResponse["responses"][number]): TxnResponse["responses"][number] => {
-    switch (response?.$case) {
-      case "responseRange":
-        return { response: { ...response, value: stripRange(response.value) } };
-      case "responsePut":
-        return { response: { ...response, value: stripPut(response.value) } };
-      case "responseDeleteRange":
-        return { response: { ...response, value: stripDelete(response.value) } };
-      case "responseTxn":
-        return { response: { ...response, value: stripTxn(response.value) } };
-      case undefined:
-        return { response };
-    }
-  };
+  const prefixTxn = txnPrefixer(prefixRange, withPrefixedKey);
+  const { stripRange, stripPut, stripDelete, stripTxn } = kvResponseStrippers(stripKeyValue);
   const hasPrefix = (key: Uint8Array): boolean => Buffer.compare(key.subarray(0, prefix.length), prefix) === 0;
   const prefixName = <Named extends { readonly name: Uint8Array }>(named: Named): Named => ({
     ...named,
@@ -198,4 +154,63 @@ export function createNamespace(prefix: Uint8Array): Namespace {
       prevKv: stripKeyValue(event.prevKv),
     })),
   };
+}
+
+/** Returns a function that prefixes the keys of a txn, including those of nested txns. */
+function txnPrefixer(
+  prefixRange: <Range extends KeyRange>(range: Range) => Range,
+  withPrefixedKey: (put: PutRequest) => PutRequest,
+): (request: TxnRequest) => TxnRequest {
+  const prefixTxn = (request: TxnRequest): TxnRequest => ({
+    compare: request.compare.map(prefixRange),
+    success: request.success.map(prefixOperation),
+    failure: request.failure.map(prefixOperation),
+  });
+  const prefixOperation = ({ request }: TxnRequest["success"][number]): TxnRequest["success"][number] => {
+    switch (request?.$case) {
+      case "requestRange":
+        return { request: { ...request, value: prefixRange(request.value) } };
+      case "requestPut":
+        return { request: { ...request, value: withPrefixedKey(request.value) } };
+      case "requestDeleteRange":
+        return { request: { ...request, value: prefixRange(request.value) } };
+      case "requestTxn":
+        return { request: { ...request, value: prefixTxn(request.value) } };
+      case undefined:
+        return { request };
+    }
+  };
+  return prefixTxn;
+}
+
+/** Returns the functions that remove the prefix from the keys in KV responses. */
+function kvResponseStrippers(stripKeyValue: <Found extends KeyValue | undefined>(kv: Found) => Found) {
+  const stripRange = (response: RangeResponse): RangeResponse => ({
+    ...response,
+    kvs: response.kvs.map(stripKeyValue),
+  });
+  const stripPut = (response: PutResponse): PutResponse => ({ ...response, prevKv: stripKeyValue(response.prevKv) });
+  const stripDelete = (response: DeleteRangeResponse): DeleteRangeResponse => ({
+    ...response,
+    prevKvs: response.prevKvs.map(stripKeyValue),
+  });
+  const stripTxn = (response: TxnResponse): TxnResponse => ({
+    ...response,
+    responses: response.responses.map(stripResult),
+  });
+  const stripResult = ({ response }: TxnResponse["responses"][number]): TxnResponse["responses"][number] => {
+    switch (response?.$case) {
+      case "responseRange":
+        return { response: { ...response, value: stripRange(response.value) } };
+      case "responsePut":
+        return { response: { ...response, value: stripPut(response.value) } };
+      case "responseDeleteRange":
+        return { response: { ...response, value: stripDelete(response.value) } };
+      case "responseTxn":
+        return { response: { ...response, value: stripTxn(response.value) } };
+      case undefined:
+        return { response };
+    }
+  };
+  return { stripRange, stripPut, stripDelete, stripTxn };
 }

@@ -44,14 +44,6 @@ export function createQuotaService(options: QuotaServiceOptions): ServiceImpleme
     return permissions?.isRoot === true ? undefined : permissions;
   }
 
-  function warningAbout(user: string): string {
-    if (!machine.auth.isEnabled) return "auth is disabled, and rate limits apply only to authenticated users";
-    if (user === "") return "";
-    const permissions = machine.auth.permissionsOf(nameOfText(user));
-    if (permissions === undefined) return `user ${JSON.stringify(user)} does not exist`;
-    return permissions.isRoot ? `user ${JSON.stringify(user)} has the root role, which is never limited` : "";
-  }
-
   return {
     quotaSet: interceptor.unary(path("QuotaSet"), async (request, _context, { principal }) => {
       const prefix = byteStringFrom(request.prefix);
@@ -70,7 +62,7 @@ export function createQuotaService(options: QuotaServiceOptions): ServiceImpleme
       await replica.readBarrier();
       const existed = machine.settings.get(name) !== undefined;
       expectResult((await replica.proposeInternal({ kind: "setting", name, value }, principal)).result, "setting");
-      return { header: header.fields(), existed, warning: isRemoval ? "" : warningAbout(request.user) };
+      return { header: header.fields(), existed, warning: isRemoval ? "" : warningAbout(replica, request.user) };
     }),
     quotaList: interceptor.unary(path("QuotaList"), async (_request, _context, caller) => {
       await replica.readBarrier();
@@ -136,6 +128,14 @@ export function createQuotaService(options: QuotaServiceOptions): ServiceImpleme
       };
     }),
   };
+}
+
+function warningAbout({ machine }: Replica, user: string): string {
+  if (!machine.auth.isEnabled) return "auth is disabled, and rate limits apply only to authenticated users";
+  if (user === "") return "";
+  const permissions = machine.auth.permissionsOf(nameOfText(user));
+  if (permissions === undefined) return `user ${JSON.stringify(user)} does not exist`;
+  return permissions.isRoot ? `user ${JSON.stringify(user)} has the root role, which is never limited` : "";
 }
 
 function toLimit(limit: bigint): number {

@@ -104,14 +104,8 @@ test("services survive the loss of all three members and a restore from S3", { s
       // Once a restored cluster has saved backups too, the file has to be named.
       const backups = await location.list(signal);
       const isOneCluster = new Set(backups.map((backup) => backup.identity)).size === 1;
-      const text = await quorate(
-        "snapshot",
-        "restore",
-        isOneCluster ? s3.url("drill") : backups.at(-1)!.url,
-        `--data-dir=${first.dataDir}`,
-        ...identity,
-        ...flags,
-      );
+      const source = isOneCluster ? s3.url("drill") : backups.at(-1)!.url;
+      const text = await quorate("snapshot", "restore", source, `--data-dir=${first.dataDir}`, ...identity, ...flags);
       assert.match(text, new RegExp(`^Restored s3://.*-r${saved}\\.db`));
       mkdirSync(pkiDir, { mode: 0o700 });
       cpSync(caBackup, join(pkiDir, "ca"), { recursive: true });

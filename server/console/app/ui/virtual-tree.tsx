@@ -32,8 +32,7 @@ const spare = 8;
 export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): JSX.Element {
   const { label, rows, content, onSelect, onToggle, onVisible } = props;
   const id = useId();
-  const box = useRef<HTMLDivElement>(null);
-  const [view, setView] = useState({ top: 0, height: 600 });
+  const { box, view, measure } = useViewport();
   const [activeKey, setActiveKey] = useState<string>();
   const selected = rows.findIndex((row) => row.isSelected);
   const found = activeKey === undefined ? -1 : rows.findIndex(({ key }) => key === activeKey);
@@ -42,13 +41,6 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
   const first = Math.max(0, Math.floor(view.top / treeRowPixels) - spare);
   const last = Math.min(rows.length, Math.ceil((view.top + view.height) / treeRowPixels) + spare);
   useEffect(() => onVisible?.(rows.slice(first, last)));
-  useEffect(() => {
-    const { current } = box;
-    if (current === null) return;
-    const observer = new ResizeObserver(() => setView({ top: current.scrollTop, height: current.clientHeight }));
-    observer.observe(current);
-    return () => observer.disconnect();
-  }, []);
 
   const scrollTo = (index: number): void => {
     const top = index * treeRowPixels;
@@ -68,27 +60,10 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
     setActiveKey(row.key);
     scrollTo(rows.indexOf(row));
   };
-  const parentOf = (index: number): number => {
-    const { level } = rows[index]!;
-    return rows.findLastIndex((row, other) => other < index && row.level < level);
-  };
   const onKeyDown = (event: TargetedKeyboardEvent<HTMLDivElement>): void => {
-    const row = rows[active];
-    if (row === undefined || event.altKey || event.ctrlKey || event.metaKey) return;
+    if (event.altKey || event.ctrlKey || event.metaKey) return;
     const pageRows = Math.max(1, Math.floor(view.height / treeRowPixels) - 1);
-    const actions: { readonly [key: string]: () => void } = {
-      ArrowDown: () => goTo(active + 1),
-      ArrowUp: () => goTo(active - 1),
-      PageDown: () => goTo(active + pageRows),
-      PageUp: () => goTo(active - pageRows),
-      Home: () => goTo(0),
-      End: () => goTo(rows.length - 1),
-      ArrowRight: () => (row.isOpen === false ? onToggle?.(row) : row.isOpen ? goTo(active + 1) : undefined),
-      ArrowLeft: () => (row.isOpen ? onToggle?.(row) : row.level > 1 ? goTo(parentOf(active)) : undefined),
-      Enter: () => onSelect(row),
-      " ": () => onSelect(row),
-    };
-    const action = actions[event.key];
+    const action = keyActions(props, active, pageRows, goTo)[event.key];
     if (action === undefined) return;
     event.preventDefault();
     action();
@@ -107,7 +82,7 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
       aria-activedescendant={activeRow === undefined ? undefined : `${id}-${active}`}
       tabIndex={0}
       onKeyDown={onKeyDown}
-      onScroll={({ currentTarget }) => setView({ top: currentTarget.scrollTop, height: currentTarget.clientHeight })}
+      onScroll={({ currentTarget }) => measure(currentTarget)}
     >
       <div class="tree-rows" role="presentation" style={{ height: `${rows.length * treeRowPixels}px` }}>
         {shown.map(({ row, index }) => (
@@ -149,4 +124,43 @@ export function VirtualTree<Row extends TreeRow>(props: VirtualTreeProps<Row>): 
       </div>
     </div>
   );
+}
+
+/** Tracks the scroll position and the height of the element that `box` refers to. */
+function useViewport() {
+  const box = useRef<HTMLDivElement>(null);
+  const [view, setView] = useState({ top: 0, height: 600 });
+  const measure = ({ scrollTop, clientHeight }: HTMLElement): void => setView({ top: scrollTop, height: clientHeight });
+  useEffect(() => {
+    const { current } = box;
+    if (current === null) return;
+    const observer = new ResizeObserver(() => measure(current));
+    observer.observe(current);
+    return () => observer.disconnect();
+  }, []);
+  return { box, view, measure };
+}
+
+/** Returns what each key does while the row at `active` has the focus. */
+function keyActions<Row extends TreeRow>(
+  { rows, onSelect, onToggle }: VirtualTreeProps<Row>,
+  active: number,
+  pageRows: number,
+  goTo: (index: number) => void,
+): { readonly [key: string]: () => void } {
+  const row = rows[active];
+  if (row === undefined) return {};
+  const parent = (): number => rows.findLastIndex(({ level }, index) => index < active && level < row.level);
+  return {
+    ArrowDown: () => goTo(active + 1),
+    ArrowUp: () => goTo(active - 1),
+    PageDown: () => goTo(active + pageRows),
+    PageUp: () => goTo(active - pageRows),
+    Home: () => goTo(0),
+    End: () => goTo(rows.length - 1),
+    ArrowRight: () => (row.isOpen === false ? onToggle?.(row) : row.isOpen ? goTo(active + 1) : undefined),
+    ArrowLeft: () => (row.isOpen ? onToggle?.(row) : row.level > 1 ? goTo(parent()) : undefined),
+    Enter: () => onSelect(row),
+    " ": () => onSelect(row),
+  };
 }

@@ -99,16 +99,13 @@ const sum = (a: Report, b: ImportResponse, progress: number): Report => ({
   ...(b.end === undefined ? {} : { end: b.end }),
 });
 
-type Step = "choosing" | "comparing" | "looking" | "writing" | "over";
+type Step = "choosing" | "comparing" | "reviewing" | "writing" | "finished";
 
-export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
-  const [file, setFile] = useState<File>();
-  const [step, setStep] = useState<Step>("choosing");
-  const [withLeased, setWithLeased] = useState(false);
-  const [preview, setPreview] = useState(blank);
-  const [done, setDone] = useState(blank);
+/** Runs one upload at a time, and aborts it when the dialog closes. */
+function useUpload() {
   const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
+  const abort = (): void => running.current?.abort();
+  useEffect(() => abort, []);
 
   /** Uploads the file in chunks and sums the responses. Resolves to true if every chunk succeeded. */
   const send = async (
@@ -118,7 +115,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
     ) => readonly [path: string, body: ImportRequest | ApplyImportRequest],
     show: (report: Report) => void,
   ): Promise<boolean> => {
-    running.current?.abort();
+    abort();
     const { signal } = (running.current = new AbortController());
     const format: TransferFormat = /\.ya?ml$/i.test(given.name) ? "yaml" : "jsonl";
     let report = blank;
@@ -137,6 +134,17 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
       return false;
     }
   };
+  return { send, abort };
+}
+
+export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
+  const [file, setFile] = useState<File>();
+  const [step, setStep] = useState<Step>("choosing");
+  const [withLeased, setWithLeased] = useState(false);
+  const [preview, setPreview] = useState(blank);
+  const [done, setDone] = useState(blank);
+  const { send, abort } = useUpload();
+
   const compare = async (given: File, isWithLeased: boolean): Promise<void> => {
     setFile(given);
     setWithLeased(isWithLeased);
@@ -146,17 +154,17 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
       (part) => ["/keys/import-preview", { ...part, withLeased: isWithLeased }],
       setPreview,
     );
-    setStep((old) => (old === "comparing" ? (isComplete ? "looking" : "choosing") : old));
+    setStep((old) => (old === "comparing" ? (isComplete ? "reviewing" : "choosing") : old));
   };
   const write = async (): Promise<void> => {
     setStep("writing");
     const { revision } = preview;
     await send(file!, (part) => ["/keys/import", { ...part, withLeased, revision }], setDone);
-    setStep("over");
+    setStep("finished");
   };
   const changing = preview.counts.new + preview.counts.different;
   const isBusy = step === "comparing" || step === "writing";
-  const report = step === "writing" || step === "over" ? done : preview;
+  const report = step === "writing" || step === "finished" ? done : preview;
   return (
     <Dialog title={text().title} isWide {...(step === "writing" ? {} : { onClose })}>
       <div class="stack">
@@ -182,7 +190,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
           </div>
         )}
         {step !== "choosing" && <Counts report={report} />}
-        {step === "looking" && (
+        {step === "reviewing" && (
           <>
             <TrailerCheck report={preview} />
             <p class="quiet">{text().others}</p>
@@ -199,13 +207,13 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
             {preview.examples.length > 0 && <Examples report={preview} />}
           </>
         )}
-        {step === "over" && (
+        {step === "finished" && (
           <Notice level={done.progress === 1 ? "good" : "warning"}>
             {text().done(done.counts.new + done.counts.different)} {done.progress < 1 && text().interrupted}
           </Notice>
         )}
         <div class="actions">
-          {step === "looking" &&
+          {step === "reviewing" &&
             (changing > 0 ? (
               <button type="button" class="primary" onClick={() => void write()}>
                 {text().apply(changing)}
@@ -214,11 +222,11 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
               <p>{text().nothing}</p>
             ))}
           {step === "writing" && (
-            <button type="button" onClick={() => running.current?.abort()}>
+            <button type="button" onClick={abort}>
               {text().stop}
             </button>
           )}
-          {step === "over" && (
+          {step === "finished" && (
             <button type="button" class="primary" onClick={onClose}>
               {text().close}
             </button>

@@ -128,48 +128,11 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     onCancel();
   };
 
-  if (conflict !== undefined) {
-    const theirs = conflict.current === null ? "" : toEditable(conflict.current.value);
-    const gone: StoredKey = { ...base, modRevision: 0, version: 0, value: { text: "", encoding: "utf-8", bytes: 0 } };
-    return (
-      <div class="stack">
-        <Notice level="warning">{conflict.current === null ? text().gone : text().conflict}</Notice>
-        {conflict.current !== null && <DiffView label={text().theirs} before={toEditable(base.value)} after={theirs} />}
-        <div class="actions">
-          <button
-            type="button"
-            class="primary"
-            onClick={() => resumeEditing({ ...draft.current, base: conflict.current ?? gone })}
-          >
-            {text().keepMine}
-          </button>
-          {conflict.current !== null && (
-            <button type="button" onClick={() => resumeEditing(newDraft(conflict.current!))}>
-              {text().takeTheirs}
-            </button>
-          )}
-        </div>
-      </div>
-    );
-  }
+  if (conflict !== undefined)
+    return <ConflictView conflict={conflict} draft={draft.current} onResume={resumeEditing} />;
   if (step === "reviewing") {
-    const before = toEditable(base.value);
-    const typed = draft.current.text;
-    const isSame = base.modRevision > 0 && before === typed;
-    return (
-      <div class="stack">
-        <DiffView label={text().difference} before={before} after={typed} />
-        {problem !== undefined && <Notice level="problem">{problem}</Notice>}
-        <div class="actions">
-          <button type="button" class="primary" disabled={isBusy || isSame} onClick={() => void save()}>
-            {text().save}
-          </button>
-          <button type="button" onClick={() => setStep("typing")}>
-            {text().back}
-          </button>
-        </div>
-      </div>
-    );
+    const onBack = (): void => setStep("typing");
+    return <Review draft={draft.current} problem={problem} isBusy={isBusy} onSave={save} onBack={onBack} />;
   }
   const isText = kind.encoding === "utf-8";
   return (
@@ -199,6 +162,64 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
         )}
         <button type="button" onClick={cancel}>
           {text().cancel}
+        </button>
+      </div>
+    </div>
+  );
+}
+
+/** Shown when another client has changed or deleted the key since the draft was started. */
+function ConflictView({
+  conflict,
+  draft,
+  onResume,
+}: {
+  conflict: Conflict;
+  draft: Draft;
+  onResume(next: Draft): void;
+}): JSX.Element {
+  const { base } = draft;
+  const theirs = conflict.current === null ? "" : toEditable(conflict.current.value);
+  const gone: StoredKey = { ...base, modRevision: 0, version: 0, value: { text: "", encoding: "utf-8", bytes: 0 } };
+  return (
+    <div class="stack">
+      <Notice level="warning">{conflict.current === null ? text().gone : text().conflict}</Notice>
+      {conflict.current !== null && <DiffView label={text().theirs} before={toEditable(base.value)} after={theirs} />}
+      <div class="actions">
+        <button type="button" class="primary" onClick={() => onResume({ ...draft, base: conflict.current ?? gone })}>
+          {text().keepMine}
+        </button>
+        {conflict.current !== null && (
+          <button type="button" onClick={() => onResume(newDraft(conflict.current!))}>
+            {text().takeTheirs}
+          </button>
+        )}
+      </div>
+    </div>
+  );
+}
+
+function Review(props: {
+  draft: Draft;
+  problem: string | undefined;
+  isBusy: boolean;
+  onSave(): Promise<void>;
+  onBack(): void;
+}): JSX.Element {
+  const { draft, problem, isBusy, onSave, onBack } = props;
+  const { base, text: typed } = draft;
+  const before = toEditable(base.value);
+  const isSame = base.modRevision > 0 && before === typed;
+  return (
+    <div class="stack">
+      <DiffView label={text().difference} before={before} after={typed} />
+      {problem !== undefined && <Notice level="problem">{problem}</Notice>}
+      <div class="actions">
+        <button type="button" class="primary" disabled={isBusy || isSame} onClick={() => void onSave()}>
+          {text().save}
+        </button>
+        <button type="button" onClick={onBack}>
+          {text().back}
         </button>
       </div>
     </div>
