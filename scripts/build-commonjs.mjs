@@ -1,6 +1,6 @@
 // Builds dist/commonjs from the compiled SDK and recipes, for Jest, older bundlers and TypeScript without `exports`
 // support. All entry points share one bundle, so each class exists once. `quorate-client` ships the same files. The
-// test server is a second bundle that imports the first.
+// test server is a second bundle, which exposes no class of the first.
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -62,18 +62,11 @@ async function bundle(module, file, options) {
   });
 }
 
-/**
- * An esbuild plugin for the test server: imports the SDK from the other bundle, and resolves worker scripts to the ES
- * modules.
- */
+/** An esbuild plugin for the test server: resolves worker scripts to the ES modules. */
 const testServerPlugin = {
   name: "testServerPlugin",
   setup(build) {
     const dir = dirname(join(target, testing));
-    build.onResolve({ filter: /\/sdk\/index\.js$/ }, () => ({
-      path: relative(dir, join(target, "sdk.js")),
-      external: true,
-    }));
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
       const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(dir, path))})`;
       const url = `require("node:url").pathToFileURL(${home}).href`;
