@@ -1,5 +1,4 @@
-// The value of a schedule's key: one flat JSON object with the last run and the pattern in effect. Earlier versions
-// stored only the run. They ignore the other fields, and read an unknown outcome as `running`.
+// The value of a schedule's key: one flat JSON object with the last run and the pattern in effect.
 
 /** The stored record of a run. */
 export interface ScheduleRun {

@@ -205,13 +205,9 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   }
 
   /** Returns when this instance's pattern took effect. Its earlier slots were never scheduled, so they were not missed. */
-  #effectiveSince({ pattern, since, run }: ScheduleRecord): Date {
+  #effectiveSince({ pattern, since }: ScheduleRecord): Date {
     const now = this.#now();
-    if (pattern === this.#pattern && since !== undefined) return since < now ? since : now;
-    if (pattern !== undefined || run === undefined) return now;
-    // Earlier versions stored no pattern. It is taken to be unchanged if it matches the last slot.
-    const isMatch = this.#cron.nextRun(new Date(run.slot.getTime() - 1000))?.getTime() === run.slot.getTime();
-    return isMatch ? run.slot : now;
+    return pattern === this.#pattern && since !== undefined && since < now ? since : now;
   }
 
   async #retryIfInterrupted(last: ScheduleRun, record: ScheduleRecord, context: SingletonContext): Promise<void> {

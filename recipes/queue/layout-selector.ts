@@ -71,8 +71,8 @@ export class LayoutSelector {
   }
 
   /**
-   * Without the option, a queue that has keys in the `go` layout keeps it, because Go clients or consumers of version
-   * 0.1 may depend on it. The marker of the `prefix` layout takes precedence, because some roles may be limited to it.
+   * Without the option, a queue that has keys in the `go` layout keeps it, because Go clients may depend on it.
+   * The marker of the `prefix` layout takes precedence, because some roles may be limited to it.
    */
   async #select(deadline: WaitDeadline): Promise<Selection> {
     const [prefixMarker, go] = await Promise.all([

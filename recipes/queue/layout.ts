@@ -11,8 +11,7 @@
 //   <state>ids/<id>                          the key of the item with a custom ID; empty and leased once it is done
 //   <state>writers/...                       idempotency keys, see values/idempotent-writer.ts
 // A tag is `-<generated ID>` or `=<custom ID>`, and a record is `<priority>-<failures>[s]<tag>`, where `s` marks a
-// suspect. Version 0.1 cannot parse `=` or `s` and leaves such items alone, so it never breaks the rules that go with
-// them. The double slash separates the state from the keys of nested queue names.
+// suspect. The double slash separates the state from the keys of nested queue names.
 import { createHash } from "node:crypto";
 import { bytesCodec, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";

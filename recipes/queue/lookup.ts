@@ -41,8 +41,6 @@ export interface IndexEntry {
 }
 
 const pageSize = 2000;
-/** The IDs that version 0.1 generated for delayed items. They exist only in the `go` layout. */
-const uuidForm = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 function toStoredItem(layout: QueueLayout, info: KeyInfo | undefined): StoredItem | undefined {
   const record = info && layout.recordOf(info);
@@ -75,17 +73,14 @@ async function scan(
   { id, states }: ItemQuery,
   signal: AbortSignal,
 ): Promise<StoredItem | undefined> {
-  const isUuid = uuidForm.test(id);
-  if (!isUuid && !generatedIdForm.test(id)) return undefined;
-  const ranges = all
-    .filter(({ kind }) => !isUuid || kind === "go")
-    .flatMap((layout) =>
-      [layout.claimed, layout.delayed, layout.deadLetters]
-        .filter((prefix) => states.includes(layout.stateOf(prefix)))
-        // "0" is the byte after "/".
-        .map((prefix) => ({ layout, from: prefix, to: `${prefix.slice(0, -1)}0` })),
-    );
-  if (!isUuid && states.includes("ready")) ranges.push({ layout: own, ...own.ready });
+  if (!generatedIdForm.test(id)) return undefined;
+  const ranges = all.flatMap((layout) =>
+    [layout.claimed, layout.delayed, layout.deadLetters]
+      .filter((prefix) => states.includes(layout.stateOf(prefix)))
+      // "0" is the byte after "/".
+      .map((prefix) => ({ layout, from: prefix, to: `${prefix.slice(0, -1)}0` })),
+  );
+  if (states.includes("ready")) ranges.push({ layout: own, ...own.ready });
   const { revision } = await client.txn().then(op.keys(own.marker)).commit({ signal });
   for (const { layout, from: start, to } of ranges) {
     for (let from: string | undefined = start; from !== undefined; ) {

@@ -9,37 +9,29 @@ const synonyms = new Map<string, readonly string[]>(
     attempts: ["maxAttempts"],
     auth: ["credentials"],
     policy: ["loadBalancingPolicy"],
-    bufferMax: ["maxBufferedEvents"],
-    cacheFolder: ["cacheDir"],
     certChain: ["cert"],
     deadline: ["timeout", "requestTimeout"],
     defaultCallOptions: ["requestTimeout"],
     dialTimeout: ["connectTimeout"],
-    failuresMax: ["failureThreshold"],
     faultHandling: ["retry"],
     grpcOptions: ["channelOptions"],
     hosts: ["endpoints"],
     ignoreLease: ["keepLease"],
     interceptors: ["middleware"],
     lease: ["leaseId"],
-    limit: ["gracePeriod"],
-    messageBytesMax: ["maxReceiveBytes"],
     name: ["username"],
-    ordered: ["pickFirst"],
     password: ["credentials"],
     prevKv: ["previous"],
     privateKey: ["key"],
     progressNotify: ["progress"],
-    invalidate: ["reject"],
     requestTimeout: ["timeout"],
     rev: ["revision", "startRevision"],
     revision: ["startRevision"],
     rootCertificate: ["ca"],
-    rotate: ["roundRobin"],
     timeout: ["requestTimeout"],
     user: ["username", "credentials"],
     username: ["credentials"],
-    wait: ["timeout", "drainDelay"],
+    wait: ["timeout"],
   }),
 );
 
@@ -82,10 +74,9 @@ export function checkCallOptions(options: CallOptions, extraNames: readonly stri
 }
 
 function hint(name: string, known: readonly string[]): string {
-  const maxFirst = name.replace(/^(.)(.*)Max$/, (_, first: string, rest: string) => `max${first.toUpperCase()}${rest}`);
   const withoutUnit = name.replace(/(Ms|Seconds)$/, "");
   const meant =
-    [...(synonyms.get(name) ?? []), maxFirst, withoutUnit].find((candidate) => known.includes(candidate)) ??
+    [...(synonyms.get(name) ?? []), withoutUnit].find((candidate) => known.includes(candidate)) ??
     known.find((candidate) => isTypo(name.toLowerCase(), candidate.toLowerCase()));
   return meant === undefined ? `: expected one of ${known.join(", ")}` : `: did you mean "${meant}"?`;
 }

@@ -2,7 +2,6 @@
 // Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
-import { hasDefaultWal } from "../datadir/wal-dir.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -17,15 +16,13 @@ const reminderMs = { first: 3000, later: 60_000 } as const;
 const refreshMs = 5000;
 
 /**
- * Opens `directories.json`, creating it if necessary. Must be called before the WAL is opened: a data directory that
- * has a WAL in the default location but no such file was created by an older version, and counts as registered.
+ * Opens `directories.json`, creating it if necessary.
  *
  * @throws StartError
  */
 export async function openDirectories(disk: Disk, dir: string, randomId: () => bigint): Promise<KnownDirectories> {
-  const isRegistered = hasDefaultWal(disk, dir);
   try {
-    return await KnownDirectories.open(disk, dir, { randomId, isRegistered });
+    return await KnownDirectories.open(disk, dir, randomId);
   } catch (cause) {
     throw new StartError(`failed to open ${join(dir, "directories.json")}: ${(cause as Error).message}`, { cause });
   }

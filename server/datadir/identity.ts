@@ -54,14 +54,12 @@ export const unfinishedName = "member.restoring";
 /**
  * The storage schema version: the layout of the data directory. It is checked before the store is opened, and an
  * unknown version is rejected.
- * - 1: the store is written by lmdb 3.x.
- * - 2: the store is written by lmdb 2.x, in generations (storage/generations.ts).
  */
 export const currentFormat = 2;
 
 interface IdentityFile {
   readonly format: number;
-  /** The WAL and the store may hold entries and rows of this cluster feature version. Absent in older directories. */
+  /** The WAL and the store may hold entries and rows of this cluster feature version. Absent: 1. */
   readonly featureVersion?: number;
   readonly memberId: string;
   readonly clusterId: string;
@@ -210,10 +208,18 @@ export function dataDirMismatchError({ memberId }: Identity, config: MemberConfi
   );
 }
 
+/** Builds the startup error for a data directory with storage schema 1, which only Quorate 0.3 converts. */
+export const outdatedDirError = (path: string): StartError =>
+  new StartError(
+    `failed to open ${path}: it was written by Quorate 0.1. Start Quorate 0.3 on this data directory until it is ready, ` +
+      "which converts it, and then start this release again.",
+  );
+
 function readIdentity(disk: Disk, path: string): StoredIdentity {
   try {
     const parsed = readCheckedJson(disk, path) as IdentityFile;
-    if (parsed.format !== 1 && parsed.format !== currentFormat) {
+    if (parsed.format < currentFormat) throw outdatedDirError(path);
+    if (parsed.format !== currentFormat) {
       throw new StartError(
         `failed to read ${path}: it was written by a newer version (format ${parsed.format}); ` +
           "start that version, or restore a snapshot into an empty data directory",
@@ -236,15 +242,6 @@ function readIdentity(disk: Disk, path: string): StoredIdentity {
 export function wasRestored(disk: Disk, dir: string): boolean {
   const { clusterId, initialMembers } = readIdentity(disk, join(dir, fileName));
   return initialMembers.length > 0 && clusterId !== clusterIdOf(initialMembers.map(({ id }) => id));
-}
-
-/** Durably raises the format of the data directory, so that older builds reject it. Call after {@link loadIdentity}. */
-export async function upgradeDataDirFormat(disk: Disk, dir: string): Promise<void> {
-  const path = join(dir, fileName);
-  const content = readCheckedJson(disk, path) as IdentityFile;
-  // An earlier start may have stopped between the rename and the fsync.
-  if (content.format === currentFormat) await disk.syncDir(dir);
-  else await writeCheckedJson(disk, dir, path, { ...content, format: currentFormat });
 }
 
 /** Durably raises the feature version of the data directory, so that builds that do not support it fail to start. */

@@ -18,11 +18,6 @@ interface Mark {
 /** Returns the location of the WAL without `--wal-dir`. */
 export const defaultWalDir = (dir: string): string => join(dir, "log");
 
-/** Whether the default location contains a WAL. */
-export function hasDefaultWal(disk: Disk, dir: string): boolean {
-  return disk.list(dir).includes("log") && disk.list(defaultWalDir(dir)).some(isSegmentName);
-}
-
 /**
  * Verifies that the WAL belongs to this data directory, and writes the marker file if it is new.
  *
@@ -37,12 +32,11 @@ export async function claimWalDir(
 ): Promise<void> {
   disk.makeDir(walDir);
   const names = disk.list(walDir);
-  const isDefault = walDir === defaultWalDir(dir);
   if (names.some((name) => name.endsWith(".wal"))) {
     throw new StartError(`${walDir} contains the WAL of an etcd member; choose another --wal-dir`);
   }
   const hasWal = names.some(isSegmentName);
-  if (!hasWal && !isDefault && hasDefaultWal(disk, dir)) {
+  if (!hasWal && disk.list(dir).includes("log") && disk.list(defaultWalDir(dir)).some(isSegmentName)) {
     const from = defaultWalDir(dir);
     throw new StartError(
       `this member's WAL is in ${from}, not in ${walDir}. Move all of its files to the new directory ` +
@@ -58,8 +52,7 @@ export async function claimWalDir(
   }
   const owner = names.includes(markName) ? ownerOf(disk, join(walDir, markName)) : undefined;
   if (owner === directories.ownId) return;
-  // Older versions wrote no marker and supported only the default location.
-  if (hasWal && (owner !== undefined || !isDefault)) {
+  if (hasWal) {
     throw new StartError(
       `the WAL in ${walDir} does not belong to the data directory ${dir}. Set --wal-dir to this member's WAL, or ` +
         "to an empty directory if this is its first start.",

@@ -15,9 +15,9 @@ export interface MemberMetrics {
   readonly startedAtMs: number | undefined;
   /** Whether the member runs Quorate rather than etcd. */
   readonly isQuorate: boolean;
-  /** Product version and commit, such as `0.2.0+1a2b3c4`. `undefined` for etcd. */
+  /** Product version and commit, such as `0.3.0+1a2b3c4`. `undefined` for etcd. */
   readonly productVersion: string | undefined;
-  /** `undefined` for etcd and Quorate 0.1. */
+  /** `undefined` for etcd. */
   readonly featureVersions: FeatureVersions | undefined;
   /** Completed gRPC calls with any status. */
   readonly requestsHandled: number | undefined;
@@ -37,13 +37,13 @@ export interface MemberMetrics {
   readonly committedIndex: number | undefined;
   readonly appliedIndex: number | undefined;
   readonly compactRevision: number | undefined;
-  /** Superseded versions and tombstones. `undefined` for etcd and before Quorate 0.3. */
+  /** Superseded versions and tombstones. `undefined` for etcd. */
   readonly historyEvents: number | undefined;
   /** Automatic compactions that quota pressure has caused. */
   readonly earlyCompactions: number | undefined;
-  /** IDs of the other members, and of those to which this member is connected. `undefined` before Quorate 0.3. */
+  /** IDs of the other members, and of those to which this member is connected. `undefined` for etcd. */
   readonly peers: { readonly known: readonly string[]; readonly active: readonly string[] } | undefined;
-  /** The data volume and the WAL volume. Empty for etcd and before Quorate 0.3. */
+  /** The data volume and the WAL volume. Empty for etcd. */
   readonly volumes: readonly { readonly freeBytes: number; readonly totalBytes: number }[];
   readonly isDiskFull: boolean;
   /** The earliest expiry in each TLS file. `use` is `client`, `peer`, `peer-client`, `client-ca` or `peer-ca`. */
@@ -174,8 +174,7 @@ function prefixQuotasOf(samples: Samples): readonly PrefixQuotaMetrics[] {
 
 function productVersionOf(samples: Samples): string | undefined {
   const labels = samples.get("quorate_build_info")?.[0]?.labels;
-  // The metric is newer than 0.1.0. A proxy has neither it nor a member ID.
-  if (labels === undefined) return samples.has("etcd_server_id") ? "0.1.0" : undefined;
+  if (labels === undefined) return undefined;
   const [version, revision] = ["version", "revision"].map((name) => labelOf(labels, name));
   return revision === "unknown" ? version : `${version}+${revision}`;
 }

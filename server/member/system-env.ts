@@ -3,19 +3,16 @@
 import { join } from "node:path";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { replacementAdvice, StartError, upgradeDataDirFormat, wasRestored } from "../datadir/identity.ts";
-import type { Logger } from "../lib/logger.ts";
+import { outdatedDirError, replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
 import { systemClock as clock } from "../lib/system-clock.ts";
 import { systemDisk as disk } from "../lib/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import {
-  createGeneration,
-  findLegacyStore,
   fsyncCurrentGeneration,
+  hasUnconvertedStore,
   removeObsoleteGenerations,
   storeExists,
 } from "../storage/generations.ts";
-import { copyStore } from "../storage/lmdb-copy.ts";
 import { LmdbStore } from "../storage/lmdb-store.ts";
 import type { Env } from "./env.ts";
 
@@ -35,6 +32,8 @@ export const systemEnv: Env = {
   async openStore(dir, metrics, logger) {
     const storeDir = join(dir, "store");
     disk.makeDir(storeDir);
+    // Quorate 0.3 raises the format in identity.json just before it commits the converted store.
+    if (hasUnconvertedStore(storeDir)) throw outdatedDirError(storeDir);
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
     if (!storeExists(storeDir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) {
@@ -43,7 +42,6 @@ export const systemEnv: Env = {
           `or replace this member: ${replacementAdvice}.`,
       );
     }
-    await upgradeStore(dir, storeDir, logger);
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger });
     try {
       await fsyncCurrentGeneration(storeDir);
@@ -60,21 +58,3 @@ export const systemEnv: Env = {
     });
   },
 };
-
-/** Brings the data directory to the current format, converting a store that lmdb 3.x wrote. */
-async function upgradeStore(dir: string, storeDir: string, logger: Logger): Promise<void> {
-  const sourceDir = findLegacyStore(storeDir);
-  if (sourceDir === undefined) return upgradeDataDirFormat(disk, dir);
-  logger.log("info", "converting the store", { path: sourceDir });
-  const startedMs = clock.nowMs();
-  const path = await createGeneration(storeDir, async (targetDir) => {
-    await copyStore({ sourceDir, targetDir, isLegacy: true, logger });
-    // Raise the format after the copy, so that the older build still starts if the copy fails, and before the commit
-    // point, so that the older build never writes to a superseded store.
-    await upgradeDataDirFormat(disk, dir);
-  });
-  logger.log("info", "converted the store; older builds can no longer open this data directory", {
-    path,
-    took: `${Math.round(clock.nowMs() - startedMs)}ms`,
-  });
-}

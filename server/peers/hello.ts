@@ -21,7 +21,7 @@ export interface Hello {
   readonly clusterId: bigint;
   readonly from: bigint;
   readonly to: bigint;
-  /** ID of the dialer's data directory; 0n from builds that predate directory IDs. */
+  /** ID of the dialer's data directory; 0n for the purpose `members`. */
   readonly directoryId: bigint;
   /** ID of the history that the dialer's state belongs to; 0n if it has none yet. */
   readonly historyId: bigint;
@@ -61,7 +61,7 @@ export type HelloResponse =
       readonly members: readonly Member[];
       readonly versions: VersionReport;
     }
-  /** A feature version conflict. Builds that predate feature versions log `reason` verbatim. */
+  /** A feature version conflict. */
   | { readonly kind: "refused"; readonly reason: string; readonly versions: VersionReport }
   | { readonly kind: "refused"; readonly reason: HelloRejection };
 
@@ -100,8 +100,8 @@ export function decodeHello(line: string): Hello | undefined {
     clusterId: unhex(parsed["clusterId"]),
     from: unhex(parsed["from"]),
     to: unhex(parsed["to"]),
-    directoryId: unhex(parsed["directoryId"] ?? "0"),
-    historyId: unhex(parsed["historyId"] ?? "0"),
+    directoryId: unhex(parsed["directoryId"]),
+    historyId: unhex(parsed["historyId"]),
     peerUrls: textsOf(parsed["peerUrls"]),
     versions: versionsOf(parsed["versions"]),
   };
@@ -123,9 +123,9 @@ export const encodeRejection = (reason: string): string => `${JSON.stringify({ k
 /** @throws PeerProtocolError */
 export function decodeHelloResponse(line: string): HelloResponse {
   const parsed = parseObject(line);
-  const versions = versionsOf(parsed["versions"]);
+  const versions = versionsOf(parsed["versions"] ?? (parsed["kind"] === "refused" ? unversioned : undefined));
   if (parsed["kind"] === "welcome") {
-    const [directoryId, historyId] = [parsed["directoryId"] ?? "0", parsed["historyId"] ?? "0"].map(unhex);
+    const [directoryId, historyId] = [parsed["directoryId"], parsed["historyId"]].map(unhex);
     return { kind: "welcome", directoryId: directoryId as bigint, historyId: historyId as bigint, versions };
   }
   if (parsed["kind"] === "refused") return { kind: "refused", reason: String(parsed["reason"]), versions };
@@ -166,7 +166,8 @@ export function unhex(value: unknown): bigint {
 }
 
 function versionsOf(value: unknown): VersionReport {
-  if (value === undefined) return unversioned;
+  if (value === undefined)
+    throw new PeerProtocolError("invalid handshake: the peer runs Quorate 0.1; upgrade it to Quorate 0.3 first");
   const { min, max, current } = Object(value) as VersionReport;
   if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
     throw new PeerProtocolError("invalid handshake: malformed feature versions");

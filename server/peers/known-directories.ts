@@ -40,21 +40,15 @@ export class KnownDirectories {
   /**
    * Reads the file, or durably creates it with a new directory ID.
    *
-   * @param beginning Values for a new file. `isRegistered` is true for a directory created by an older version, which is
-   *   already part of its cluster.
    * @throws Error if the file is corrupt.
    */
-  static async open(
-    disk: Disk,
-    dir: string,
-    beginning: { readonly randomId: () => bigint; readonly isRegistered: boolean },
-  ): Promise<KnownDirectories> {
+  static async open(disk: Disk, dir: string, randomId: () => bigint): Promise<KnownDirectories> {
     if (disk.list(dir).includes(fileName)) {
       return new KnownDirectories(disk, dir, read(disk, join(dir, fileName)));
     }
     const content = {
-      directoryId: beginning.randomId(),
-      isRegistered: beginning.isRegistered,
+      directoryId: randomId(),
+      isRegistered: false,
       isForced: false,
       known: new Map<bigint, bigint>(),
     };

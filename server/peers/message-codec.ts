@@ -182,10 +182,7 @@ const requestKinds: readonly Exclude<PeerRequest["kind"], "health">[] = [
   "compaction-hash",
 ];
 
-/**
- * A health probe is encoded as a snapshot offer from the invalid member ID 0. Builds that predate probes respond with
- * `done`, or with `busy` while they install a snapshot, and both are valid responses to a probe.
- */
+/** A health probe is encoded as a snapshot offer from the invalid member ID 0. */
 const healthProbe = { kind: "snapshot-offer", id: 0n } as const;
 
 export function writeRequest(writer: ByteWriter, given: PeerRequest): void {

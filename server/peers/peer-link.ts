@@ -237,13 +237,9 @@ export class PeerLink {
     if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
     try {
-      // A build that predates feature versions accepts every dialer, so check on this side too.
-      const conflict = versions.conflictWith(answer.versions);
-      if (conflict !== undefined) throw new PeerProtocolError(conflict);
       const rejection = await peerVerifier.admit({ ...answer, memberId: to });
       if (rejection !== undefined) throw new PeerProtocolError(`peer failed verification: ${rejection}`);
-      // A build that predates directory IDs has not recorded this member's.
-      if (answer.directoryId !== 0n) peerVerifier.onAdmittedBy(to);
+      peerVerifier.onAdmittedBy(to);
       return dialled;
     } catch (error) {
       socket.destroy();
@@ -360,7 +356,7 @@ export class PeerLink {
   #onPong(payload: Buffer, pingedMs: number): void {
     const roundTripMs = this.#context.clock.nowMs() - pingedMs;
     this.#roundTrips.observe(roundTripMs / 1000);
-    // Builds before 0.3 send an empty pong.
+    // Quorate 0.2 sends an empty pong, and its handshake is that of 0.3 at feature version 2.
     if (payload.length > 0 && roundTripMs <= maxClockSampleMs)
       this.#wallClockOffsetMs = new ByteReader(payload).number() - (pingedMs + roundTripMs / 2);
   }

@@ -16,7 +16,6 @@ import type { KnownDirectories } from "./known-directories.ts";
 /** The IDs that a member presents in the handshake. */
 export interface PeerIdentity {
   readonly memberId: bigint;
-  /** 0n from builds that predate directory IDs. */
   readonly directoryId: bigint;
   /** 0n if its state has no history ID yet. */
   readonly historyId: bigint;
@@ -139,7 +138,6 @@ export class PeerVerifier {
     const { directories, publishedDirectoryOf } = this.#options;
     const own = this.#options.historyId();
     if (historyId !== own && historyId !== 0n && own !== 0n) return this.#rejectionFor(memberId, directoryId);
-    if (directoryId === 0n) return "welcome";
     // The published ID takes precedence: the locally recorded one may belong to a directory that was discarded before
     // it ever took part.
     const published = publishedDirectoryOf(memberId);

@@ -7,7 +7,7 @@ export interface VersionReport extends FeatureVersionRange {
   readonly current: number;
 }
 
-/** The report assumed for a build that predates feature versions. */
+/** The report of a dialer that only asks for the member list, or of a rejection that has none. */
 export const unversioned: VersionReport = {
   min: initialFeatureVersion,
   max: initialFeatureVersion,

@@ -119,7 +119,7 @@ export class LeaderForwarder {
           return { kind: "done" };
       }
     } catch (error) {
-      // Only followers reject requests as `stalled`, and older builds do not know that code.
+      // Only followers reject requests as `stalled`, and the protocol has no such code.
       if (error instanceof ReplicaError && error.code === "stalled") return toFailure(new ReplicaError("not-leader"));
       return toFailure(error);
     }

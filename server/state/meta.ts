@@ -21,8 +21,6 @@ export interface AppliedPosition {
 const positionKey = "position";
 const rowBytes = 38;
 const crcAt = 34;
-/** Size of the row written by older builds, which has no swept sub-revision. */
-const shortRowBytes = 34;
 
 export type MetaReader = Pick<TableReader, "get">;
 
@@ -30,8 +28,7 @@ export function readPosition(backend: MetaReader): AppliedPosition {
   const bytes = backend.get("meta", positionKey);
   if (bytes === undefined) return { appliedIndex: 0, appliedTerm: 0, mvcc: initialMvccPosition };
   const row = Buffer.from(bytes);
-  const isKnown = row.length === rowBytes || row.length === shortRowBytes;
-  if (!isKnown || row.readUInt32BE(row.length - 4) !== crc32(row, 0, row.length - 4)) {
+  if (row.length !== rowBytes || row.readUInt32BE(crcAt) !== crc32(row, 0, crcAt)) {
     throw new CorruptRecordError("meta", positionKey);
   }
   return {
@@ -41,7 +38,7 @@ export function readPosition(backend: MetaReader): AppliedPosition {
       currentRevision: row.readUIntBE(12, 6),
       compactRevision: row.readUIntBE(18, 6) - 1,
       sweptRevision: row.readUIntBE(24, 6),
-      sweptSub: row.length === rowBytes ? row.readUInt32BE(30) : 0,
+      sweptSub: row.readUInt32BE(30),
     },
   };
 }

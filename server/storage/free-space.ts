@@ -5,7 +5,7 @@ import { StorageError } from "./backend.ts";
 import { toStorageError } from "./lmdb-environment.ts";
 
 /** Free space left for the WAL and other files, which keep growing meanwhile. */
-export const maxReserveBytes = 64 * 2 ** 20;
+const maxReserveBytes = 64 * 2 ** 20;
 /** A small store is written quickly, and must be defragmentable within the reserve of a full disk. */
 export const reserveBytesFor = (storeBytes: number): number => Math.min(maxReserveBytes, storeBytes / 4 + 2 ** 20);
 

@@ -1,10 +1,9 @@
-// The layout of the store directory. Defragmentation and conversion write a new generation next to the current one. The
+// The layout of the store directory. Defragmentation and snapshot loads write a new generation next to the current one. The
 // highest generation is current, so the rename that gives a complete copy its name is the commit point.
 //
 //   store/gen-1/data.mdb                superseded once gen-2 exists
 //   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
 //   store/load-1.tmp/data.mdb           a snapshot that is being loaded; moved into a generation once it is accepted
-//   store/data.mdb, store/N/data.mdb    legacy: written by lmdb 3.x; only ever opened read-only
 
 import { readdirSync, statSync } from "node:fs";
 import { mkdir, rename, rm } from "node:fs/promises";
@@ -14,9 +13,9 @@ import { systemDisk } from "../lib/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;
-const legacyName = /^(\d+)$/;
-const legacyFileName = /^(data|lock)\.mdb$/;
-const incompleteName = /^(gen-\d+\.tmp|\d+-half)$/;
+/** The files of storage schema 1. Quorate 0.3 leaves them behind if it stops right after it has converted them. */
+const outdatedName = /^(\d+|\d+-half|(data|lock)\.mdb)$/;
+const incompleteName = /^gen-\d+\.tmp$/;
 const stagingName = /^load-\d+\.tmp$/;
 
 /** The directory in which a snapshot is loaded. A defragmentation may run at the same time. */
@@ -27,35 +26,17 @@ function highest(storeDir: string, pattern: RegExp): number {
   return Math.max(0, ...readdirSync(storeDir).map((name) => Number(pattern.exec(name)?.[1] ?? 0)));
 }
 
-/** The directory of the legacy store, if there is one that has not been converted. */
-export function findLegacyStore(storeDir: string): string | undefined {
-  if (highest(storeDir, generationName) > 0) return undefined;
-  const number = highest(storeDir, legacyName);
-  const dir = number === 0 ? storeDir : join(storeDir, String(number));
-  return hasDataFile(dir) ? dir : undefined;
-}
+/** Whether the only store has storage schema 1, which this version of lmdb must not write to. */
+export const hasUnconvertedStore = (storeDir: string): boolean =>
+  highest(storeDir, generationName) === 0 && readdirSync(storeDir).some((name) => outdatedName.test(name));
+
+/** The directory of the current generation. For a new store it does not exist yet. */
+export const currentGeneration = (storeDir: string): string =>
+  join(storeDir, `gen-${Math.max(1, highest(storeDir, generationName))}`);
 
 /** A crash during the first start can leave an empty file, which does not count. */
-const hasDataFile = (dir: string): boolean =>
-  (statSync(join(dir, "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
-
-/** Whether there is a store to open or convert. */
 export const storeExists = (storeDir: string): boolean =>
-  findLegacyStore(storeDir) !== undefined || hasDataFile(currentGeneration(storeDir));
-
-/**
- * The directory of the current generation. For a new store it does not exist yet.
- * @throws StorageError `io` if the store has to be converted first.
- */
-export function currentGeneration(storeDir: string): string {
-  if (findLegacyStore(storeDir) !== undefined) {
-    throw new StorageError(
-      "io",
-      `failed to open the store in ${storeDir}: it was written by lmdb 3.x; start the member once to convert it`,
-    );
-  }
-  return join(storeDir, `gen-${Math.max(1, highest(storeDir, generationName))}`);
-}
+  (statSync(join(currentGeneration(storeDir), "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
 
 /**
  * Writes and commits the next generation.
@@ -97,12 +78,12 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
 }
 
 /**
- * Removes superseded generations, legacy stores and incomplete copies. The caller has checked that the current generation
+ * Removes superseded generations and incomplete copies. The caller has checked that the current generation
  * matches the WAL: otherwise an older store may be the only one with every acknowledged write.
  */
 export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
   const current = currentGeneration(storeDir);
-  const patterns = [generationName, legacyName, legacyFileName, incompleteName, stagingName];
+  const patterns = [generationName, outdatedName, incompleteName, stagingName];
   await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
 }
 

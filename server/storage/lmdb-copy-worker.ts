@@ -3,7 +3,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { systemDisk } from "../lib/system-disk.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
-import { checkFreeSpace, maxReserveBytes, reserveBytesFor } from "./free-space.ts";
+import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import {
   closeLmdbEnvironment,
   type LmdbEnvironment,
@@ -13,14 +13,12 @@ import {
   synchronousCommit,
   toStorageError,
 } from "./lmdb-environment.ts";
-import type { TableName } from "./tables.ts";
+import { tableNames } from "./tables.ts";
 
 export interface CopyWorkerData {
   readonly sourceDir: string;
   /** An empty directory. */
   readonly targetDir: string;
-  /** The source was written by lmdb 3.x and is opened read-only. Otherwise this process has it open already. */
-  readonly isLegacy: boolean;
   /** Shared memory; a non-zero first element stops the copy after the current transaction. */
   readonly aborted: Int32Array;
 }
@@ -36,13 +34,13 @@ const progressIntervalMs = 5000;
 /** Appending fills each page completely, and fails for a key that is out of order. */
 const append = { append: true };
 
-const { sourceDir, targetDir, isLegacy, aborted } = workerData as CopyWorkerData;
+const { sourceDir, targetDir, aborted } = workerData as CopyWorkerData;
 const post = (message: CopyMessage): void => parentPort?.postMessage(message);
 const freeBytes = (): number => systemDisk.freeBytes(targetDir);
 
 /** Copies one row per step and yields its size in bytes. */
 function* copyRows(source: LmdbEnvironment, target: LmdbEnvironment): Generator<number, void> {
-  for (const name of Object.keys(source.tables) as TableName[]) {
+  for (const name of tableNames) {
     const table = target.tables[name];
     for (const { key, value } of source.tables[name].getRange({})) {
       table.putSync(key, value, append);
@@ -85,9 +83,9 @@ function copy(source: LmdbEnvironment, target: LmdbEnvironment): void {
 let source: LmdbEnvironment | undefined;
 let target: LmdbEnvironment | undefined;
 try {
-  source = openLmdbEnvironment(sourceDir, { readOnly: isLegacy });
+  source = openLmdbEnvironment(sourceDir);
   const { inUse } = sizeOf(source);
-  checkFreeSpace(targetDir, inUse + (isLegacy ? maxReserveBytes : reserveBytesFor(inUse)), "the copy");
+  checkFreeSpace(targetDir, inUse + reserveBytesFor(inUse), "the copy");
   target = openLmdbEnvironment(targetDir);
   copy(source, target);
   post({ kind: "done" });

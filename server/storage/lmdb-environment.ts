@@ -22,11 +22,10 @@ import { type TableName, tableNames } from "./tables.ts";
 export type LmdbView = Transaction;
 
 /** The library's type declarations omit the `transaction` option of these methods. */
-export type LmdbTable = Omit<Database<Buffer, string>, "getBinary" | "getBinaryFast" | "putSync" | "removeSync"> & {
+export type LmdbTable = Omit<Database<Buffer, string>, "getBinaryFast" | "putSync" | "removeSync"> & {
   /** Returns false if an append was rejected. */
   putSync(key: string | RowSpan, value: Buffer, options?: { readonly append: boolean }): boolean;
   removeSync(key: string | RowSpan): boolean;
-  getBinary(key: string, options?: { readonly transaction: LmdbView }): Buffer | undefined;
   /**
    * Returns a shared buffer that the next lookup overwrites. The value's size is its `length`, not its `byteLength`.
    */
@@ -71,17 +70,16 @@ function allocateReadBuffer(root: LmdbEnvironment["root"]): void {
 }
 
 /**
- * Opens the store in `dir`, creating it and any missing table. With `readOnly`, missing tables are left out instead.
+ * Opens the store in `dir`, creating it and any missing table.
  * @throws StorageError
  */
-export function openLmdbEnvironment(dir: string, { readOnly = false } = {}): LmdbEnvironment {
+export function openLmdbEnvironment(dir: string): LmdbEnvironment {
   let root: LmdbEnvironment["root"] | undefined;
   try {
     const rootOptions = {
       path: dir,
       // By default, a path with an extension names a file instead of a directory.
       noSubdir: false,
-      readOnly,
       encoding: "binary",
       keyEncoder,
       maxDbs: tableNames.length + 1,
@@ -92,9 +90,7 @@ export function openLmdbEnvironment(dir: string, { readOnly = false } = {}): Lmd
     root = open<Buffer, string>(rootOptions);
     allocateReadBuffer(root);
     // One transaction, or each new table would cost its own fsync.
-    const tables = readOnly
-      ? openTables(root)
-      : root.transactionSync(openTables.bind(undefined, root), synchronousCommit);
+    const tables = root.transactionSync(openTables.bind(undefined, root), synchronousCommit);
     return { root, tables };
   } catch (cause) {
     // Closes at once, since there are no asynchronous writes to wait for.
@@ -106,9 +102,7 @@ export function openLmdbEnvironment(dir: string, { readOnly = false } = {}): Lmd
 function openTables(root: LmdbEnvironment["root"]): LmdbEnvironment["tables"] {
   // The library reads `keyEncoder`, although its type declarations omit it.
   const options = { encoding: "binary", keyEncoder } as DatabaseOptions;
-  const entries = tableNames
-    .map((name) => [name, root.openDB({ ...options, name })])
-    .filter(([, table]) => table !== undefined);
+  const entries = tableNames.map((name) => [name, root.openDB({ ...options, name })]);
   // The root database has one row per table. A table with a corrupt name would look empty, and a copy would drop its
   // rows.
   if (rowCountOf(root) !== entries.length) throw new StorageError("corrupt", "the store contains an unknown table");

@@ -228,7 +228,7 @@ export class LmdbStore implements TableStore {
   defragment(signal?: AbortSignal): Promise<void> {
     // Both generations hold the same rows, so the switch is invisible to readers.
     return this.#replaceGeneration((targetDir) =>
-      copyStore({ sourceDir: this.#generationDir, targetDir, isLegacy: false, logger: this.#logger, signal }),
+      copyStore({ sourceDir: this.#generationDir, targetDir, logger: this.#logger, signal }),
     );
   }
 

@@ -185,7 +185,7 @@ eachTarget((world) => {
     const today = Math.floor(Date.now() / dayMs) * dayMs;
     const record = (outcome: string): string => {
       const slot = new Date(today - 3 * dayMs);
-      return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1" });
+      return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1", pattern: "0 0 * * * UTC", since: slot });
     };
     const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
       await client.kv.put(prefix + name, record(outcome));
@@ -219,7 +219,6 @@ eachTarget((world) => {
     // A daily slot that is hours away from the present and from the last run.
     const pattern = `30 ${(slot.getUTCHours() + 12) % 24} * * *`;
     const records = {
-      "earlier-version": run,
       pattern: { ...run, pattern: `0 ${slot.getUTCHours()} * * * UTC`, since: slot },
       "time-zone": { ...run, pattern: `${pattern} Asia/Tokyo`, since: slot },
     };

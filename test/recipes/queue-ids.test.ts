@@ -193,7 +193,7 @@ eachTarget((world) => {
     await using queue = new Queue(client, `${world.prefix()}mails`, { maxAttempts: 1 });
     const [first, second, third] = (await queue.addAll(["a", "b", "c"])).map(({ id }) => id);
     for (let count = 0; count < 2; count++) await (await queue.take()).fail("no");
-    // As after an upgrade from version 0.1.
+    // Without the marker, the next write would have to create it.
     await client.kv.delete(`${queue.name}//queue`);
     const alarm = { memberId: (await client.cluster.list()).members[0]!.id, alarm: "NOSPACE" } as const;
     await client.maintenance.raiseAlarm(alarm);

@@ -1,5 +1,4 @@
-// Tests of the two key layouts of a queue: least-privilege roles, data of version 0.1, and switching between them.
-// test/robustness/upgrade/queue.stress-test.ts runs the code of version 0.1 itself.
+// Tests of the two key layouts of a queue: least-privilege roles, existing data, and switching between them.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue, Topic } from "../../recipes/index.ts";
@@ -8,9 +7,9 @@ import { waitFor } from "../support/wait.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
-const delayedId = "0b0e4a52-6f0c-4c58-9a53-0c1d6f7e8a90";
+const delayedId = "9.0a1b2c3d";
 
-/** Writes an item in every state, as version 0.1 did. Returns the lease of the live claim. */
+/** Writes an item in every state, in the `go` layout. Returns the lease of the live claim. */
 async function writeOldQueue(client: Client, name: string): Promise<bigint> {
   const { id: leaseId } = await client.lease.grant({ ttl: "600s" });
   const keys = {
@@ -65,7 +64,7 @@ eachTarget((world) => {
   });
 
   for (const keyLayout of [undefined, "prefix"] as const) {
-    test(`every item of version 0.1 is delivered once with keyLayout ${keyLayout}`, async () => {
+    test(`every item in the go layout is delivered once with keyLayout ${keyLayout}`, async () => {
       const client = await world.connect();
       const name = `${world.prefix()}mails`;
       const leaseId = await writeOldQueue(client, name);

@@ -18,7 +18,7 @@ test("connect rejects unknown options and suggests the right name", async () => 
     [{ credentials: { name: "a", password: "b" } }, /did you mean "username"/],
     [{ credentials: { rootCertificate: "" } }, /did you mean "tls.ca"/],
     [{ tls: { privateKey: "" } }, /did you mean "key"/],
-    [{ retry: { attemptsMax: 1 } }, /did you mean "maxAttempts"/],
+    [{ retry: { attempts: 1 } }, /did you mean "maxAttempts"/],
     [{ loadBalancingPolicy: "round_robin" }, 'invalid loadBalancingPolicy "round_robin": did you mean "roundRobin"?'],
   ];
   for (const [options, message] of cases) await assert.rejects(connect({ endpoints, ...options }), invalid(message));

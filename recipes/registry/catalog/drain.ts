@@ -150,7 +150,7 @@ class Exchange {
       return instanceId === undefined ? this.#askExternal(endpoint, record) : this.#askListed(endpoint, record);
     }
     if (status !== undefined) return this.#askUnlisted(status);
-    // A process of an earlier version has no status key while it is drained.
+    // The process has deleted its endpoint key, and may not have written its status key yet.
     if (ask === "drain" && this.#hasWritten) return instanceId === undefined ? "removed" : "done";
     return ask === "resume" && instanceId !== undefined && !this.#hasWritten
       ? this.#requestResume(instanceId)

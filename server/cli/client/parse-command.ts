@@ -27,15 +27,6 @@ export class UsageError extends CommandError {
   }
 }
 
-/** Flags of earlier versions. They are rejected with a suggestion of the current name. */
-const renamedFlags = new Map([
-  ["keep", "self-preservation-period"],
-  ["keep-share", "self-preservation-threshold"],
-  ["login-idle", "session-idle-timeout"],
-  ["host-name", "allowed-hosts"],
-  ["drain", "drain-delay"],
-]);
-
 /** Parses the flags and positional arguments of one command. @throws UsageError */
 export function parseCommandArguments(
   args: readonly string[],
@@ -54,7 +45,7 @@ function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly Client
   if (kind === "missing-value") return `flag needs an argument: ${isLong ? arg : `'${name}' in ${arg}`}`;
   if (!isLong) return `unknown shorthand flag: '${name}' in ${arg}`;
   const names = flags.map((flag) => flag.name);
-  const near = names.find((candidate) => candidate === renamedFlags.get(name)) ?? nearestName(name, names);
+  const near = nearestName(name, names);
   return `unknown flag: --${name}${didYouMean(near === undefined ? [] : [`--${near}`])}`;
 }
 

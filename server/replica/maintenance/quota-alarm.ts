@@ -43,7 +43,7 @@ export class QuotaAlarm {
   watch(): void {
     const { machine, clock, autoDisarm, storeBytes, quotaBytes, onFailed } = this.#options;
     if (!autoDisarm || this.#isClosed) return;
-    // Quorate 0.2 raised the alarm without a marker.
+    // A crash can leave the alarm without its marker.
     if (machine.alarms.has(this.#alarm.alarm) && storeBytes() >= quotaBytes) void this.#alarm.mark();
     if (this.#timer !== undefined || !(this.#alarm.mayBeRaised || machine.alarms.isRaised("no-space"))) return;
     this.#timer = clock.setTimer(checkIntervalMs, () => {

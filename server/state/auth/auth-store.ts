@@ -56,10 +56,7 @@ export class AuthStore {
     return this.#position.revision;
   }
 
-  /**
-   * Returns the principal to record in a log entry. It is omitted while auth is disabled, so that older builds can read
-   * the entry.
-   */
+  /** Returns the principal to record in a log entry. It is omitted while auth is disabled. */
   principalToLog(principal: Principal): Principal {
     return this.isEnabled ? principal : undefined;
   }

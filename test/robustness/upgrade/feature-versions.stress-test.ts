@@ -18,7 +18,6 @@ import { waitFor } from "../../support/wait.ts";
 import { AcknowledgedWrites, shortWalRetention, withWire } from "../crash/fs-faults/writes.ts";
 import type { Edit } from "../mutation/mutant.ts";
 import { buildWithEdits } from "../mutation/mutate.ts";
-import { buildCommit, lastFormat1Commit } from "./old-build.ts";
 import { type Build, featureVersionAt, RollingCluster } from "./rolling-cluster.ts";
 
 const { min, max: current } = supportedFeatureVersions;
@@ -143,16 +142,6 @@ test("a build that is too new refuses both a data directory and a cluster", asyn
   await assertRefuses(learner, { ...tooNewBuild, args: joining }, reason);
   await leader.stop();
   await assertRefuses(first, tooNewBuild, reason);
-});
-
-test("a build that predates feature versions is rejected with the reason, and receives no entry", async (t) => {
-  const { learner } = await planLearner(t, {});
-  await using old = createMember(learner, { program: buildCommit(lastFormat1Commit), args: joining });
-  const starting = assert.rejects(old.start());
-  await waitFor("the old build logs the reason", () => old.log.includes(`feature version ${current} is required`));
-  await old.kill();
-  await starting;
-  assert.doesNotMatch(old.log, /unknown (log entry )?kind|raft state changed.*"leader":"[0-9a-f]/);
 });
 
 test("a learner that is down holds the version, and stops with the reason if it missed a raise", async (t) => {

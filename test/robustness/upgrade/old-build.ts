@@ -5,12 +5,6 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 
-/** The last commit with data directory format 1, whose store is written by lmdb 3.5.6. */
-export const lastFormat1Commit = "541d338";
-
-/** Release 0.2, which supports feature versions up to 2. */
-export const release02Commit = "ad2d4a31";
-
 /** Release 0.3. */
 export const release03Commit = "fe4e59b3";
 

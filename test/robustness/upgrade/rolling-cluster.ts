@@ -12,7 +12,7 @@ import { withWire } from "../crash/fs-faults/writes.ts";
 
 export type Build = NonNullable<Parameters<typeof createMember>[1]>;
 
-/** The cluster feature version that a member has applied; undefined for a build that predates feature versions. */
+/** The cluster feature version that a member has applied. */
 export async function featureVersionAt({ clientUrl }: MemberSpec): Promise<number | undefined> {
   return readMemberMetrics(await (await fetch(`${clientUrl}/metrics`)).text(), 0).featureVersions?.current;
 }

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { userAgent } from "../../../sdk/connection/connection-options.ts";
 import { currentFormat } from "../../../server/datadir/identity.ts";
+import { decodeHello, decodeHelloResponse } from "../../../server/peers/hello.ts";
 import { requiredFeatureVersions, supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { productVersion } from "../../../server/version.ts";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -27,4 +28,11 @@ test("a feature version never gains entry kinds", () => {
   for (const version of Object.values(requiredFeatureVersions)) kindsByVersion[version - 1]!++;
   // Append a count with each new feature version. Never change one: builds of that version cannot decode the new kind.
   assert.deepEqual(kindsByVersion, [28, 0, 3]);
+});
+
+test("a peer without feature versions is rejected with the way out", () => {
+  const ids = { clusterId: "1", from: "2", to: "3", directoryId: "4", historyId: "5" };
+  const hello = JSON.stringify({ protocol: "quorate-peer", version: 1, purpose: "stream", ...ids });
+  assert.throws(() => decodeHello(hello), /runs Quorate 0\.1; upgrade it to Quorate 0\.3 first/);
+  assert.throws(() => decodeHelloResponse(JSON.stringify({ kind: "welcome", ...ids })), /runs Quorate 0\.1/);
 });

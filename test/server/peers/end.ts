@@ -37,7 +37,8 @@ export async function openEnd(
   /** The peer of each reported refusal. */
   const refusals: bigint[] = [];
   const disk = new MemoryDisk({ random: createRandom(1) });
-  const directories = await KnownDirectories.open(disk, "/", { randomId: () => ownId, isRegistered: true });
+  const directories = await KnownDirectories.open(disk, "/", () => ownId);
+  await directories.setRegistered();
   const peerVerifier = new PeerVerifier({
     memberId: ownId,
     directories,

@@ -38,10 +38,10 @@ class Group {
 
   async start(memberId: bigint): Promise<PeerVerifier> {
     const disk = this.#disks.get(memberId) as MemoryDisk;
-    const beginning = { randomId: () => ++this.#drawn, isRegistered: false };
+    const randomId = () => ++this.#drawn;
     return new PeerVerifier({
       memberId,
-      directories: await KnownDirectories.open(disk, "/", beginning),
+      directories: await KnownDirectories.open(disk, "/", randomId),
       otherVoters: this.#ids.filter((id) => id !== memberId),
       publishedDirectoryOf: (id) => this.published.get(id) ?? 0n,
       historyId: () => this.histories.get(memberId) ?? 0n,

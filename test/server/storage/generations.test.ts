@@ -3,18 +3,19 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { writeOriginalIdentity } from "../../../server/datadir/identity.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../server/storage/tables.ts";
 import { withWire } from "../../robustness/crash/fs-faults/writes.ts";
-import { startLocalMember } from "../../support/local-member.ts";
+import { contentOf, startLocalMember } from "../../support/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { encodeChanges } from "./stores.ts";
@@ -91,6 +92,16 @@ test("aborting a defragmentation rolls it back", async (t) => {
   assert.equal(store.rowCount("current"), 21);
 });
 
+test("a store whose rows cannot all be copied is kept", async (t) => {
+  const dir = tempDir(t);
+  const store = openStore(t, dir);
+  for (const key of ["key/1", "key/2", "key/3"]) await put(store, key);
+  const file = join(dir, "gen-1", "data.mdb");
+  writeFileSync(file, readFileSync(file, "latin1").replaceAll("key/2", "key/9"), { encoding: "latin1", flag: "r+" });
+  await assert.rejects(store.defragment(), /table current has 3 rows, but 2 could be copied/);
+  assert.deepEqual(readdirSync(dir), ["gen-1"]);
+});
+
 test("a store rejects writes after a failure past the commit point", async (t) => {
   const dir = tempDir(t);
   const store = openStore(t, dir);
@@ -117,13 +128,22 @@ for (const [side, dir, isFatal] of [
   });
 }
 
-test("a store in the legacy layout is never opened for writing", async (t) => {
-  for (const legacyDir of ["", "2"]) {
-    const [source, dir] = [tempDir(t), tempDir(t)];
-    await openStore(t, source).close();
-    mkdirSync(join(dir, legacyDir), { recursive: true });
-    renameSync(join(source, "gen-1", "data.mdb"), join(dir, legacyDir, "data.mdb"));
-    assert.throws(() => openStore(t, dir), /written by lmdb 3\.x/);
+test("a data directory of Quorate 0.1 is rejected with the way out, also if its conversion was interrupted", async (t) => {
+  for (const [format, storeName] of [
+    [1, "data.mdb"],
+    [2, "data.mdb"],
+    [2, "2"],
+  ] as const) {
+    const dataDir = tempDir(t);
+    await (await startLocalMember(dataDir)).close();
+    const dir = join(dataDir, "member");
+    const path = join(dir, "identity.json");
+    await writeCheckedJson(systemDisk, dir, path, { ...readCheckedJson(systemDisk, path), format });
+    renameSync(join(dir, "store", "gen-1", storeName === "2" ? "" : storeName), join(dir, "store", storeName));
+    rmSync(join(dir, "store", "gen-1"), { recursive: true, force: true });
+    const before = contentOf(dataDir);
+    await assert.rejects(startLocalMember(dataDir), /written by Quorate 0\.1\. Start Quorate 0\.3 on this data/);
+    assert.equal(contentOf(dataDir), before);
   }
 });
 

@@ -1,5 +1,4 @@
 // Whichever file-system call of a storage operation fails, the member restarts with every acknowledged write.
-// Conversion needs an older build and is in test/robustness/upgrade.
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
