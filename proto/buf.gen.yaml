@@ -1,4 +1,4 @@
-# `npm run generate` writes proto/gen; the tidy test checks that it is current.
+# `cd proto && npx buf generate` writes proto/gen; the tidy test checks that it is current.
 version: v2
 clean: true
 plugins:

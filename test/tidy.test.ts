@@ -638,6 +638,16 @@ test("no test is marked skip, todo or only", () => {
   assert.deepEqual(found, []);
 });
 
+test("tests draw from a fixed seed", () => {
+  // Benchmarks and command-line programs may draw, and mutants contain source text. Concurrent files need different ports.
+  const mayDraw = /^test\/bench\/|(main|chaos\/chaos|mutation\/recipes|tidy\.test|support\/(seed|fast-check|free-ports))\.ts$/;
+  const draws = /Math\.random|\brandomInt\b|"fast-check"/;
+  const found = sources.filter(
+    (file) => file.startsWith("test/") && !mayDraw.test(file) && draws.test(textOf.get(file) ?? ""),
+  );
+  assert.deepEqual(found, [], "use test/support/seed.ts or test/support/fast-check.ts");
+});
+
 test("the top level contains only the expected entries", () => {
   const listed = spawnSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
     cwd: repositoryRoot,
@@ -680,8 +690,8 @@ test("generated code is current", () => {
     assert.equal(result.status, 0, result.stderr);
     for (const file of filesBelow("proto/gen")) {
       const fresh = join(scratch, file);
-      assert(existsSync(fresh), `${file} is no longer generated: run npm run generate`);
-      assert.equal(readFileSync(fresh, "utf8"), textOf.get(file), `${file} is stale: run npm run generate`);
+      assert(existsSync(fresh), `${file} is no longer generated: run cd proto && npx buf generate`);
+      assert.equal(readFileSync(fresh, "utf8"), textOf.get(file), `${file} is stale: run cd proto && npx buf generate`);
     }
   } finally {
     rmSync(scratch, { recursive: true, force: true });

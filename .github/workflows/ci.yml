@@ -16,7 +16,8 @@ jobs:
   test:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # .ci/run may take 45 minutes, and the first run also builds three etcd releases.
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -35,9 +36,14 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
       - name: Cache the etcd binaries
         uses: actions/cache@v4
         with:
           path: ~/.cache/quorate/etcd
           key: etcd-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
-      - run: .ci/run
+      # .ci/run needs root, and installs the remaining programs with apt-get.
+      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" .ci/run

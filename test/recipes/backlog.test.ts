@@ -1,4 +1,4 @@
-// Tests of queues and topics after a long absence. `npm run test:long` uses backlogs of 100,000.
+// Tests of queues and topics after a long absence. `npm test -- --long` uses backlogs of 100,000.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue, Topic } from "../../recipes/index.ts";

@@ -1,8 +1,8 @@
 // Tests of weight emulation by repeated entries.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { repeatByWeight } from "../../recipes/registry/grpc-resolver/grpc-weights.ts";
+import { fc } from "../support/fast-check.ts";
 
 const repeated = (...weights: readonly number[]): string =>
   repeatByWeight(weights.map((weight, index) => ({ entry: "abcdefg"[index]!, weight }))).join("");

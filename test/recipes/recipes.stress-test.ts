@@ -1,15 +1,15 @@
 // Short stress runs of each mode. Guarded modes must lose nothing; unguarded modes must lose updates, which validates
-// the checker. Each run picks one unguarded mode, and `npm run test:long` runs all. For longer runs, see
+// the checker. Each run picks one unguarded mode, and `npm test -- --long` runs all. For longer runs, see
 // campaign/main.ts.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { isLongRun, iterations } from "../support/iterations.ts";
-import { seedFromEnvironment } from "../support/seed.ts";
+import { searchSeed } from "../support/seed.ts";
 import { targets } from "../support/server-under-test.ts";
 import { allFaults, runCampaign } from "./campaign/campaign.ts";
 import { isExpectedToFail, type Mode, modes } from "./campaign/protocol.ts";
 
-const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
+const seed = searchSeed();
 
 const unsafe = modes.filter(isExpectedToFail);
 const drawn = unsafe[seed % unsafe.length];

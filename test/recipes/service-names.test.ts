@@ -1,7 +1,6 @@
 // Deriving the service from a key must agree with resolving the service.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import {
   checkedService,
   encodeEndpoint,
@@ -10,6 +9,7 @@ import {
   serviceOf,
   sharedKey,
 } from "../../recipes/registry/records/endpoint-record.ts";
+import { fc } from "../support/fast-check.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
 
 const seed = seedFromEnvironment();

@@ -1,5 +1,5 @@
 // Reference data that is not part of this repository. Only `*.external-test.ts` files may use it; run them with
-// `QUORATE_EXTERNAL_DATA=DIR npm run test:external`.
+// `QUORATE_EXTERNAL_DATA=DIR npm test -- --external`.
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 

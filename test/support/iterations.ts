@@ -1,6 +1,6 @@
-// Randomized tests take their iteration counts from here, so that `npm run test:long` scales them all.
+// Randomized tests take their iteration counts from here, so that `npm test -- --long` scales them all.
 
-/** Set by `npm run test:long`. */
+/** Set by `npm test -- --long`. */
 export const isLongRun = process.env["QUORATE_LONG"] === "yes";
 
 /** Returns `long` in a long run and `short` otherwise. */

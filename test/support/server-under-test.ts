@@ -53,14 +53,14 @@ export function etcdSeries(): string | undefined {
 export const findEtcdctl35 = (): string | undefined =>
   process.env["TEST_ETCDCTL_35"] ?? (etcdSeries() === "3.5" ? findEtcd("etcdctl") : undefined);
 
-/** Set by `npm run test:etcd`, so that the cases for our own member are not repeated for each etcd release. */
+/** Set by `npm test -- --etcd 3.5,3.6,3.7`, so that the cases for our own member are not repeated for each etcd release. */
 export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
 
 let isAbsenceTold = false;
 
 /** Returns Quorate, and etcd if it is installed. Prints a notice once if etcd is missing. */
 export function targets(): readonly Target[] {
-  const found = [createTarget("quorate", process.execPath, [quorateProgram])];
+  const found = [quorateTarget(quorateProgram)];
   const etcd = findEtcd();
   if (etcd !== undefined) found.push(createTarget("etcd", etcd, []));
   else if (!isAbsenceTold) {
@@ -69,6 +69,9 @@ export function targets(): readonly Target[] {
   }
   return found;
 }
+
+/** Returns a target for the `quorate` script of a specific installation. */
+export const quorateTarget = (script: string): Target => createTarget("quorate", process.execPath, [script]);
 
 /** Returns a target for a specific etcd binary. */
 export const etcdTarget = (program: string): Target => createTarget("etcd", program, []);

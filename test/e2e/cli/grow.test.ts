@@ -13,7 +13,7 @@ import { WriteLoad } from "../../support/write-load.ts";
 import { cleanEnvironment, runInProcess } from "./run-program.ts";
 
 const ready = "ready to serve client requests";
-const skip = !isLongRun && "runs in `npm run test:long`";
+const skip = !isLongRun && "runs in `npm test -- --long`";
 
 test("a default member grows to three machines under writes, and heals after a wipe", { skip }, async (t) => {
   const network = new VirtualNetwork();

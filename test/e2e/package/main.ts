@@ -1,12 +1,13 @@
-// `npm run test:package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
-// about 400 MB, so it is not part of `npm test`. Arguments select projects: `-- deno jest`.
+// `npm run tool -- package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
+// about 400 MB, so it is not part of `npm test`. Arguments select projects: `package deno jest`.
+// `package installed` only installs each package in an empty project and uses it, which CI does.
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
-import { targets } from "../../support/server-under-test.ts";
-import { endpointVariable } from "./programs.ts";
+import { quorateTarget, targets } from "../../support/server-under-test.ts";
+import { endpointVariable, importLine, packages, program, requireLine } from "./programs.ts";
 import { type Project, projects } from "./projects.ts";
 
 const maxRunMs = 600_000;
@@ -17,8 +18,8 @@ interface Ran {
 }
 
 async function run(dir: string, command: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Ran> {
-  const [program = "", ...args] = command;
-  const child = launch(program, args, {
+  const [file = "", ...args] = command;
+  const child = launch(file, args, {
     cwd: dir,
     timeoutMs: maxRunMs,
     shell: process.platform === "win32",
@@ -34,8 +35,8 @@ async function mustRun(dir: string, command: readonly string[]): Promise<string>
   return output;
 }
 
-const install = (dir: string, packages: readonly string[], ...flags: readonly string[]): Promise<string> =>
-  mustRun(dir, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", ...flags, ...packages]);
+const install = (dir: string, specs: readonly string[], ...flags: readonly string[]): Promise<string> =>
+  mustRun(dir, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", ...flags, ...specs]);
 
 let failures = 0;
 function report(name: string, { isOk, output }: Ran): void {
@@ -55,11 +56,36 @@ async function checkTypes(dir: string, archives: readonly string[]): Promise<voi
   }
 }
 
+/** Installs each package alone in an empty project, and uses it against the server that the full package installs. */
+async function checkInstalled(archive: string, clientArchive: string): Promise<void> {
+  for (const [name, path] of [
+    ["quorate", archive],
+    ["quorate-client", clientArchive],
+  ] as const) {
+    mkdirSync(join(scratch, name));
+    writeFileSync(join(scratch, name, "package.json"), `{ "private": true }`);
+    await install(join(scratch, name), [path]);
+  }
+  const installed = await quorateTarget(join(scratch, "quorate", "node_modules", ".bin", "quorate")).start();
+  try {
+    for (const name of packages) {
+      for (const [file, line] of [
+        ["works.mjs", importLine(name)],
+        ["works.cjs", requireLine(name)],
+      ] as const) {
+        const files = { [file]: line + program };
+        const project = { name: `${name} installed: ${file}`, packages: [], files, command: [process.execPath, file] };
+        await tryProject(join(scratch, name), project, join(scratch, name), installed.endpoint);
+      }
+    }
+  } finally {
+    await installed.dispose();
+  }
+  checkClientFiles(join(scratch, "quorate-client"));
+}
+
 /** Reports the installed size of the client package and checks that it has no native code. */
-async function checkClientInstall(dir: string, archive: string): Promise<void> {
-  mkdirSync(dir);
-  writeFileSync(join(dir, "package.json"), `{ "private": true }`);
-  await install(dir, [archive]);
+function checkClientFiles(dir: string): void {
   const files = readdirSync(join(dir, "node_modules"), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
@@ -91,8 +117,10 @@ try {
   }
   const archives = readdirSync(scratch).filter((name) => name.endsWith(".tgz"));
   const clientArchive = archives.find((name) => name.startsWith("quorate-client")) ?? "";
+  if (words.length === 0 || words.includes("installed")) {
+    await checkInstalled(join(scratch, archives.find((name) => name !== clientArchive)!), join(scratch, clientArchive));
+  }
   if (words.length === 0) {
-    await checkClientInstall(join(scratch, "alone"), join(scratch, clientArchive));
     for (const archive of archives) {
       const path = join(scratch, archive);
       report(`publint: ${archive}`, await run(repositoryRoot, ["npx", "publint", "--strict", path]));

@@ -1,4 +1,4 @@
-// Tests the packages from CommonJS (with and without require(esm)), ES modules and TypeScript. `npm run test:package`
+// Tests the packages from CommonJS (with and without require(esm)), ES modules and TypeScript. `npm run tool -- package`
 // covers more runtimes and tools.
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";

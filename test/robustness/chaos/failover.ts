@@ -34,8 +34,8 @@ export async function measureFailovers(
   for (let at = 0; at < kills; at++) {
     const leader = await cluster.untilLeader();
     await Promise.all([many, one].map((client) => client.kv.put("failover/before", String(at))));
-    // Add jitter relative to the heartbeats.
-    await sleep(settleMs + Math.random() * 200);
+    // Spread the kills over two heartbeat intervals.
+    await sleep(settleMs + (at / kills) * 200);
     await leader.process.kill();
     const killedMs = performance.now();
     const [ms, oneByOneMs] = await Promise.all([firstWriteOfMany(many), firstWriteOneByOne(one)]).then((times) =>

@@ -18,7 +18,7 @@ import { runDrill, type Site } from "./drill.ts";
 import { quorate } from "./local-site.ts";
 
 const timeoutMs = 180_000;
-const skip = !isLongRun && "runs in `npm run test:long`; drill.test.ts is the reduced version";
+const skip = !isLongRun && "runs in `npm test -- --long`; drill.test.ts is the reduced version";
 
 test("services survive the loss of all three members and a restore from S3", { skip }, async (t) => {
   await using s3 = await startSeaweedFs();

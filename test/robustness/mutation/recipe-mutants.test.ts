@@ -1,4 +1,4 @@
-// Checks that the regular recipe tests kill the recipe mutants. A short run samples three; `npm run test:long` runs
+// Checks that the regular recipe tests kill the recipe mutants. A short run samples three; `npm test -- --long` runs
 // all.
 import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -6,11 +6,11 @@ import { describe, test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { isLongRun, iterations } from "../../support/iterations.ts";
 import { launchNode } from "../../support/process.ts";
-import { seedFromEnvironment } from "../../support/seed.ts";
+import { searchSeed } from "../../support/seed.ts";
 import { mutateEach } from "./mutate.ts";
 import { recipeMutants } from "./recipes.ts";
 
-const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
+const seed = searchSeed();
 const random = createRandom(seed);
 const draws = recipeMutants
   .filter(({ isSlow = false }) => isLongRun || !isSlow)

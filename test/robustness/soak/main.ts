@@ -1,4 +1,4 @@
-// npm run soak -- [--minutes 60] [--size-mib 1024] [--seed N]
+// npm run tool -- soak [--minutes 60] [--size-mib 1024] [--seed N]
 import { randomInt } from "node:crypto";
 import yargs from "yargs";
 import { soak } from "./soak.ts";

@@ -1,4 +1,4 @@
-// A short run of `npm run soak`.
+// A short run of `npm run tool -- soak`.
 import { test } from "node:test";
 import { searchSeed } from "../../support/seed.ts";
 import { soak } from "./soak.ts";

@@ -68,7 +68,7 @@ test("three members restored from one snapshot are one cluster, with its keys, h
   assert.equal(await one.kv.get("leased"), undefined);
 });
 
-const skip = !isLongRun && "runs in `npm run test:long`";
+const skip = !isLongRun && "runs in `npm test -- --long`";
 
 test("three members are restored at their old addresses, one after another, with the printed bump", {
   skip,

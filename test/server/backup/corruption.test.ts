@@ -34,7 +34,7 @@ test("a snapshot with a bit flip in any byte is rejected", async () => {
   const snapshot = snapshotOf(3);
   await digestOf(fileOf(snapshot), options);
   for (let at = 0; at < snapshot.length; at++) {
-    // One bit per byte; `npm run snapshots` tests all of them.
+    // One bit per byte; `npm run tool -- snapshots` tests all of them.
     const mask = 1 << ((at * 5) % 8);
     snapshot[at] = (snapshot[at] as number) ^ mask;
     await assert.rejects(digestOf(fileOf(snapshot), options), CorruptFileError, `byte ${at}`);

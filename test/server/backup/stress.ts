@@ -1,7 +1,7 @@
 // Snapshot stress test. Saves a store of a million keys under 1,000 writes per second and reports memory use and
 // latency, migrates to and from etcd if it is installed, and flips every bit of a small snapshot.
 //
-//     npm run snapshots -- [keys]
+//     npm run tool -- snapshots [keys]
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";

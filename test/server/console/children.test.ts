@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { connect, op } from "../../../sdk/index.ts";
 import { readChildren, splitRange } from "../../../server/console/keys/children.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { fc } from "../../support/fast-check.ts";
 
 test("splitRange returns contiguous subranges, smallest first", () => {
   const to = "f0";

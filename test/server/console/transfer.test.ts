@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { bytesCodec, connect, op } from "../../../sdk/index.ts";
 import type { ImportResponse, TransferFormat } from "../../../server/console/shared/transfer.ts";
 import { readEntries, writeEnd, writeEntry } from "../../../server/console/transfer/entries.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { fc } from "../../support/fast-check.ts";
 import { callApi, textOf } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 

@@ -1,12 +1,12 @@
 // Diffing and formatting of values must be lossless.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { parse } from "yaml";
 import { diffLines } from "../../../server/console/app/lib/diff.ts";
 import { formatJson, formatYaml, parseJson } from "../../../server/console/app/lib/json-tree.ts";
 import { yamlAsJson } from "../../../server/console/keys/yaml-value.ts";
 import { useOf } from "../../../server/console/leases/key-use.ts";
+import { fc } from "../../support/fast-check.ts";
 
 test("diffLines returns a minimal edit script", () => {
   const text = fc.array(fc.constantFrom("a", "b", "c", ""), { maxLength: 12 }).map((lines) => lines.join("\n"));

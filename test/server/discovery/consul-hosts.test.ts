@@ -1,4 +1,4 @@
-// A discovery server on each of two hosts, which Consul clients call over loopback. `npm run interop -- consul-hosts` does
+// A discovery server on each of two hosts, which Consul clients call over loopback. `npm run tool -- interop consul-hosts` does
 // the same in network namespaces.
 import assert from "node:assert/strict";
 import { Registry } from "../../../recipes/index.ts";

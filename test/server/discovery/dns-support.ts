@@ -56,6 +56,8 @@ export interface AskOptions {
   readonly udpBytesMax?: number;
 }
 
+let queryCount = 0;
+
 /** Sends one query and returns the decoded response. */
 export async function ask(
   port: number,
@@ -65,7 +67,7 @@ export async function ask(
 ): Promise<DecodedPacket & { readonly length: number; readonly rcode: string }> {
   const query: Packet = {
     type: "query",
-    id: 1 + Math.floor(Math.random() * 65_000),
+    id: 1 + (queryCount++ % 65_000),
     flags: RECURSION_DESIRED,
     questions: [{ name, type: type as RecordType }],
   };

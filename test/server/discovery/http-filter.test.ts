@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { parseIndex, parseWaitMs } from "../../../server/discovery/http/consul/blocking.ts";
 import { parseFilter } from "../../../server/discovery/http/consul/filter.ts";
 import { HttpError } from "../../../server/discovery/http/response.ts";
+import { fc } from "../../support/fast-check.ts";
 
 const sample = { Node: { Node: "", Meta: {} }, Service: { ID: "", Tags: [], Port: 0, Meta: {} } };
 const record = {

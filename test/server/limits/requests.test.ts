@@ -37,7 +37,7 @@ test("anonymous requests with many operations or fields are rejected with little
     const { status, message } = await anonymous.call(path, frame(request));
     const cpuMs = eventLoopCpuMs(member.pid!) - beforeMs;
     t.diagnostic(`${path}, ${request.length} bytes: ${cpuMs.toFixed(1)} ms`);
-    // Separates linear from quadratic work on any machine. `npm run fuzz:cost` checks the 50 ms target.
+    // Separates linear from quadratic work on any machine. `npm run fuzz -- cost` checks the 50 ms target.
     assert(cpuMs < 1000, `${path} took ${cpuMs} ms of CPU time`);
     assert.equal(status, 3);
     assert.match(message, expected);

@@ -174,7 +174,7 @@ test("clients: h2load, with many connections and streams", async (t) => {
 test("clients: h2spec passes against a member, with and without TLS", async (t) => {
   const h2spec = findH2spec();
   if (h2spec === undefined) {
-    t.diagnostic("h2spec is not installed: `npm run h2spec` would build it; this comparison was left out");
+    t.diagnostic("h2spec is not installed: `npm run tool -- h2spec` would build it; this comparison was left out");
     return;
   }
   for (const isTls of [false, true]) {

@@ -1,21 +1,24 @@
-// Browses a member with a million keys. Loading them is slow; run it alone with `npm run test:browser -- million`.
+// Browses a member with far more keys than a page can show: 100,000, or a million in a long run.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Locator } from "playwright-core";
 import { type Client, connect, op } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
+import { iterations } from "../../../support/iterations.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, openPage } from "./browser.ts";
 
 const keysPerTxn = 5_000;
+const keyCount = iterations(100_000, 1_000_000);
+const flatKeyCount = keyCount * 0.8;
 
-/** 800,000 keys share one prefix; the rest are spread over 10,000 similarly named prefixes. */
+/** Most keys share one prefix; the rest are spread over similarly named prefixes, 20 in each. */
 const nameOf = (index: number): string =>
-  index < 800_000 ? `/flat/item-${index}` : `/folders/service-${Math.floor(index / 20)}/${index % 20}`;
+  index < flatKeyCount ? `/flat/item-${index}` : `/folders/service-${Math.floor(index / 20)}/${index % 20}`;
 
 async function fill(client: Client): Promise<void> {
-  for (let start = 0; start < 1_000_000; start += keysPerTxn) {
+  for (let start = 0; start < keyCount; start += keysPerTxn) {
     const puts = Array.from({ length: keysPerTxn }, (_, offset) => op.put(nameOf(start + offset), "1"));
     await client
       .txn()
@@ -25,7 +28,7 @@ async function fill(client: Client): Promise<void> {
   await client.kv.put("/zebra", "last");
 }
 
-test("browses and searches a million keys", async (context) => {
+test(`browses and searches ${keyCount} keys`, async (context) => {
   await using member = await startTestServer({ settings: { maxTxnOps: keysPerTxn, maxRequestBytes: 2 ** 24 } });
   await using client = await connect({ endpoints: member.endpoint, requestTimeout: "60s" });
   await fill(client);
@@ -52,13 +55,14 @@ test("browses and searches a million keys", async (context) => {
   await row("flat/").waitFor();
   assert.ok((await page.getByRole("treeitem").count()) < 100, "rows outside the viewport are rendered");
   await row("flat/").click();
-  await row("prefixes/").click();
-  await row("service-40000/").waitFor();
+  await row("folders/").click();
+  await row(`service-${flatKeyCount / 20}/`).waitFor();
   await expectAccessible(page);
 
   const field = page.getByRole("searchbox");
-  await field.fill("/flat/item-77777");
-  await row("/flat/item-777777").waitFor();
+  const lastFlatKey = nameOf(flatKeyCount - 1);
+  await field.fill(lastFlatKey.slice(0, -1));
+  await row(lastFlatKey).waitFor();
   await page.getByRole("button", { name: "contains" }).click();
   await field.fill("ZEBRA");
   await page.getByText("1 key found").waitFor({ timeout: 120_000 });

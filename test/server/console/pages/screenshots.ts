@@ -1,4 +1,4 @@
-// Generates the console screenshots in docs/images: `npm run screenshots`. Takes about 90 seconds, because the charts
+// Generates the console screenshots in docs/images: `npm run tool -- screenshots`. Takes about 90 seconds, because the charts
 // need data.
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Fuzzes the DNS server: `npm run fuzz:dns -- [PACKETS] [SEED]`. Prints the seed first.
+// Fuzzes the DNS server: `npm run fuzz -- dns [PACKETS] [SEED]`. Prints the seed first.
 import { fuzzDns } from "./dns-fuzzer.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);

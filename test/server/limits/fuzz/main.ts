@@ -1,4 +1,4 @@
-// Searches for the unauthenticated requests that cost a member the most: `npm run fuzz:cost -- [SECONDS] [SEED]`.
+// Searches for the unauthenticated requests that cost a member the most: `npm run fuzz -- cost [SECONDS] [SEED]`.
 //
 // A real member runs with auth enabled and a 256 MiB budget. For each way of reaching it, the fuzzer keeps the request that
 // took the most CPU time on the event loop and the one that grew anonymous RSS the most, and mutates them. It fails if a

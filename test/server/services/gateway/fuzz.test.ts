@@ -1,4 +1,4 @@
-// A short fuzzer run. Use `npm run fuzz:gateway` for longer ones.
+// A short fuzzer run. Use `npm run fuzz -- gateway` for longer ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../../support/iterations.ts";

@@ -1,4 +1,4 @@
-// Fuzzes `/v2/keys`: `node dist/test/server/services/v2/fuzz-main.js [REQUESTS] [SEED]`. Prints the seed first.
+// Fuzzes `/v2/keys`: `npm run fuzz -- v2 [REQUESTS] [SEED]`. Prints the seed first.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Fuzzes every RPC of a member: `npm run fuzz:wire -- [REQUESTS] [SEED]`. Prints the seed first; request N of a run has seed
+// Fuzzes every RPC of a member: `npm run fuzz -- wire [REQUESTS] [SEED]`. Prints the seed first; request N of a run has seed
 // SEED + N.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

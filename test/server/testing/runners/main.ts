@@ -1,4 +1,4 @@
-// `npm run test:runners`: tests the packed package in projects that use popular test runners. It downloads about 180
+// `npm run tool -- runners`: tests the packed package in projects that use popular test runners. It downloads about 180
 // MB, so it is not part of `npm test`.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";

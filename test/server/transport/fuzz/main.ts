@@ -1,5 +1,5 @@
-// Fuzzes the HTTP/2 and gRPC server: `node dist/test/server/transport/fuzz/main.js [SEQUENCES] [SEED]`. Prints the seed first;
-// sequence N of a run has seed SEED + N, and `main.js 1 SEED+N` repeats it alone.
+// Fuzzes the HTTP/2 and gRPC server: `npm run fuzz -- http2 [SEQUENCES] [SEED]`. Prints the seed first;
+// sequence N of a run has seed SEED + N, and `http2 1 SEED+N` repeats it alone.
 import { runSequence } from "./session-fuzzer.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);

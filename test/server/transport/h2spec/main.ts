@@ -1,4 +1,4 @@
-// Runs h2spec against the client port of a member, with TLS and without: `npm run h2spec`. Ends with status 1 when a
+// Runs h2spec against the client port of a member, with TLS and without: `npm run tool -- h2spec`. Ends with status 1 when a
 // case failed or was skipped, and names it.
 import { formatTable } from "../../../bench/lib/text-table.ts";
 import { checkedPath, checkMember } from "./check-member.ts";

@@ -1,4 +1,4 @@
-// Fuzzes a member's plain HTTP: `node dist/test/server/services/gateway/fuzz/main.js [REQUESTS] [SEED]`. Prints the seed first; request N
+// Fuzzes a member's plain HTTP: `npm run fuzz -- gateway [REQUESTS] [SEED]`. Prints the seed first; request N
 // of a run has seed SEED + N.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
