@@ -259,7 +259,7 @@ async function identify(context: MemberContext, { dir }: MemberDirs) {
   const listenerTls = await openTls(context, "peer", peerTls);
   const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki?.hasNewCas);
   const identity = await loadIdentity(disk, dir, config, fetch, join);
-  // The certificate with which a member joins is not valid for its listener.
+  // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
   if (await pki?.afterJoin(identity)) await listenerTls?.reload();
   const fetchMembers = memberListFetcher(config, identity, fetch);
   return { identity, pki, dialTls, listenerTls, hasCrl: peerTls?.crlFile !== undefined, timeouts, fetchMembers };

@@ -45,7 +45,7 @@ export async function describeClusters(
     const peerUrls = await location.readOrigin(latest, signal).then(
       (origin) => origin?.peerUrls.join(", ") || "unknown",
       (error: unknown) => {
-        // Listing needs no permission to read, and archived objects cannot be read at all.
+        // A listed backup may be unreadable: the credentials may allow only listing, or it may be archived.
         if (error instanceof BackupLocationError) return `unknown (${error.message})`;
         throw error;
       },
@@ -54,7 +54,7 @@ export async function describeClusters(
     const size = `${(latest.sizeBytes / 1_000_000).toFixed(1)} MB`;
     lines.push(
       `  ${cluster}: the latest of ${backups.length} is ${latest.url}`,
-      // Another cluster wrote the URLs, so they must not control the terminal.
+      // The URLs come from the backup file and are untrusted, so control characters are replaced.
       `    saved ${time} at revision ${latest.revision}, ${size}, peer URLs: ${peerUrls.replace(/\p{C}/gu, "?")}`,
     );
   }

@@ -24,7 +24,7 @@ interface LastBackup extends Upload {
 
 /** The setting `backup/ledger`. */
 interface Ledger {
-  /** The history that the ledger belongs to. Settings survive `--force-new-cluster`, but the identity must not. */
+  /** The history that wrote the ledger. Settings survive `--force-new-cluster`, which needs a new identity. */
   readonly historyId: string;
   readonly identity: string;
   /** The latest uploads that were begun under the identity, oldest first. */
@@ -80,7 +80,8 @@ export class BackupLedger {
     const { uploads } = this.#read();
     const [oldest] = uploads;
     if (oldest === undefined) return true;
-    // Every own backup after the oldest listed upload is listed too. Revisions order them even if a clock was wrong.
+    // The ledger lists all own backups since its oldest entry, so a later unlisted one is from a copy of this cluster.
+    // Revisions are compared first, because a clock may have been wrong.
     const isLater = (backup.revision - oldest.revision || backup.createdAtMs - oldest.createdAtMs) > 0;
     return isLater && !uploads.some((upload) => isSame(upload, backup));
   }

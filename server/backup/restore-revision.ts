@@ -6,7 +6,7 @@
 // revisions. Bumps do not add up, so the number of restores does not matter.
 import { maxRevision } from "../bbolt/rows.ts";
 
-/** The slope of the line: the average write rate that a cluster must stay below. It reaches `maxRevision` in 2317. */
+/** Revisions per second in the clock-based bump. Clusters must average less. Reaches `maxRevision` in 2317. */
 export const maxRevisionsPerSecond = 30_000;
 const epochMs = Date.UTC(2020, 0, 1);
 

@@ -54,12 +54,12 @@ export async function openRestoreSource(
   });
 }
 
-/** A newer manual snapshot may be from any cluster or revision, so it is neither chosen nor ignored. */
+/** Picks the latest backup. Fails if a manual snapshot is newer, since its cluster and revision are unknown. */
 async function choose(url: string, backups: readonly StoredBackup[], signal: AbortSignal): Promise<StoredBackup> {
   const fail = (cause: string): Error => new BackupLocationError(`failed to choose a backup: ${cause}`);
   const manuals = await withLocation(url, async (location) => {
     const clusters = await groupByCluster(location, backups, signal);
-    // Even a cluster that began after another had ended need not be its successor: it may be a staging copy.
+    // Never guess between clusters. Even one that began after the other ended may be a staging copy of it.
     if (clusters.length > 1) {
       const choices = await describeClusters(location, clusters, signal);
       throw fail(`${url} holds backups of ${clusters.length} clusters. Name the file to restore.\n${choices}`);

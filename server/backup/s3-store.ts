@@ -138,7 +138,7 @@ export class S3Store implements ObjectStore {
         );
       }
     }
-    // A marker may have been deleted by hand, or while a former leader was still about to upload.
+    // Also abort stale uploads that have no marker: an operator or a new leader may have deleted it.
     await this.#abortUploads("", isStale, signal);
   }
 

@@ -71,7 +71,7 @@ export class BackupScheduler {
   /** The age of the last known backup, or the time since this member started. */
   get ageMs(): number {
     const { clock, ledger } = this.#options;
-    // A time from a fast clock would keep the age at 0 while backups fail.
+    // Ignore future times from a fast clock, which would keep the age at 0 while backups fail.
     const times = [ledger.lastMs ?? 0, this.#verifiedMs ?? 0].filter(
       (ms) => ms <= clock.wallMs() || this.#isCurrent(ms),
     );
@@ -210,7 +210,7 @@ export class BackupScheduler {
     const revision = await catchUp();
     if (!this.#isDue()) return;
     const own = await this.#listOwn(revision, signal);
-    // Before the upload, because the remains may occupy the space that it needs.
+    // Delete interrupted uploads first, because they may occupy the space that this one needs.
     await location
       .removeIncomplete(ledger.identity, clock.wallMs(), signal)
       .catch(ignoreMissingDir)
@@ -225,7 +225,7 @@ export class BackupScheduler {
     const backup = isAdopted ? existing : await this.#save(signal);
     this.#verifiedMs = backup.createdAtMs;
     await ledger.finish(backup);
-    // By revision, because backups with times from a fast clock would otherwise outlast all newer ones.
+    // Sort by revision, not by time: backups named by a fast clock would otherwise outlast all newer ones.
     const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
     await this.#prune(others, signal).catch((error: Error) => {
       if (signal.aborted) return;
@@ -234,7 +234,7 @@ export class BackupScheduler {
     });
   }
 
-  /** The member that wrote the backup may have stopped before verifying it. Deletes it if it is corrupt. */
+  /** Verifies a backup whose writer may have stopped before doing so. Deletes it if it is corrupt. */
   async #verifyExisting(backup: StoredBackup, signal: AbortSignal): Promise<boolean> {
     const { location, logger } = this.#options;
     try {
@@ -254,8 +254,8 @@ export class BackupScheduler {
     const createdAtMs = Math.floor(clock.wallMs() / 1000) * 1000;
     const snapshot = await takeSnapshot(signal);
     const backup = { clusterId, identity: ledger.identity, createdAtMs, revision: snapshot.revision };
-    // The next leader would take an unrecorded upload for that of a copy. A cluster that still cannot write when the
-    // attempt is retried needs its backup regardless.
+    // The next leader would mistake an unrecorded upload for a backup from a copy of this cluster, so the first attempt
+    // fails. A retry uploads anyway, because a cluster that cannot write still needs its backup.
     if (!(await ledger.begin(backup)) && this.#failures === 0) {
       await snapshot.close();
       throw new Error("the cluster did not record the upload");
@@ -281,7 +281,7 @@ export class BackupScheduler {
     return backup;
   }
 
-  /** Runs only after the latest backup has been verified. `others` never includes it, whatever the clocks say. */
+  /** Deletes the oldest backups. `others` excludes the one just verified, so a wrong clock cannot get it deleted. */
   async #prune(others: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
     const { location, maxBackups, logger } = this.#options;
     for (const backup of others.slice(0, Math.max(0, others.length + 1 - maxBackups))) {

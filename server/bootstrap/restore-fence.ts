@@ -25,7 +25,7 @@ export interface RestoreRecord {
 }
 
 export const restoreRecordName = "restore.json";
-/** A running member that is missed could share a lock with this cluster, so this allows for two lost SYNs on a slow link. */
+/** Long enough for two lost SYNs: missing an old member that still runs could give a lock two holders. */
 const connectTimeoutMs = 5000;
 /** How long a port forwarder has to close an accepted connection. */
 const closeTimeoutMs = 1500;

@@ -86,8 +86,8 @@ export async function probeEndpoints(report: ClusterReport, options: ReportOptio
     ({ failure }) => failure === undefined || connectFailureOf(failure) === undefined,
   );
   const urls = reached.map(({ url }) => url);
-  // A member logs a warning for each probe of its peer port. It needs none if its metrics report its certificates,
-  // and the other members can connect to it.
+  // Probing a peer port makes the member log a warning. Skip the probe if the member's metrics report its certificates
+  // and the other members are connected to it.
   const isProven = ({ id, metrics }: MemberReport): boolean =>
     (metrics?.certificates.length ?? 0) > 0 &&
     !report.members.some(({ metrics: other }) => other?.peers?.known.includes(id) && !other.peers.active.includes(id));

@@ -194,7 +194,7 @@ export class RegistryView {
     catalog.on("change", (change) => this.#onChange(catalog, change));
     if (this.#lastIndex === 0) this.#firstIndex = Number(catalog.revision) * stepsPerRevision;
     const names = new Set([...catalog.services, ...this.#all.keys(), ...this.#preservation.services]);
-    // Changes were missed while access was denied, so nothing shows that the preserved instances are still there.
+    // Changes were missed while access was denied, so the preserved instances may have been removed meanwhile.
     this.#preservation.forget(() => true);
     this.#show(catalog, names);
   }
@@ -246,7 +246,7 @@ export class RegistryView {
     }
     const expired = new Set<Instance>();
     for (const [name, { vanished, removed }] of services) {
-      // What a restore brings back is older than what it loses, and replaces nothing.
+      // A full state, as after a restore, may bring back old instances. Those must not count as replacements.
       if (!isFullState)
         this.#preservation.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
       if (!isAfterOutage || vanished.size === 0) continue;
@@ -260,18 +260,18 @@ export class RegistryView {
   }
 
   /**
-   * Stops preserving the instances that the registry knows better: they are back, have failed a check, were drained or
+   * Stops preserving instances whose state the registry now shows: they are back, have failed a check, were drained or
    * removed, or their address is registered again by any service. Returns the affected services.
    */
   #endPreservation(catalog: Catalog, changed: readonly string[], expired: ReadonlySet<Instance>): ReadonlySet<string> {
     const all = expired.size === 0 ? [] : catalog.services;
     const expiries = new Map(changed.map((name) => [name, catalog.expiryById(name)]));
     return this.#preservation.forget((instance) => {
-      // An instance that has just expired is compared with all services, and an earlier one with those that changed.
+      // Searching all services for the address is costly, so it is done only once, when the instance expires.
       if (catalog.isAddressUsed(instance, expired.has(instance) ? all : changed)) return true;
       const byId = expiries.get(instance.service);
       if (byId === undefined) return false;
-      // A process that has expired has no keys, whereas a persistent instance keeps its record.
+      // A missing ID ends preservation only if the instance is persistent: an expired lease removes the others.
       return byId.has(instance.id) ? !byId.get(instance.id) : instance.isPersistent;
     });
   }

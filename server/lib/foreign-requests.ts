@@ -30,7 +30,7 @@ export interface RequestRejection {
   readonly message: string;
 }
 
-/** Names that nobody can register in the public DNS. Sidecar proxies pass them on to a loopback address. */
+/** Names that no attacker can register in public DNS. Sidecar proxies forward such requests to a loopback address. */
 const privateName = /^[^.]*$|\.(svc|cluster\.local|internal|consul)$/;
 
 export const isLoopbackAddress = (address = ""): boolean => /^(::ffff:)?127\.|^::1$/.test(address);
@@ -69,8 +69,8 @@ export function checkHost(
   hosts: readonly string[],
   hostsFlag: string,
 ): RequestRejection | undefined {
-  // Other addresses have names that the listener cannot know, so only browsers are checked there. That covers a loopback
-  // port that is forwarded to a container or another machine, unless the page can change these two headers.
+  // Off loopback, clients may use names that the listener cannot know, so only browsers are checked there. They can
+  // reach a port that is forwarded from loopback. A page that can change these two headers evades the check.
   const isBrowser = header("user-agent")?.startsWith("Mozilla/") === true && header("accept-language") !== undefined;
   if (isTls || hosts.includes("*") || !(isLoopbackAddress(localAddress) || isBrowser)) return undefined;
   const name = hostNameOf(host);
@@ -87,7 +87,7 @@ export function isCrossOrigin({ host, header, isTls }: CheckedRequest, { origins
   if (origin === undefined)
     return /-site$/.test(header("sec-fetch-site") ?? "") && header("sec-fetch-mode") !== "navigate";
   if (origins.includes(origin)) return false;
-  // A rebound page is same-origin too, so the name must be known to be the listener's.
+  // After DNS rebinding, an attacker's page is same-origin too, so the host must also be one of the listener's.
   const isSameOrigin = origin === `http://${host}` || origin === `https://${host}`;
   return !(isSameOrigin && (isTls || isOwnHost(hostNameOf(host), hosts)));
 }
@@ -131,7 +131,7 @@ function looseUrlOf(text: string): URL | undefined {
 
 /** Parses an entry of {@link AllowedSites.origins}. A path is an error, because the whole origin would be allowed. */
 export function parseOrigin(text: string): ParsedSite {
-  // Sandboxed pages and local files send the last two.
+  // Browsers send `null` for sandboxed pages, and `null` or `file://` for local files.
   if (["*", "null", "file://"].includes(text)) return text;
   const url = looseUrlOf(text);
   const origin = url?.host ? `${url.protocol}//${url.host}` : undefined;

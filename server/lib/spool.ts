@@ -23,7 +23,7 @@ export interface SpoolOptions {
   readonly clock: Clock;
 }
 
-/** How long a reader may hold the source. It equals the flush interval, so the store keeps few extra pages. */
+/** How long a slow reader may pin the source before it is spooled. One flush interval keeps few extra store pages. */
 export const spoolDelayMs = 5000;
 /** Free disk space that the file must leave. It is more than the member needs to avoid a NOSPACE alarm. */
 const reserveBytes = 256 * 1024 * 1024;

@@ -37,7 +37,7 @@ function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOption
   const { replica } = options.core;
   const logger = options.logger.child("replica/auto-compactor");
   const path = join(dir, stateFileName);
-  // Without the file, history is only retained for longer.
+  // Failures are only logged: without the saved samples, history is merely retained for longer.
   const warn = (verb: string, error: unknown): void =>
     logger.log("warn", `failed to ${verb} the revision samples; auto-compaction may be late`, {
       path,
@@ -58,7 +58,7 @@ function startCompactor(settings: AutoCompaction, options: AutoMaintenanceOption
     currentRevision: () => replica.machine.mvcc.currentRevision,
     compactRevision: () => replica.machine.mvcc.compactRevision,
     clientCompactions: () => replica.machine.compactions.clientRequests,
-    // To a member with the default setting, one with an explicit setting is an external compactor.
+    // An explicit retention sends no reason, so members with the default treat it as an external compactor.
     compact: (revision) =>
       replica.maintenance.compact(revision, settings.mode === "adaptive" ? "retention" : undefined),
     saved,

@@ -29,12 +29,12 @@ export function describeCertificates(
   metrics.beforeScrape(() => {
     report(side, () => tls.secureOptions.cert as Buffer);
     report(`${side}-ca`, () => tls.secureOptions.ca as Buffer | undefined);
-    // Read for every outgoing connection, so the file is what counts.
+    // The peer client certificate is not cached but read for every outgoing connection, so report the file.
     if (clientCertFile !== undefined) report("peer-client", () => readFileSync(clientCertFile));
   });
 }
 
-/** Of several certificates with one subject only the latest counts, because it is the renewal of the others. */
+/** The earliest expiry. Of several certificates with one subject only the latest counts: it renews the others. */
 function earliestExpiryMs(certificates: readonly X509Certificate[]): number {
   const latest = new Map<string, number>();
   for (const each of certificates) latest.set(each.subject, Math.max(expiryMsOf(each), latest.get(each.subject) ?? 0));

@@ -84,6 +84,6 @@ export function guardMemberHttp(config: ApiConfig & ListenerConfig, handler: Htt
     .map((url) => parseListenUrl(url).target)
     .flatMap((target) => (target.kind === "tcp" ? [target.host] : []));
   const hosts = [...httpAccess.hostWhitelist, ...ownHosts, hostname()];
-  // The advice is not --host-whitelist, which also rejects every host that it does not list, such as that of a probe.
+  // Do not advise --host-whitelist: it rejects every host that it does not list, including those of probes.
   return guardHttp({ origins: httpAccess.corsOrigins, hosts }, handler, "--advertise-client-urls, as a URL");
 }

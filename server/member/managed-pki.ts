@@ -86,8 +86,8 @@ const upgradeWarning =
   "from `quorate cert issue`";
 
 /**
- * Whether new CAs are safe for a member that has run. One with an https peer URL may have peers and clients that trust
- * its lost CAs, and managed certificates always imply such a URL.
+ * Whether `init` may create new CAs for a member that has run. It may not if a peer URL is https, as with managed
+ * certificates: peers and clients may then still trust the CAs that were lost.
  *
  * @throws StartError if the member has plaintext peers, which could no longer reach it.
  */
@@ -104,8 +104,8 @@ async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: st
 }
 
 /**
- * Reads the member list before the member is built, which already needs the certificates. After a crash the store lags
- * behind the WAL, so the files that are written synchronously complete it.
+ * Reads the member list directly, because building the member needs the certificates first. After a crash the store
+ * lags behind the WAL, so the list is completed from the files that are written synchronously.
  */
 async function readStoredMembers(
   options: ManagedPkiOptions,
@@ -137,7 +137,7 @@ export class ManagedPki {
   #replica: Replica | undefined;
   #recordedEndpoints = "";
   #hasNewCas = false;
-  /** The peer CAs that the listeners trusted first. Connections that they verified may still be open. */
+  /** The peer CAs that were trusted at startup. Connections verified with them may be open even after a rotation. */
   #trustedAtStart = "";
   #renewal: Promise<unknown> | undefined;
   #isRetiring = false;
@@ -180,7 +180,7 @@ export class ManagedPki {
     const token = parseJoinToken(config.join?.token ?? "");
     return this.#explained(async () => {
       if (await settleRetirement(dir.path)) {
-        // The token in the flags of a removed member must not fetch the keys again.
+        // This member was removed and has deleted the CA keys. A token in its flags must not fetch them again.
         if (hasData && !dir.canSign) throw new Error(retiredText);
         await endRetirement(dir.path);
       }
@@ -241,7 +241,7 @@ export class ManagedPki {
       const id = BigInt(`0x${record.memberId}`);
       if (id === memberId || members.wasRemoved(id)) return false;
     } catch {
-      // No member can rejoin with an unreadable file.
+      // The rejoin file is unreadable, so no member can have rejoined with it.
       return false;
     }
     this.#logger.log("warn", "keeping the CA keys, because this member has rejoined with another data directory");
@@ -283,7 +283,7 @@ export class ManagedPki {
     });
     return {
       name: enrollmentProtocol,
-      // Another removed member would keep its keys if this one reported that it lacks them.
+      // Do not respond while retiring: another removed member would see that the keys are missing and keep its own.
       serve: async (socket, verification) =>
         this.#isRetiring ? void socket.destroy() : server.serve(socket, verification),
       check: (commonName, isForJoining) => server.check(commonName, isForJoining),
@@ -302,7 +302,7 @@ export class ManagedPki {
       : undefined;
   }
 
-  /** The result is stored, so that restarts by a service manager keep failing while the former peers are down. */
+  /** Fails if former peers dial this member. That is stored, so a restart also fails while those peers are down. */
   async #checkNoFormerPeers(): Promise<void> {
     const { config, env } = this.#options;
     const path = join(this.#dir.path, "former-peers");
@@ -345,7 +345,7 @@ export class ManagedPki {
     const own = this.#dir.leaf("peer");
     const nowMs = env.clock.wallMs();
     const isUsable = own !== undefined && expiryMsOf(own) - nowMs > minRemainingMs && !isNotYetValid(own, nowMs);
-    // A certificate of another token may have been revoked with it.
+    // Enroll again if the certificate came from another token, because revoking a token invalidates it.
     const enrolledWith = parseEnrolledName(own && certificateNames(own).commonName)?.id ?? token.id;
     if (hasData && isUsable && enrolledWith === token.id && this.#trusts(token)) return;
     await enroll(token, hostsOfUrls(config.initialAdvertisePeerUrls), this.#enrollmentOptions([]));

@@ -120,7 +120,7 @@ async function checkOwnPeerUrls(config: MemberConfig): Promise<void> {
   if (!advertised.every(isValidPeerUrl)) throw fail(`${advertised.join()} is not an http or https URL with a port`);
   if (areLoopback(advertised) && (await areRemote(join.urls, isLocalHost)))
     throw fail(`this member advertises ${advertised.join()}, which ${join.urls.join()} cannot reach`);
-  // A proxy may forward the advertised URL to a loopback listener, but hardly to the default one.
+  // A loopback listener may be behind a proxy, but the default URL almost surely means that the flag is missing.
   if (listenPeerUrls.join() === "http://localhost:2380" && !areLoopback(advertised))
     throw fail(`this member advertises ${advertised.join()}, but listens only on ${listenPeerUrls.join()}`);
 }

@@ -9,7 +9,7 @@ const maxPeerUrls = 16;
 
 const toLine = (content: object): string =>
   `${JSON.stringify(content, (name, value: unknown) => {
-    // The directory ID is what distinguishes a member from an impostor with its member ID.
+    // Never send the directory ID: it is what distinguishes a member from an impostor that knows its member ID.
     if (name === "directoryId") return undefined;
     return typeof value === "bigint" ? value.toString(16) : value;
   })}\n`;

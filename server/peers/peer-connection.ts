@@ -63,7 +63,7 @@ export class PeerConnection {
 
   #checkAndPing(): void {
     const { clock, silenceMs } = this.#options;
-    // The next pong cannot be sent before the bytes ahead of its ping have arrived.
+    // A pong arrives only after the bytes queued before its ping, so allow time for them on a slow link.
     const limitMs = silenceMs + Math.floor((this.#pings[0]?.bytesAhead ?? this.#unpingedBytes) / minBytesPerMs);
     if (clock.nowMs() - this.#lastReceivedMs > limitMs) {
       this.#isSilent = true;

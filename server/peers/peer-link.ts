@@ -53,7 +53,7 @@ export interface PeerLinkOptions {
 const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
 /** Only a connection that lasted this long is redialed immediately, which prevents a busy loop. */
 const stableMs = 100;
-/** Refusals are reported for this many failures after a connection was lost, about a second. Later ones are no news. */
+/** Refused dials are reported for about a second after a connection is lost. By then, Raft has had the hint. */
 const maxRejectionsReported = 7;
 /** A pong that took longer than this is too imprecise to report the peer's clock. */
 const maxClockSampleMs = 1000;
@@ -292,8 +292,8 @@ export class PeerLink {
   }
 
   /**
-   * Only a refusal suggests that the peer's process has exited. A live peer also closes connections, before or after
-   * the handshake: at its connection limit, or when certificates change. It may never have listened on its other URLs.
+   * Reports a refused redial of the lost URL as a hint that the peer has exited. Other failures prove nothing: a live
+   * peer closes connections at its limit or when certificates change, and may never have listened on its other URLs.
    */
   #onRefused(url: string): void {
     if (this.#state.kind === "closed") return;
@@ -371,7 +371,7 @@ export class PeerLink {
 
   #onClosed(state: Connected, url: string, reason: Error | undefined, wasSilent: boolean): void {
     if (this.#state !== state) return;
-    // After a silence, the next URL is more promising than the same one.
+    // Redial the same URL at once only if it was stable and did not go silent. Otherwise, try the next URL.
     const redialsNow = this.#context.clock.nowMs() - state.sinceMs >= stableMs && !wasSilent;
     this.#state = { kind: "connecting" };
     state.control.close();

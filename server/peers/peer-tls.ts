@@ -23,7 +23,7 @@ export async function peerClientTls(config: TlsConfig): Promise<PeerClientTls> {
   const cert = readFileSync(certPath);
   return {
     cert,
-    // A file with both is read once, because it may be replaced between two reads.
+    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
     key: keyPath === certPath ? cert : readFileSync(keyPath),
     ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile), allowPartialTrustChain: true }),
     minVersion: version(minVersion ?? "TLS1.2"),

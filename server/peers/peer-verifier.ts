@@ -146,7 +146,7 @@ export class PeerVerifier {
     return known === directoryId ? "welcome" : "emptied";
   }
 
-  /** A restored snapshot reuses member IDs with new directories. Such a member is not the one that was removed. */
+  /** Only the removed member itself is superseded. A restored snapshot reuses its member ID with another directory. */
   #rejectionFor(memberId: bigint, directoryId: bigint): PeerRejection {
     const isSameDirectory = (this.#options.directories.of(memberId) ?? directoryId) === directoryId;
     return isSameDirectory && this.#options.wasRemoved(memberId) ? "superseded" : "other-history";

@@ -17,7 +17,7 @@ export async function rotateAuthorities(dir: PkiDir, next: PkiDir, step: Rotatio
     caNames.map(async (ca) => {
       const authority = next.authority(ca);
       const { key } = authority;
-      // The new CAs may have been created on a machine whose clock was ahead.
+      // Sign a CA again if it is not yet valid, as when the machine that created it had a fast clock.
       const certificate = isNotYetValid(authority.certificate, nowMs)
         ? await extendAuthority(authority, nowMs)
         : authority.certificate;

@@ -37,7 +37,7 @@ export class EnrollmentError extends Error {
 
 const connectTimeoutMs = 5000;
 const responseTimeoutMs = 25_000;
-/** A removed member waits for this while it stops, which has a time limit too. */
+/** How long a removed member waits to learn if others hold the CA keys. It must fit in the shutdown time limit. */
 const confirmTimeoutMs = 4000;
 const backoffMs = { initial: 250, max: 10_000 } as const;
 

@@ -101,7 +101,7 @@ export class EnrollmentServer {
     return isForJoining ? this.#tokenProblem(enrolled.id) : "the certificate is valid only for joining the cluster";
   }
 
-  /** An expired token is no problem here: the certificate was obtained in time, and has its own expiry. */
+  /** Checks the token that a certificate came from. It may have expired since: the certificate has its own expiry. */
   #tokenProblem(id: string): string | undefined {
     const { replica, tokenScope } = this.#options;
     const record = storedToken(replica.machine.settings, id)?.record;
@@ -144,12 +144,12 @@ export class EnrollmentServer {
     if (own.length === 0) {
       throw new Rejection(
         `the member connects from ${address} but advertises ${requested.join(", ")}; set --advertise-host to that address`,
-        // A DNS record may be about to appear.
+        // Retryable if a host name was requested, because its DNS record may not have propagated yet.
         requested.some((host) => isIP(host) === 0 && !isLoopback(host)),
       );
     }
     const commonName = enrolledName(verified.id, await this.#recordUse(verified.id, { address }));
-    // A listener with this certificate could pose as a member, so it is valid only for clients.
+    // The certificate is valid only for clients: as a server certificate, it would let the caller pose as a member.
     const profile = {
       unit: "peer",
       commonName,

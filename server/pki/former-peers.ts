@@ -9,7 +9,7 @@ import { type EnrollmentOptions, isManagedMember } from "./enrollment-client.ts"
 
 export interface FormerPeersOptions extends Pick<EnrollmentOptions, "clock" | "signal"> {
   readonly listenUrls: readonly string[];
-  /** Callers are called back at the ports of these URLs, since members normally use the same port. */
+  /** A caller is dialed back on the ports of these URLs, because a cluster's members normally use the same port. */
   readonly advertisedUrls: readonly string[];
   readonly listenMs: number;
 }

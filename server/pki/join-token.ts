@@ -91,8 +91,8 @@ export function parseJoinToken(text: string): JoinToken | undefined {
 const digestOf = (secret: string): Buffer => createHash("sha256").update(secret).digest();
 
 /**
- * The hash in a token's text proves nothing, because the holder can edit it. Neither would a hash in the record: until a
- * rotation ends, the holder of the old CA keys can write records.
+ * Binds a token to the peer CA with an HMAC under the CA's key. A plain CA hash would prove nothing: the holder can
+ * edit the token's text, and until a rotation ends, a thief of the old CA keys can write token records.
  */
 const sealOf = ({ key }: TokenAuthority, id: string, digest: string): string =>
   createHmac("sha256", String(key.export({ format: "jwk" }).d))
@@ -146,7 +146,7 @@ export function scopeProblem(
   record: TokenRecord,
   { historyId, authority }: TokenScope,
 ): string | undefined {
-  // The data that a cluster is forced from may predate a revocation.
+  // A forced cluster may start from data that predates a revocation, so all earlier tokens are invalid.
   if (historyId !== undefined && record.historyId !== undefined && record.historyId !== historyId.toString(16)) {
     return "was created before --force-new-cluster";
   }

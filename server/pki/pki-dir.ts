@@ -33,7 +33,7 @@ export interface Issued {
 const leafTtlMs = 90 * dayMs;
 /** Leaves two months to notice and fix a failing renewal. */
 const leafRenewalMs = 60 * dayMs;
-/** Twice the default lifetime of a client certificate: clients get the extended CA with their next certificate. */
+/** A CA is extended this long before it expires: two client certificate lifetimes, so clients get it in time. */
 const caRenewalMs = 730 * dayMs;
 
 const issuers: { readonly [leaf in LeafName]: CaName } = { peer: "peer", server: "client", root: "client" };
@@ -222,10 +222,10 @@ export class PkiDir {
     const certificate = this.leaf(name);
     if (certificate === undefined || !this.isSignedByCurrentCa(name)) return false;
     const { dnsNames, ipAddresses, commonName: ownName } = certificateNames(certificate);
-    // The certificate with which the member joined has another name, and its expiry is by another member's clock.
+    // Replace the certificate from enrollment, which has another name and an expiry from another member's clock.
     if (ownName !== commonName) return false;
     const hasHosts = hosts.every((host) => dnsNames.includes(host) || ipAddresses.includes(host));
-    // One that lasts too long stays: if this clock is behind, its replacement would have expired for everyone else.
+    // Keep a certificate that expires implausibly late: if this clock is behind, a new one would be expired for others.
     return hasHosts && !isNotYetValid(certificate, nowMs) && expiryMsOf(certificate) - nowMs > leafRenewalMs;
   }
 }

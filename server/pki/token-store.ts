@@ -60,7 +60,8 @@ export async function revokeJoinToken(
   id: string,
   principal: Principal,
 ): Promise<TokenRecord | undefined> {
-  // The holder of the token must not be able to delay the revocation, so only the first attempt is conditional.
+  // Try a conditional delete first, to return the exact record. If a use changes the record meanwhile, delete it
+  // unconditionally, so that the token's holder cannot delay the revocation.
   const stored = storedToken(replica.machine.settings, id);
   if (stored && (await propose(replica, replaceTokenCommand(stored, undefined), principal))) return stored.record;
   await propose(replica, revokeTokenCommand(id), principal);

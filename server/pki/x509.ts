@@ -49,7 +49,7 @@ const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}
 const startOf = (ca: X509Certificate | undefined, nowMs: number): Date =>
   new Date(Math.min(nowMs - dayMs, ca === undefined ? nowMs : Date.parse(ca.validFrom)));
 
-/** Marks a CA that has never had tokens without a seal. The name is the one part of a CA that every copy keeps. */
+/** Marks a CA whose tokens are all sealed. It is part of the name, which is unchanged when a CA is extended. */
 const sealedUnit = "OU=sealed tokens";
 
 /** Returns the time from which release 0.3, which does not seal tokens, may have created some for this CA. */
@@ -85,7 +85,7 @@ async function signAuthority(
     subject,
     issuer: subject,
     notBefore: startOf(previous, nowMs),
-    // A clock that is behind must not shorten the life of a CA.
+    // Never set an earlier expiry than the CA already has, even if this clock is behind.
     notAfter: new Date(Math.max(nowMs + caTtlMs, previous === undefined ? 0 : Date.parse(previous.validTo))),
     publicKey: spki,
     signingKey: await signingKeyOf(key),

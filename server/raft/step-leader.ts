@@ -87,7 +87,7 @@ function handleAccepted(
       progress.inflights.freeTo(index);
       break;
     case "snapshot":
-      // Any acknowledgement that puts the follower within the log ends this state, not only that of the snapshot.
+      // Resume replication on any acknowledgement that puts the follower within the log, not only the snapshot's.
       if (advanced && progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
       break;
     default:

@@ -8,7 +8,7 @@ import type { OperationResult } from "../state/outcome.ts";
 /** Longer keys and names are truncated, because clients choose them. */
 export const maxLoggedBytes = 256;
 const maxLoggedOperations = 16;
-/** Range deletes are listed beyond that limit, so that other writes cannot hide them. The default of --max-txn-ops. */
+/** Range deletes have their own limit, the default of --max-txn-ops, so that other writes cannot hide them. */
 const maxLoggedRangeDeletes = 128;
 
 /** Converts a key or name to text of bounded length. Invalid UTF-8 becomes U+FFFD. */

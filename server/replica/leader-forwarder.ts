@@ -83,7 +83,7 @@ export class LeaderForwarder {
   #forward(to: bigint, request: LeaderRequest): Promise<PeerResponse> {
     return new Promise((resolve, reject) => {
       const call = { to, abandon: () => reject(new ReplicaError("no-leader", "the leader changed")) };
-      // A promotion cannot be retried, so the former leader's response is worth the wait.
+      // A promotion cannot be retried on a new leader, so keep waiting for the former leader's response.
       if (request.kind !== "member-promote") this.#forwarded.add(call);
       this.#options.transport
         .call(to, request)

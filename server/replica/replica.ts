@@ -477,9 +477,7 @@ export class Replica {
     return this.#node.status();
   }
 
-  /**
-   * Requires that there are no learners: one may have applied and served an entry that this member has only committed.
-   */
+  /** A leader with learners does not count: one may have served an entry that this member has not applied yet. */
   get #isSingleMemberLeader(): boolean {
     const { role, term } = this.#roleState;
     return role === "leader" && this.machine.appliedTerm === term && !this.#isClosed && this.#membership.isSingleMember;
@@ -591,7 +589,7 @@ export class Replica {
   /** After a failure the state may contain a partially applied command, which must not be served. */
   #assertRunning(): void {
     if (this.#isClosed || this.#hasFailed) throw new ReplicaError("stopped");
-    // Only without a leader: a member with an old disk that comes back must not stop a working cluster.
+    // A diverged peer fails requests only without a leader: an old disk that returns must not stop a working cluster.
     if (this.#roleState.leader === undefined && this.#options.hasDivergedPeer())
       throw new ReplicaError("other-history");
   }

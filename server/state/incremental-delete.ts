@@ -17,7 +17,7 @@ import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Number of keys loaded per batch. */
 const chunkKeys = 128;
-/** Memory for keys that were removed ahead of their turn, enough for about 15,000. Further writes wait. */
+/** Memory for keys that a later write made the delete remove early: about 15,000. Beyond it, such writes wait. */
 const maxEarlyBytes = 4 * 1024 * 1024;
 const earlyOverheadBytes = 256;
 /** A txn that may write more keys waits, because they would all be removed in one event loop turn. */

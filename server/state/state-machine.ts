@@ -289,7 +289,7 @@ export class StateMachine {
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
         !this.#deletion.deletion.prepareFor(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
-      // Not cached, so that the command proceeds as soon as the delete has made room for it.
+      // Checked on every retry, so that the command proceeds as soon as the delete has freed enough of the quota.
       if (dependsOnUsage(this.quotas, command, this.#deletion.deletion.hasKeysUnder)) return "blocked";
     }
     const begun =

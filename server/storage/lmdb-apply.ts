@@ -33,7 +33,7 @@ export function applyChanges({ tables }: LmdbEnvironment, buffer: ArrayBuffer, l
     key.length = keyLengthAt(bytes, at);
     value.start = key.at + key.length;
     value.end = value.start + valueLengthAt(bytes, at);
-    // The library does not check the bounds.
+    // lmdb does not check `start` and `end` against the buffer, so they are checked here.
     assert(table !== undefined && value.end <= length, "malformed change in a batch");
     return table;
   };

@@ -46,7 +46,7 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): 
     await writer.close();
     await removeStagingDir(dir);
     if (!(error instanceof StorageError && error.code === "io")) throw error;
-    // The store itself is not affected.
+    // Only the staging directory failed, so this is not fatal for the store.
     throw new StorageError("rolled-back", `failed to load a snapshot into ${dir}: ${error.message}`, { cause: error });
   }
 }
@@ -64,7 +64,7 @@ const checkSpaceToOpen = (dir: string): void => checkFreeSpace(dir, reserveBytes
 
 async function createStagingDir(dir: string): Promise<void> {
   try {
-    // An earlier process may have left rows in it.
+    // A process that crashed during a load may have left the directory with rows in it.
     await rm(dir, { recursive: true, force: true });
     await mkdir(dir, { mode: 0o700 });
   } catch (cause) {

@@ -5,9 +5,9 @@
 // The wait never depends on a client: output leaves the buffers whether or not the socket's peer reads.
 import type { Clock } from "../lib/clock.ts";
 
-/** The limit for unwritten output, and for the messages of one iteration. The slab pool retains as much. */
+/** Limits both the unwritten output and the bytes admitted per iteration. The slab pool retains the same amount. */
 const maxOutputBytes = 4 * 1024 * 1024;
-/** What a connection may send when its turn has come, or one message if that is larger. It is the size of a slab. */
+/** Bytes that a waiting connection may send per turn (one slab), or one message if that is larger. */
 export const turnBytes = 32 * 1024;
 
 export class SendPacer {

@@ -113,7 +113,7 @@ export class SendQuota implements ClientSendQuota {
     const own = this.budgetFor(bytes);
     const pool = this.#poolOf(own);
     const isBusy = own.usedBytes * 4 >= own.maxBytes || pool.usedBytes * 4 >= pool.maxBytes;
-    // An unused pool accepts any message, which spares the hot path the walk up the budgets.
+    // An empty pool accepts any message. Checking that first spares the hot path a walk through the parent budgets.
     return pool.usedBytes === 0 || (!isBusy && own.availableBytes >= 2 * bytes);
   }
 
@@ -151,7 +151,7 @@ export class SendQuota implements ClientSendQuota {
     if (bytes <= maxSmallMessageBytes) return false;
     const own = this.budgetFor(bytes);
     const pool = this.#poolOf(own);
-    // Half of the small pool is left to reads, which cannot wait once their response is built.
+    // Streams use only half of the small pool. The rest is for reads, which cannot wait once their response is built.
     const isPoolShort = this.isLarge(own) ? pool.usedBytes > 0 && pool.spareBytes < bytes : pool.isUnderPressure;
     const congested = own.isUnderPressure ? own : isPoolShort ? pool : undefined;
     congested?.onPressureRelieved(callback);

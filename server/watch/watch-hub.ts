@@ -346,7 +346,7 @@ export class WatchHub {
     if (chunked !== undefined) this.#replayChunked(lane, chunked);
     const isWaiting = (watcher: Watcher): boolean => lane.chunked?.watchers.has(watcher) !== true;
     const watchers = lane.watchers.size === lane.chunked?.watchers.size ? [] : [...lane.watchers].filter(isWaiting);
-    // The starting point after the one that had the chunked replay gets the first chance to begin the next.
+    // When a chunked replay ends, continue with the next starting point, so that each gets to begin one.
     if (chunked !== undefined && lane.chunked === undefined) this.#turn = this.#chunkedTurn;
     const [longestWaiting] = watchers;
     if (longestWaiting === undefined) return;

@@ -71,7 +71,7 @@ function reloadingTls(flags: FlagValues, { tls }: Pick<ClientOptions, "tls">): P
   if (typeof tls !== "object" || tls.cert === undefined || file !== flags.string("key")) return {};
   const { ca: _ca, cert: _cert, key: _key, ...rest } = tls;
   const caFile = flags.string("cacert");
-  // A pipe cannot be read again.
+  // Reload only regular files: a pipe, such as `<(...)`, can be read once.
   if (![file, caFile || file].every((path) => statSync(path, { throwIfNoEntry: false })?.isFile())) return {};
   return { tls: { ...rest, certFile: file, keyFile: file, ...(caFile === "" ? {} : { caFile }) } };
 }
@@ -83,7 +83,7 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
   const isTls = tls !== undefined || !flags.boolean("dest-insecure-transport");
   return connect({
     ...readTimes(flags),
-    // A restored destination lacks writes that it has acknowledged.
+    // If the destination is restored, it loses writes that were already mirrored, so the mirror must stop.
     onStoreReplaced: "reject",
     endpoints: withScheme([endpoint], isTls),
     ...(tls === undefined ? {} : { tls }),
@@ -108,7 +108,7 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   const certPem = cert === "" ? undefined : readPem(cert);
   return {
     ...(caPem === undefined ? {} : { ca: caPem }),
-    // A file with both is read once, because it may be replaced between two reads.
+    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
     ...(certPem === undefined ? {} : { cert: certPem, key: key === cert ? certPem : readPem(key) }),
     ...(isAnyTrusted ? { rejectUnauthorized: false } : {}),
   };

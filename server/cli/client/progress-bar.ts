@@ -34,7 +34,7 @@ export class ProgressBar {
     this.#shownAtMs = nowMs;
     if (isTTY) {
       const line = `${this.#title} ${progressLine(fraction, detail, nowMs - this.#startMs)}`;
-      // A wrapped line could not be erased.
+      // Stay within the terminal's width, because a line that wraps cannot be erased.
       this.#stream.write(eraseLine + line.slice(0, (columns || 100) - 1));
     } else if (!this.#isTerminalOnly)
       this.#stream.write(`${this.#title}: ${Math.floor(fraction * 100)} %, ${detail}\n`);

@@ -54,7 +54,7 @@ const issue: Command = {
     // RFC 5280 limits a common name to 64 characters.
     if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
     const dir = ownDir(context);
-    // Otherwise a CA that is not yet valid would be handed to the client, which keeps its copy.
+    // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
     if (isNotYetValid(dir.authority("client").certificate, Date.now())) await dir.renewAuthorities(Date.now());
     const authority = dir.authority("client");
     const [ttlMs, nowMs] = [context.flags.durationMs("ttl"), Date.now()];

@@ -62,7 +62,7 @@ async function runHolding(
   stop: AbortSignal,
 ): Promise<number> {
   if (stop.aborted) throw new CommandError("context canceled");
-  // The release reports the loss.
+  // The lock is already lost, so do not start the command. Releasing the lock reports the loss.
   if (lock.signal.aborted) return 0;
   // A session is lost a quarter of its TTL before the lease can expire, and the command must have ended by then.
   const killAfterMs = lock.session.ttlMs / 5;

@@ -117,7 +117,7 @@ function modeOf({ flags }: CommandContext): Pick<RestoreOptions, "bumpRevision" 
   if (bump > 0 !== flags.boolean("mark-compacted")) {
     throw new CommandError("--mark-compacted required if --bump-revision > 0, and disallowed otherwise");
   }
-  // etcdutl's flags can also ask for no bump explicitly.
+  // An explicit zero bump in etcdutl's flags means the same as --exact.
   const isUnbumped = bump === 0 && (flags.isSet("bump-revision") || flags.isSet("mark-compacted"));
   if (flags.boolean("exact") || isUnbumped) {
     if (flags.isSet("max-session-ttl")) throw badArguments("--max-session-ttl cannot be used with an exact restore");

@@ -62,7 +62,7 @@ async function list(url: string, warn: (text: string) => void): Promise<Listing>
     try {
       const scheduled = await location.list(stop.signal);
       const clusters = await groupByCluster(location, scheduled, stop.signal).catch((error: unknown) => {
-        // Listing needs no permission to read, and archived objects cannot be read at all.
+        // A listed backup may be unreadable: the credentials may allow only listing, or it may be archived.
         if (!(error instanceof BackupLocationError)) throw error;
         warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
         return [];

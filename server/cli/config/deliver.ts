@@ -98,7 +98,7 @@ async function subscribe(
     ...(cacheFile === "" ? {} : { lastGood: cacheFile }),
     ...(isLongRunning ? {} : context.callOptions),
   }).catch((error: unknown) => {
-    // Keep the exit status of a failure that is not caused by the values.
+    // If `apply` failed for another reason than invalid values, report that error and its exit status.
     throw failure instanceof CommandError ? failure : error;
   });
   config.on("warning", (error) => warn({}, error instanceof Error ? error.message : String(error)));
@@ -270,7 +270,7 @@ async function runProgram(
       if (crash !== undefined && !supervisor.hasStarted) {
         throw new Error(`the program exited with status ${crash.status} within the start period`);
       }
-      // Only the variables of a run that no release has followed are kept.
+      // Remember the variables of the first run only. A later run is a restart, which `apply` itself verifies.
       first = supervisor.hasStarted ? undefined : variables;
       await supervisor.apply({ ...inherited, ...variables });
     },

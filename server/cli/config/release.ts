@@ -119,7 +119,7 @@ function readCanary(context: CommandContext): CanarySelector | undefined {
   if (given.length > 1) throw badArguments(`${given.map((name) => `--${name}`).join(" and ")} are mutually exclusive`);
   const [name] = given;
   if (name === undefined) return undefined;
-  // An unset shell variable must not turn a canary into a release to all instances.
+  // An empty value, as from an unset shell variable, must not turn a canary into a release to all instances.
   if (flags.list(name).length === 0) throw badArguments(`invalid --${name}: the value is empty`);
   if (name === "canary-instances") return { instances: flags.list(name) };
   if (name === "canary-labels") return { labels: readLabels(context, name) };
@@ -195,7 +195,7 @@ const promote = configCommand({
     const options = {
       version: readCount(context, "version"),
       force: flags.boolean("force"),
-      // The wait would roll the release back for the rejection that --force overrides.
+      // --force overrides a rejection by the instances. Waiting would see that rejection and roll back.
       wait: flags.isSet("wait") ? flags.boolean("wait") : !flags.boolean("force"),
     };
     const releases = await openReleases(context, name);
@@ -274,7 +274,7 @@ const rotateKeys = configCommand({
       throw badArguments(`config rotate-keys requires keys: set ${keysVariable}=NEW,OLD or --keys-file`);
     }
     const releases = await openReleases(context, name);
-    // Decrypting fails if the old key is missing. A masked secret would silently keep it.
+    // Read the secrets decrypted, which fails if the old key is missing. Masked ones would stay under that key.
     const stable = await releases.get({ secrets: "decrypted", ...context.callOptions });
     if (stable === undefined) throw new CommandError(`${name} has no stable release`);
     const wait = context.flags.boolean("wait");

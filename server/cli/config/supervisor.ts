@@ -88,7 +88,7 @@ export class Supervisor {
     const program = await this.#start(environment);
     const status = await exitWithin(program, startPeriodMs);
     if (status !== undefined && this.#stopSignal === undefined) {
-      // What it left behind may hold a port that the next run needs.
+      // Wait for the program's remaining processes, which may hold a port that the next run needs.
       await program.ended;
       throw new Error(`the program exited with status ${status} within the start period`);
     }
@@ -98,7 +98,7 @@ export class Supervisor {
     this.#options.warn("starting the program with the previous configuration");
     await this.#start(environment).catch((error: Error) => {
       this.#options.warn(error.message);
-      // The last exit status may be 0, from the program that was stopped for the restart.
+      // Exit with 1: the last status is that of the run that was stopped for the restart, and may be 0.
       this.#resolveEnded(1);
     });
   }

@@ -65,8 +65,8 @@ done
 `;
 
 /**
- * A member of our process group. If it received a signal too, the signal was sent to the whole group, as a terminal does
- * for Ctrl-C, and must not be forwarded to a program in that group.
+ * A shell in our process group that reports the signals it gets. If it got one too, the signal went to the whole group,
+ * as Ctrl-C does, so a program in that group already has it and it must not be forwarded.
  */
 export class SignalWitness {
   readonly #shell = spawn("/bin/sh", ["-c", witnessScript], { stdio: ["pipe", "pipe", "ignore"], env: {} });

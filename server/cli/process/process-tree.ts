@@ -117,7 +117,7 @@ export class ProcessTree {
   signal(name: NodeJS.Signals): void {
     if (!hasProcessTable) return void send(this.#group, name);
     const members = this.#members();
-    // Many programs take a second signal as the order to exit at once.
+    // Skip wrappers that forward the signal, such as npm: many programs exit at once on a second signal.
     const isForwarder = (info: ProcessInfo): boolean =>
       (name === "SIGTERM" || name === "SIGINT") && members.some((it) => it.parent === info.pid) && repeatsSignals(info);
     // A signal to a group also reaches a process that was started after the scan.

@@ -62,7 +62,7 @@ function defaultRejoinFileOf(dataDir: string, environment: Environment): string 
   const base = environment["XDG_STATE_HOME"] || join(environment["HOME"] || accountHome(), ".local", "state");
   const hash = createHash("sha256").update(resolve(dataDir)).digest("hex").slice(0, 16);
   const path = resolve(base, "quorate", `rejoin-${hash}.json`);
-  // A service account's home is often its data directory.
+  // The rejoin file must survive a wipe of the data directory, which is often a service account's home.
   return isInside(dataDir, path) ? `${resolve(dataDir)}.rejoin.json` : path;
 }
 

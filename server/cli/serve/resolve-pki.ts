@@ -34,7 +34,7 @@ const ownPkiFlags = [
 ];
 
 export async function resolvePki(given: readonly Setting[], isInit: boolean): Promise<ResolvedPki> {
-  // An image's default URLs are plaintext.
+  // Drop a container image's default URLs: they are plaintext, and managed certificates need https.
   const kept = given.filter(({ source, flag }) => source !== "image default" || !urlFlags.includes(flag.name));
   const { table } = mergeSettings(kept);
   const dataDir = table.setting("data-dir")?.text ?? `${table.string("name")}.quorate`;
@@ -49,7 +49,7 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
   ])[0];
   const defaults = {
     ...urls,
-    // Unique in the cluster, unlike "default".
+    // Name the member after its peer address, which is unique in the cluster, unlike "default".
     name: peer === undefined ? "default" : peer.port === 2380 ? peer.host : hostPort(peer.host, peer.port),
     "data-dir": dataDir,
     "rejoin-file": join(dir, "rejoin.json"),
@@ -65,13 +65,13 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
     .map(
       ([name, text]): Setting => ({ flag: flagsByName.get(name)!, text, source: "image default", label: `--${name}` }),
     );
-  // Conflicts are reported as problems; an empty value must not replace a default either.
+  // Drop the TLS flags that this mode sets itself, even if empty. `conflicts` reports those that have a value.
   const settings = [...kept.filter(({ flag }) => !ownPkiFlags.includes(flag.name)), ...added];
   return { pki: { dir, isInit }, settings, problems: conflicts(table, isInit, dataDir) };
 }
 
 function isManaged(table: SettingsTable, dir: string): boolean {
-  // An image may say where the directory is without enabling the mode.
+  // A container image's default for --pki-dir only sets the location. It does not enable managed certificates.
   if (table.string("pki-dir") !== "" && table.setting("pki-dir")?.source !== "image default") return true;
   if (table.list("join").length === 0) return false;
   // A member that has joined no longer needs its token.

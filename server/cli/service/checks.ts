@@ -76,7 +76,7 @@ function checkCommand(context: CommandContext): HealthCheck["run"] {
   return async ({ signal }) => {
     const { child, ended } = await startShellCommand(context.flags.string("check-command"), signal, {
       environment: programEnvironment(context),
-      // Whatever a check leaves running would accumulate.
+      // Stop the processes that a check leaves running, or they would accumulate with every check.
       leftovers: "stop",
       stdio: ["ignore", "ignore", "pipe"],
       warn: (text) => context.warn(text),

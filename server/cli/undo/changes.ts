@@ -69,7 +69,7 @@ export async function* differences(
       if (!isLeaseAlive.has(leaseId))
         isLeaseAlive.set(leaseId, (await client.lease.timeToLive(leaseId, { signal })) !== undefined);
       if (!isLeaseAlive.get(leaseId)) return "skipExpired";
-      // The key may be that of a released lock, which would stay locked until its session ends.
+      // A leased key may belong to a released lock. Restoring it would lock it again until the lease expires.
       if (!includesLeased) return "skipLeased";
     }
     return current === undefined ? "restore" : "revert";

@@ -11,7 +11,7 @@ import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { ConfigDetail, ConfigDiff, ConfigList, ReleaseValues } from "../shared/configs.ts";
 
 const timeout = "10s";
-/** For a change and the verdicts of the instances. The wait continues if the browser disconnects. */
+/** How long a request waits for the instances to accept a change. It continues if the browser disconnects. */
 const rolloutTimeout = "1m";
 const maxHistoryRows = 100;
 
@@ -79,7 +79,7 @@ export const configRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/configs/preview",
-    // It changes nothing, but only a console that can publish needs to parse and validate documents.
+    // A preview changes nothing, but is a write route so that a read-only console never parses documents.
     async write(context): Promise<ConfigDiff> {
       const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
       return open(context, name).diff(await parse(text), { from, plainText, timeout, signal: context.signal });

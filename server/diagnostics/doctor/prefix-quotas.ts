@@ -12,7 +12,7 @@ export function checkPrefixQuotas({ report }: CheckContext): readonly Finding[] 
     const isKeysLow = maxKeys > 0 && keys >= maxKeys * warningShare;
     const isBytesLow = maxBytes > 0 && bytes >= maxBytes * warningShare;
     if (!isKeysLow && !isBytesLow) return [];
-    // `quota set` replaces both limits. A quota can be set below the usage.
+    // `quota set` replaces both limits, so pass both. The usage may exceed a quota, so double the larger one.
     const newMaxKeys = isKeysLow ? 2 * Math.max(keys, maxKeys) : maxKeys;
     const newMaxBytes = isBytesLow ? 2 * Math.max(bytes, maxBytes) : maxBytes;
     const command = clusterCommand(report, `quota set --max-keys=${newMaxKeys} --max-bytes=${newMaxBytes}`);

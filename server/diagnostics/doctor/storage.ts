@@ -46,7 +46,7 @@ export function checkStorageHealth({ report }: CheckContext): readonly Finding[]
     for (const reason of member.status?.errors.filter((error) => !explainedErrors.test(error)) ?? [])
       findings.push(finding("problem", "member.error", { ...values, reason }));
   }
-  // Free pages count as free space, so no defragmentation is needed. Its copy might not fit.
+  // Suggest compaction but no defragmentation: free pages count as free space, and the copy might not fit.
   const usedBytes = Math.max(0, ...report.members.filter(isDiskFull).map(({ status }) => status?.usedBytes ?? 0));
   const advice = usedBytes >= minCompactableBytes ? compactCommand(report) : undefined;
   if (advice !== undefined) findings.push(finding("note", "disk.compact", { usedBytes }, advice));
@@ -99,7 +99,7 @@ export function checkSpace({ report }: CheckContext): readonly Finding[] {
   const level = alarmed.length > 0 || share > problemShare ? "problem" : "warning";
   const values = { member: nameOf(fullest), usedBytes, quotaBytes };
   const compact = compactCommand(report);
-  // After an early compaction, the member keeps the history as small as the quota requires.
+  // A member that has compacted early already keeps its history as small as the quota requires.
   const { historyEvents, earlyCompactions = 0 } = fullest.metrics ?? {};
   const isCompacted = compact === undefined || historyEvents === 0 || earlyCompactions > 0;
   if (isCompacted && quotaBytes > 0 && dbSizeInUseBytes > quotaBytes * warningShare) {

@@ -180,7 +180,8 @@ export class ServiceZone implements Zone {
   ): Selection | undefined {
     const found = this.#services.get(name.join("."));
     if (found === undefined) return undefined;
-    // `User/admin` and `admin.user` have the DNS name of `user/admin`, but their roles must not add instances to it.
+    // `User/admin` and `admin.user` have the same DNS name as `user/admin`. Prefer the exact service, or a user who may
+    // write only those prefixes could add instances to it.
     const exact = name.toReversed().join("/");
     const services = found.has(exact) ? [exact] : [...found];
     const instances = services.flatMap((service) =>

@@ -88,7 +88,7 @@ export class AutoCompactor {
       samples: samples.filter(([timeMs, revision]) => timeMs <= clock.nowMs() && revision <= options.currentRevision()),
       clientCompactionsMs: clientCompactionsMs.filter((timeMs) => timeMs <= clock.nowMs()),
     };
-    // A member may restart before its first interval has passed.
+    // Run at once: a member that always restarts within one interval would otherwise never compact.
     this.#run();
   }
 

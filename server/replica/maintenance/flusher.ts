@@ -58,7 +58,7 @@ export class Flusher {
   /** Call after writing rows. Starts or schedules a flush. */
   onWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
-    // A flush holds its rows until it ends, and the store's thread holds as much in dirty pages.
+    // Start at a quarter of the limit: a flush keeps its rows in memory, and as much again in LMDB's dirty pages.
     if (this.#options.backend.bufferedBytes >= Math.min(flushBytes, this.#maxMemoryBytes / 4)) this.#start();
     else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.#start());
   }

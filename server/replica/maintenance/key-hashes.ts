@@ -173,7 +173,7 @@ export class KeyHashes {
       generation: mvcc.generation,
       budget,
       steps: hashKeys(mvcc, point, budget),
-      // A hash does not depend on a client's pace, so it keeps its pin as long as it may.
+      // A hash never waits for a slow client, so it keeps its pin until it is forced to release it.
       release: mvcc.pin(point.compactRevision, (isForced) => {
         if (isForced) this.#fail(job, new StateReplacedError());
       }),

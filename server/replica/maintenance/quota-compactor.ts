@@ -37,7 +37,7 @@ const minTriggerRatio = 2 / 3;
 const minGrowthRatio = 0.02;
 /** Consecutive full compactions before the alarm is raised. One during which the store was refilled resets the count. */
 const maxFullCompactions = 5;
-/** Members with the same quota stop writing near it. Beyond this fraction of it, only the alarm can stop them. */
+/** Peers with the same quota stop writing near it. A store above this multiple of it has peers that do not. */
 const maxRefillRatio = 1.5;
 /** Long enough for a busy member to compact a large store. A client with a shorter deadline gives up by itself. */
 const maxDelayMs = 30_000;
@@ -146,19 +146,19 @@ export class QuotaCompactor {
     const { mvcc, storeBytes, quotaBytes, raiseAlarm } = this.#options;
     const [startBytes, startRevision] = [storeBytes(), mvcc.currentRevision];
     const triggerBytes = Math.min(this.#triggerBytes(), quotaBytes);
-    // Chosen first, so that a compaction that another member proposes meanwhile is not halved again.
+    // Choose the target before waiting, so that another member's concurrent compaction is not halved again.
     const halfway = Math.floor((mvcc.compactRevision + startRevision) / 2);
     // Another member may have compacted already.
     await this.#waitForFreedSpace();
     if (storeBytes() >= triggerBytes) {
-      // Half of the revisions may be far less than half of the bytes, but the last round's revision is measured in bytes.
+      // The older half of the revisions may hold few bytes, so compact at least up to where the last round began.
       await this.#compactTo(Math.max(halfway, this.#lastRoundRevision));
     }
     for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim(); ) {
       const revision = mvcc.currentRevision;
       await this.#compactTo(revision);
       if (storeBytes() < quotaBytes) break;
-      // Faster members accept writes again before this one has freed its space, so its size includes new history.
+      // Faster members may already accept writes again. Growth from those does not count as a failed compaction.
       const isRefilled = mvcc.currentRevision > revision && storeBytes() < quotaBytes * maxRefillRatio;
       count = isRefilled ? 0 : count + 1;
     }

@@ -165,7 +165,7 @@ export class JoinHandler {
     const denial = this.#validDigest(request) === undefined ? await this.#options.onTokenUsed?.(request) : undefined;
     if (denial !== undefined) return wait(denial);
 
-    // The records come first: after the removal, only they entitle a wiped member to continue.
+    // Write the records before removing the old member: afterwards only they let a wiped member continue its join.
     if (configuredSize(settings) === undefined)
       await raiseSize(replica, members.list().filter(({ isLearner }) => !isLearner).length);
     const digest = this.#validDigest(request);
@@ -175,7 +175,7 @@ export class JoinHandler {
       const reason = `member ${id.toString(16)} replaces it`;
       await autopilot.remove(previous, reason, () => this.#isUnreachable(previous, "replace"));
     }
-    // Interrupted joins under other IDs would keep the credential valid after this member's removal.
+    // Delete this credential from interrupted joins under other IDs, or it would survive this member's removal.
     for (const holder of digest === undefined ? [] : this.#holdersOf(digest))
       if (holder !== id) await putSetting(replica, { name: credentialSetting(holder), value: undefined });
     await autopilot.change({ kind: "member-add", member: { id, peerUrls, isLearner: true }, learnersMax: maxLearners });

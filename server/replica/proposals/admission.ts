@@ -49,7 +49,7 @@ export class Admission {
    */
   check(command: Command, sizeBytes: number): void {
     const { maxRequestBytes, backlog, wal, isDiskFull, health } = this.#options;
-    // The entry that raised the version is committed, so it precedes this command in the log.
+    // The applied version is enough: the entry that raised it is committed, so it precedes this command in the log.
     if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
     if (sizeBytes > maxRequestBytes) throw new ReplicaError("too-large");

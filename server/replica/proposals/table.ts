@@ -108,7 +108,7 @@ export class ProposalTable {
     while (this.#slots[this.#slotOf(sequence)] !== undefined) this.#grow();
     const deadlineMs = this.#clock.nowMs() + this.#timeoutMs;
     this.#slots[this.#slotOf(sequence)] = { sequence, command, data, waiter, deadlineMs, isApplying: false };
-    // An ID may be assigned long before it is registered here.
+    // A proposal can be registered long after its ID was assigned, so it may be older than all pending ones.
     if (((sequence - this.#oldest) | 0) < 0) this.#oldest = sequence;
     this.#size++;
     this.#bytes += data?.length ?? 0;

@@ -20,8 +20,8 @@ const isDenial = (status: GrpcStatus): boolean =>
   status.details.startsWith("auth: authentication failed");
 
 /**
- * The history names the author of a write only until the next compaction, which a large delete can itself trigger. A txn
- * is exempt if it is known to have deleted nothing by range, because every instance that registers sends one.
+ * Range deletes are audited even if writes are not: the history names their author only until the next compaction. A
+ * txn that deleted nothing by range is exempt, because every service registration sends one.
  */
 function isRangeDelete(call: ObservedCall): boolean {
   const request = wireRequestOf(call.request);

@@ -82,8 +82,8 @@ export class AuthenticatedUser implements Caller {
   #checkPassword(): void {
     const { auth } = this.#state;
     const current = auth.permissionsOf(this.principal)?.user.passwordHash;
-    // If the JWT is as new as the auth store, it was issued for the stored password. Keys can be accessed only in that
-    // state, so the hash is known for every watch.
+    // A JWT with the current auth revision was issued for the stored password, so remember that hash. Only such a JWT
+    // can access keys, so the hash is known for every watch, and a later password change ends it.
     if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;
     if (this.#passwordHash !== undefined && this.#passwordHash !== current) throw new AccessError("invalid-token");
   }

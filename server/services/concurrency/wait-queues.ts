@@ -177,7 +177,7 @@ export class WaitQueues {
     if (own === undefined) throw new Error("key not found in the txn that put it");
     waiter.token = own.createRevision;
     waiter.claimedAt = own.modRevision;
-    // Assume so until a predecessor is found.
+    // If the key already existed, assume that it owns the name until a predecessor is found.
     waiter.isHeldByOther = !succeeded;
     const { last } = local;
     const isAfterLast = last !== undefined && last.token < waiter.token;
@@ -223,8 +223,8 @@ export class WaitQueues {
   }
 
   /**
-   * Writes the key again before granting ownership. Another call with the same lease has written it since, and that
-   * call would delete it on failure as long as the last write is its own.
+   * Writes the key again before granting ownership. Another call with the same lease has written it since, and a failed
+   * call deletes the key if the last write is its own.
    */
   async #confirm(waiter: Waiter, caller: LocalCaller): Promise<Position> {
     const { key, token } = waiter;

@@ -138,8 +138,8 @@ function alarmText({ memberId, type }: Alarm): string {
 // Implements Maintenance.Snapshot. As in etcd, the file is streamed in messages, followed by its SHA-256 digest.
 
 /**
- * Large messages take less CPU time on both sides. One of etcd's size fits the memory that every connection is
- * guaranteed, so a snapshot does not fail when other clients have filled the pool.
+ * Sizes of the snapshot's messages. Large ones take less CPU time. The small size, which is etcd's, fits the memory
+ * that every connection is guaranteed, so a snapshot still works when other clients have filled the pool.
  */
 const blobBytes = { large: 768 * 1024, small: 32 * 1024 } as const;
 

@@ -80,7 +80,7 @@ export function createTokenService(options: TokenServiceOptions): ServiceImpleme
         throw failure(Status.INVALID_ARGUMENT, `its description exceeds ${maxDescriptionLength} characters`);
       }
       const { nowMs, authority } = scope();
-      // Whoever stole the old CA keys can act as root until then.
+      // During a CA rotation, a thief of the old CA keys can still act as root, so no token may be created.
       if (authority?.isRotating === true) throw failure(Status.FAILED_PRECONDITION, rotationReason);
       if (tokens().filter(({ expiresMs }) => expiresMs === 0n || expiresMs > nowMs).length >= maxTokens) {
         throw failure(Status.RESOURCE_EXHAUSTED, `${maxTokens} tokens are valid; revoke some`);

@@ -85,7 +85,7 @@ export class WatchAuthorizer {
         this.#revoked.add(message.watchId);
         return false;
       case "progress":
-        // A client that resumed from this revision would skip the dropped events.
+        // Drop progress for a revoked watcher: a client that resumed from it would skip the events that were dropped.
         return message.watchId === everyWatch ? this.#revoked.size === 0 : !this.#revoked.has(message.watchId);
       case "canceled":
         this.#revoked.delete(message.watchId);

@@ -67,7 +67,7 @@ export class QuotaMonitor {
     if (ticket !== undefined) ticket.isAdmitted = true;
     if (kind !== "write" && kind !== "release") return;
     record.current.writes++;
-    // Measured only now, so that a rejected request reads nothing.
+    // Measuring reads the store, so it is done only after the rate limit has admitted the request.
     const rewritten = operation === undefined ? 0 : rewrittenBytes(this.#options.replica.machine.mvcc, operation);
     if (isLimited && rewritten > 0) this.#limiter.chargeBytes(record.user, rewritten);
     record.current.writeBytes += writeBytes + rewritten;

@@ -60,7 +60,7 @@ export function keyPutBy(operation: Operation): ByteString | undefined {
   return operation.kind === "txn" ? operation.success.findLast((inner) => inner.kind === "put")?.key : undefined;
 }
 
-/** Measuring a value reads it, so further values of a request are assumed to be as large as the last. */
+/** Measuring a value reads it. After this many bytes, the remaining values are assumed to have the last one's size. */
 const maxMeasuredBytes = 4 * 1024 * 1024;
 
 /** Estimates the bytes that puts with `ignore_value`, in any branch, write again although the request omits them. */

@@ -60,7 +60,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
         last = main;
         hasher.add(position, isPut, keyValue);
       } else if (isPut) {
-        // The lookup overwrites the row, so it is added first.
+        // Hash the row first and undo that if needed, because the lookup overwrites the row's buffer.
         hasher.add(position, isPut, keyValue);
         const version = store.versionAt(keyOfKeyValue(keyValue.bytes, keyValue.at), keepRevision);
         if (version?.modRevision !== main || version.sub !== sub) hasher.undo();

@@ -42,7 +42,7 @@ export class PageCounts {
   }
 }
 
-/** An empty `to` cannot be confused with an unbounded one, because its range has no keys and is never recorded. */
+/** An empty and an unbounded `to` get the same name. That is safe, because an empty range is never recorded. */
 function nameOf(revision: number, from: ByteString, to: ByteString | undefined): string {
   return `${revision} ${from.length} ${from}${to ?? ""}`;
 }

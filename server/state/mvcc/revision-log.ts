@@ -48,7 +48,7 @@ const clockKey = `${revisionLogPrefix}Clock`;
 
 /** A stamp that is at most this far behind the previous revision is ordinary skew or delay. */
 const maxSkewMs = 60_000;
-/** Stamps must stay behind for this long. Proposals that were merely delayed span less, because requests time out. */
+/** How long stamps must stay behind before times are corrected. A merely delayed proposal times out sooner. */
 const minBehindMs = 10_000;
 /** An earlier stamp comes from a clock that was reset, and is no evidence against the recorded times. */
 const minPlausibleMs = 1_735_689_600_000; // 2025-01-01

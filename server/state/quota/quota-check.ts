@@ -34,7 +34,8 @@ function exceeds(quota: Quota, resource: keyof Usage, growth: number, isMove: bo
   const limit = limitOf(quota, resource);
   if (limit === 0 || growth <= 0) return false;
   if (!isMove) return quota[resource] + growth > limit;
-  // A quota may be set below the usage, to stop a queue's producers. The reserve then starts at that usage.
+  // A move between keys may exceed the quota by a reserve. If the quota was set below the usage, for example to stop a
+  // queue's producers, the reserve starts at that usage, so that consumers can still drain it.
   const reserve = Math.max(Math.floor(limit / 10), minReserve[resource]);
   return quota[resource] + growth > Math.max(limit, quota.initial[resource]) + reserve;
 }

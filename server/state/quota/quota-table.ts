@@ -114,7 +114,7 @@ export class QuotaTable {
     const at = lowerBound(this.#prefixes, key);
     if (this.#prefixes[at] === key) return this.#chains[at] as readonly Quota[];
     if (at === 0) return none;
-    // Every prefix of the key is also a prefix of the last entry before it.
+    // Any quota prefix of the key also encloses the entry that sorts just before the key, so search that chain.
     const chain = this.#chains[at - 1] as readonly Quota[];
     const first = chain.findIndex(({ prefix }) => key.startsWith(prefix));
     return first === 0 ? chain : first < 0 ? none : chain.slice(first);
@@ -132,7 +132,7 @@ export class QuotaTable {
       this.#backend.remove("meta", rowPrefix + prefix);
       this.#index(this.#quotas.filter((quota) => quota !== known));
     } else if (known !== undefined) {
-      // Repeating the command must not move the start of the reserve up to a usage that includes the reserve.
+      // Ignore an unchanged quota. Resetting `initial` would raise the start of the reserve each time.
       if (known.maxKeys === maxKeys && known.maxBytes === maxBytes) return true;
       Object.assign(known, { maxKeys, maxBytes, initial: { keys: known.keys, bytes: known.bytes } });
       this.#changed.add(known);

@@ -119,7 +119,7 @@ export class H2Connection implements Flushable {
     }
   }
 
-  /** A socket emits "drain" only after it exceeded its high-water mark, so a smaller backlog ends here. */
+  /** Handles the end of a small backlog, for which there is no "drain" event: that needs the high-water mark. */
   readonly #onWritten = (): void => {
     if (this.#backlogBytes === 0) return;
     this.#chargeBacklog();

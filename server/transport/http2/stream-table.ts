@@ -177,7 +177,7 @@ type CloseReason =
 const capacity = 128;
 
 class ClosedStreams {
-  /** They grow on demand, because most of thousands of watching connections never close a stream. */
+  /** A ring buffer that grows on demand, because a connection that only watches may never close a stream. */
   readonly #ids: number[] = [];
   readonly #reasons: CloseReason[] = [];
   #next = 0;

@@ -137,7 +137,7 @@ async function load(options: TlsOptions): Promise<Loaded> {
   const cert = await readFile(certFile);
   const files: Files = {
     cert,
-    // A file with both is read once, because it may be replaced between two reads.
+    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
     key: keyFile === certFile ? cert : await readFile(keyFile),
     ca: trustedCaFile === undefined ? undefined : await readFile(trustedCaFile),
     crl: crlFile === undefined ? undefined : await readFile(crlFile),

@@ -115,12 +115,12 @@ export class ConsulAgent {
     }
     const host = given.host || origin.address;
     if (host === undefined) throw new HttpError(400, "Missing Address: the caller's is unknown");
-    // Any check of its own fails when the instance's host does.
+    // An instance without checks gets a host check, so that it fails with its host. Any other check does that too.
     const checks = given.checks.length === 0 ? await origin.hostChecks(id, host) : given.checks;
     const definition = { ...given, host, checks: checks.map((check) => origin.place(check, host)) };
     const isOwn = ({ consul }: Instance): boolean => consul!.scope === origin.scope;
     await this.#asCaller(request, async (instances) => {
-      // All hosts shared the former scope, so an instance there with another address may be another host's.
+      // Release 0.3 put all hosts in one scope, so an instance there with another address may be another host's.
       const previous = this.#index
         .byId(origin, id)
         .filter((one) => isOwn(one) || one.host === host || isLoopback(one.host));
@@ -139,7 +139,7 @@ export class ConsulAgent {
       } finally {
         this.#pendingRegistrations -= added;
       }
-      // The ID now belongs to the new name. An instance that the caller cannot remove is another user's.
+      // Remove earlier registrations of this ID under another name or scope. A denial means it is another user's.
       for (const old of previous.filter((one) => one.service !== name || !isOwn(one))) {
         await instances.remove(refOf(old), { timeout: writeTimeoutMs }).catch((error: unknown) => {
           if (!isDenied(error)) throw error;
@@ -167,7 +167,7 @@ export class ConsulAgent {
       .update(JSON.stringify([definition, replacesChecks]))
       .digest("hex")
       .slice(0, 12);
-    // Without `Weights`, a weight that an operator has set is kept, but not that of an earlier definition.
+    // Without `Weights`, keep a weight that an operator has set, but reset one from an earlier definition.
     const weight = weights?.passing ?? (stored?.annotations?.[warningWeightAnnotation] === undefined ? undefined : 1);
     await instances.add({
       ...ref,
@@ -247,7 +247,7 @@ export class ConsulAgent {
         try {
           if (await change(instances, refOf(instance), instance)) changed.add(instance.service);
         } catch (error) {
-          // A change can be invalid for one instance only, such as a check too many.
+          // Continue with the others: a change can be invalid for just one instance, such as one with too many checks.
           if (error instanceof InvalidArgumentError) invalid = error;
           else if (isDenied(error)) failure = error;
           else throw error;

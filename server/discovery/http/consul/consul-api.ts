@@ -87,7 +87,7 @@ export class ConsulApi {
     }
     const prefixes = features?.kvPrefixes ?? [];
     this.#kv = new ConsulKv({ prefixes, callers: this.#callers, held, clock, random, logger });
-    // Clients test only whether there is a leader, so this server stands for the cluster.
+    // Consul clients only test whether a leader is reported, so this server reports its own address.
     const leader = ({ localAddress }: HttpRequest): string =>
       view.isReady && view.staleForMs() < leaderGraceMs ? localAddress : "";
     this.routes = [
@@ -154,7 +154,7 @@ export class ConsulApi {
       };
       checkedStaleForMs();
       if (["_agent", "_ip"].includes(query.get("near") ?? "")) {
-        // The caller's agent would be on the caller's host.
+        // `_agent` means the agent's node. A Consul agent runs on the caller's host, so both mean that host.
         query.set("near", isLoopback(request.remoteAddress) ? await this.#nodeName() : request.remoteAddress);
       }
       const reading = await find(name, query);

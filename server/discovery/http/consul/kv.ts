@@ -158,7 +158,7 @@ export class ConsulKv {
     const changed = hasNewKey ? newest : toIndex(snapshot.revision, snapshot.count + storeRevisionFlag);
     const index = previous > 0 && isUnchanged(snapshot, previous) ? previous : changed;
     if (this.#lastIndexes.size >= maxRememberedIndexes) this.#lastIndexes.clear();
-    // A client's own index is not trusted for other clients.
+    // Do not remember an index that the client supplied, because it would then be served to other clients.
     if (index !== seen) this.#lastIndexes.set(range, index);
     return index;
   }
@@ -186,9 +186,9 @@ const newestRevision = ({ items }: Snapshot): bigint =>
   items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
 
 /**
- * If no key was written after the index's revision, keys can only have been deleted, which the count shows. Any server
- * can therefore evaluate any index, without history. A snapshot restore makes the newest key older, or leaves the index
- * in the future.
+ * Whether the range is as it was at `index`. If no key was written since the index's revision, keys can only have been
+ * deleted, which changes the count, so no history is needed. After a snapshot restore, the newest key is older or the
+ * index is in the future.
  */
 function isUnchanged(snapshot: Snapshot, index: bigint): boolean {
   const [revision, newest] = [revisionOf(index), newestRevision(snapshot)];

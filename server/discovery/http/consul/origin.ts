@@ -14,7 +14,7 @@ export type IdScope = "address" | "global";
 export interface Origin {
   /** Where the caller's IDs are unique. */
   readonly scope: string;
-  /** The scope that release 0.3 gave this caller. Its registrations stay there, because clients do not register again. */
+  /** The caller's scope in release 0.3. Its old registrations are still there, since clients never register again. */
   readonly formerScope: string;
   /** The default of `Address`; `undefined` if the caller's address is unknown. */
   readonly address: string | undefined;
@@ -36,13 +36,13 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
     );
   }
   const isSingleHost = host !== undefined && isLoopback(host);
-  // Often only a host's own /etc/hosts has its name.
+  // Other hosts cannot reach a container bridge, and often cannot resolve this host's name.
   const resolvesOnlyLocally = (target: string): boolean =>
     localHost.isOnBridge(target) || target.toLowerCase() === hostname().toLowerCase();
   const place: Origin["place"] = (check, instanceHost) => {
     if (check.ttl !== undefined) return check;
     const target = targetOf(check).host;
-    // With global IDs, a caller on this host may be a proxy.
+    // A loopback target is valid only for a caller on this host. With global IDs, such a caller may be a proxy.
     const isOwn = isLoopback(target) ? isLocal && (!isGlobal || isSingleHost) : undefined;
     if (isOwn === false) {
       const cause = `a check of ${target} would probe the discovery server's host, not the caller's`;
@@ -54,7 +54,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
   const hostChecks: Origin["hostChecks"] = async (id, instanceHost) => {
     const isLocalInstance = instanceHost === host || isLoopback(instanceHost) || resolvesOnlyLocally(instanceHost);
     if (host === undefined || isSingleHost || isGlobal || !isLocalInstance) return [];
-    // A checker that cannot list its interfaces knows only this address.
+    // Use the detected address: a checker that cannot list its interfaces recognizes its host only by that.
     const runOn = await localHost.address();
     if (runOn === undefined) return [];
     return [{ id: hostCheckId(id), name: "Host", ttl: hostProbeTtlMs, runOn, status: "passing" }];

@@ -66,7 +66,7 @@ export function History({ name, detail: { history, stable, rollout }, onAction }
   const t = text();
   const showChanges = (to: number): void => {
     const from = history.find(({ version, state }) => version < to && state === "released")?.version ?? 0;
-    // A rollback has the values of that release, so compare it with the one that it replaced.
+    // A rollback repeats an earlier release's values, so compare it with the version directly before it.
     const isRollback = history.some(({ version, restores }) => version === to && restores !== undefined);
     setCompared({ from: isRollback ? (history.find(({ version }) => version < to)?.version ?? 0) : from, to });
   };
