@@ -20,7 +20,7 @@ const recorded = JSON.parse(
   readFileSync(join(repositoryRoot, "test/e2e/cli/etcdctl-3.5.recorded.json"), "utf8"),
 ) as Recorded;
 
-test("every row is recorded", () => {
+test("every etcdctl command in the table has recorded output from etcd", () => {
   for (const { text } of rows)
     assert(recorded.answers[text] !== undefined, `missing from the recording; run record.js: ${text}`);
 });

@@ -108,7 +108,7 @@ for (const script of ["node app.js; true", "exec node app.js"]) {
 
 // Unlike npm, these keep the process name of Node.js.
 for (const manager of ["yarn", "pnpm.cjs"]) {
-  test(`${manager}, which would repeat the signal, is left to exit after its script`, async (t) => {
+  test(`${manager} is not signaled, because it would forward a second signal to its script`, async (t) => {
     const { quorate, write } = project(t);
     const source = `
       const child = require("node:child_process").spawn("node", ["app.js"], { stdio: "inherit" });
@@ -155,7 +155,7 @@ for (const [kind, command] of [
   });
 }
 
-test("lock waits for a background command, and stops it on SIGINT although it ignores that", async (t) => {
+test("lock waits for a background command, and on SIGINT stops it even if it ignores SIGINT", async (t) => {
   const child = project(t).quorate(["lock", "background", "--", "sh", "-c", "sleep 100 & echo started $!"]);
   const pid = await appPid(child);
   await child.waitForOutput("waiting for the processes that it started");
@@ -184,7 +184,7 @@ test("a program that does not stop is killed: after --stop-timeout, when the loc
   await waitFor("the watchdog kills the program", () => !isRunning(killed.pid));
 });
 
-test("watch stops its command before it ends by the signal", async (t) => {
+test("on a signal, watch stops its command before it exits", async (t) => {
   const { quorate, write, has } = project(t);
   const { revision } = await cluster.root.kv.put("watched", "");
   const child = quorate(["watch", "watched", `--rev=${revision}`, "--", "./job.sh"]);

@@ -38,7 +38,7 @@ test("the SDK does not write to another cluster with the same ID and a higher re
   assert.equal((await staging.client.kv.get("k"))?.value, "new");
 });
 
-test("a cluster report does not take the status of another cluster with the same ID for a member's", async (t) => {
+test("a cluster report ignores the status of another cluster with the same cluster ID", async (t) => {
   await using production = await start(t);
   await using staging = await start(t);
   const clientOf = async () => staging.client;

@@ -32,7 +32,7 @@ async function staysSteady(cluster: Cluster, what: () => Promise<Stability>): Pr
   }
 }
 
-test("a follower's stall, the leader's slow disk and a snapshot cost no election and no lease", async (t) => {
+test("a stalled follower, a slow leader disk and a snapshot cause no election or lease expiry", async (t) => {
   await using cluster = await startWithFailpoints();
   const rows = [
     await staysSteady(cluster, () => followerStalls(cluster, "event loop")),

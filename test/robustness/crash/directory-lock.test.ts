@@ -163,7 +163,7 @@ test("another machine takes the lock only after the holder's heartbeats stop", a
   assert.equal(lost.length, 1, "the process whose lock was taken over is notified");
 });
 
-test("a process with nothing else pending waits out a holder that died while taking the lock", (t) => {
+test("an otherwise idle process waits for the timeout of a holder that died while locking", (t) => {
   const folder = tempDir(t);
   writeFileSync(join(folder, "door"), "");
   const idleProgram = program.replace(/setInterval.*/, "");

@@ -24,7 +24,7 @@ const expected = [
   "served beside stalled readers",
 ];
 
-test("the first seeds pass", async (t) => {
+test("simulated clusters violate no invariant with the first seeds", async (t) => {
   const total = new TotalCounts();
   for (let seed = 1; seed <= seeds; seed++) {
     const { failure, counts } = await runSeed(seed);

@@ -103,7 +103,7 @@ async function checkMixedCluster(t: TestContext, build: Build): Promise<void> {
 
 test("a mixed cluster uses only the features of its oldest member", (t) => checkMixedCluster(t, nextBuild));
 
-test("the check of a mixed cluster kills a mutant without the gate", (t) =>
+test("the mixed-cluster check fails if the feature version gate is removed", (t) =>
   assert.rejects(checkMixedCluster(t, withoutGate), /Missing expected rejection/));
 
 /** Starts a cluster of one member and adds a learner, which is not started. */
@@ -144,7 +144,7 @@ test("a build that is too new refuses both a data directory and a cluster", asyn
   await assertRefuses(first, tooNewBuild, reason);
 });
 
-test("a learner that is down holds the version, and stops with the reason if it missed a raise", async (t) => {
+test("a learner that is down blocks a version raise, and exits with the reason if it missed one", async (t) => {
   const { first, leader, learner } = await planLearner(t, {});
   await using older = createMember(learner, { args: joining });
   await older.start();

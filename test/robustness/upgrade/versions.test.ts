@@ -30,7 +30,7 @@ test("a feature version never gains entry kinds", () => {
   assert.deepEqual(kindsByVersion, [28, 0, 3]);
 });
 
-test("a peer without feature versions is rejected with the way out", () => {
+test("a peer without feature versions is rejected with upgrade instructions", () => {
   const ids = { clusterId: "1", from: "2", to: "3", directoryId: "4", historyId: "5" };
   const hello = JSON.stringify({ protocol: "quorate-peer", version: 1, purpose: "stream", ...ids });
   assert.throws(() => decodeHello(hello), /runs Quorate 0\.1; upgrade it to Quorate 0\.3 first/);

@@ -196,7 +196,7 @@ test("a cluster that cannot record its uploads saves backups on the retry, and k
   );
 });
 
-test("a failed backup is counted and retried, and never costs the last good one", async (t) => {
+test("a failed backup is counted and retried, and the last good one is never pruned", async (t) => {
   const dir = join(tempDir(t), "backups");
   writeFileSync(dir, "not a directory");
   await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag, "--max-backups=1"]);

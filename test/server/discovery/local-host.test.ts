@@ -20,7 +20,7 @@ function hostWith(addresses: Readonly<Record<string, string>>, options: Partial<
   });
 }
 
-test("the address of a host is never a guess", async () => {
+test("an ambiguous host address is left undefined instead of guessed", async () => {
   const two = { eth0: "10.0.0.1", eth1: "10.1.0.1" };
   assert.equal(await hostWith({ docker0: "172.17.0.1", eth0: "10.0.0.1", eth1: "fd00::1" }).address(), "10.0.0.1");
   assert.equal(await hostWith({ eth0: "fe80::1", eth1: "fd00::1" }).address(), "fd00::1");

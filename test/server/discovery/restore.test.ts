@@ -16,7 +16,7 @@ import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-su
 const path = "/v1/kv/config/color";
 const indexOf = ({ headers }: Reply): bigint => BigInt(headers.get("x-consul-index")!);
 
-test("running readers keep the instances that a restore loses, also beside older ones that it brings back", async (t) => {
+test("instances that a restore loses stay listed, together with older ones that it brings back", async (t) => {
   await using site = await startLocalSite(tempDir(t));
   await using client = await connect({ ...site.clientOptions, ...lenientLiveness });
   await client.kv.put("web/old", goValue("old:80"));

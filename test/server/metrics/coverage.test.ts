@@ -46,7 +46,7 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_discovery_http_blocking_queries: "server/discovery/http.test.ts",
 };
 
-test("every metric is shown to move, or is listed as a constant", () => {
+test("every metric has a test that changes it, or is listed as a constant", () => {
   const moved = [singleMember, cluster, grpcProxy, discovery]
     .flatMap(({ cases }) => cases.flatMap(({ changes }) => Object.entries(changes)))
     .filter(([, change]) => change !== 0)

@@ -7,7 +7,7 @@ import { rules } from "./peer-verifier-rules.ts";
 
 for (const { name, check } of rules) test(name, check);
 
-test("each mutant violates a rule", async () => {
+test("each mutant of the peer verifier violates one of its rules", async () => {
   for (const [name, build] of mutateEach(peersMutants.map((bug) => bug.name))) {
     const url = new URL("test/server/peers/peer-verifier-rules.js", build);
     const broken: typeof import("./peer-verifier-rules.ts") = await import(url.href);

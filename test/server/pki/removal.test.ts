@@ -79,7 +79,7 @@ test("member remove with managed certificates", async (t) => {
     assert.deepEqual(secretsOf(node), []);
   });
 
-  await t.test("files that a remaining member shares are no second copy", async () => {
+  await t.test("CA keys in a directory shared with a remaining member do not count as a second copy", async () => {
     const node = await add();
     rmSync(caDirOf(node.pki.path), { recursive: true });
     symlinkSync(caDirOf(founder.pki.path), caDirOf(node.pki.path));

@@ -49,7 +49,7 @@ test("a stolen join token", async (t) => {
     await cluster.start(node);
   };
 
-  await t.test("`token list` shows each use and how far it got, also of concurrent ones", async () => {
+  await t.test("`token list` shows the progress of each use, including concurrent ones", async () => {
     const [{ tls }] = await Promise.all([
       enrollWith(second, token),
       enrollWith(founder, token),

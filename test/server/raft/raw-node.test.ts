@@ -6,7 +6,7 @@ import { Group } from "./group.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test("a lone voter leads at once, and its entries commit when they are saved", () => {
+test("a single voter becomes leader at once, and commits its entries when they are saved", () => {
   const group = new Group({ voters: [1n] });
   const host = group.host(1n);
   assert.equal(host.node.hasReady(), false);

@@ -11,7 +11,7 @@ async function three(settings: Parameters<typeof World.start>[1] = {}) {
   return { world, leader, first, second };
 }
 
-test("a write made at a follower is applied once everywhere, and read at any member at once", async () => {
+test("a write through a follower is applied once, and is immediately readable on every member", async () => {
   const { world, leader, first, second } = await three();
   const outcomes = await world.value(
     Promise.all([first.put("a", "1"), second.put("b", "2"), leader.put("c", "3"), first.put("d", "4")]),
@@ -25,7 +25,7 @@ test("a write made at a follower is applied once everywhere, and read at any mem
   await world.close();
 });
 
-test("a read at a follower sees what was acknowledged before it, however far the follower was behind", async () => {
+test("a read on a lagging follower sees all previously acknowledged writes", async () => {
   const { world, leader, first, second } = await three();
   for (let i = 0; i < 20; i++) {
     world.cut(first, leader, second);
@@ -185,7 +185,7 @@ test("a partitioned leader does not expire leases that are renewed elsewhere", a
   await world.close();
 });
 
-test("leadership is handed over when asked, and only to a voter, by the leader", async () => {
+test("only the leader can transfer leadership, and only to a voter", async () => {
   const { world, leader, first } = await three();
   assert.equal(await world.failure(first.replica.leaderTransfer.moveTo(leader.id)), "not-leader");
   assert.equal(await world.failure(leader.replica.leaderTransfer.moveTo(99n)), "bad-transferee");
@@ -210,7 +210,7 @@ test("a stopping leader transfers to a live member rather than an equally up-to-
   await world.close();
 });
 
-test("a follower that fell behind the log gets a snapshot: state, members, leases, alarms, and goes on from there", async () => {
+test("a follower behind the WAL catches up from a snapshot of keys, members, leases and alarms", async () => {
   const { world, leader, first, second } = await three({ snapshotCatchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   await world.value(leader.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 1000 }));
@@ -273,7 +273,7 @@ test("snapshot installation waits for free disk space", async () => {
   await world.close();
 });
 
-test("a learner is added, caught up, promoted only when it is, and counts from then on", async () => {
+test("a learner can be promoted only after catching up, and then counts toward the quorum", async () => {
   const { world, leader, first, second } = await three({ strictReconfigCheck: true });
   for (const member of world.members) await world.value(member.publish());
   for (let i = 0; i < 30; i++) await world.value(leader.put(`k${i}`, "x"));
@@ -306,7 +306,7 @@ test("a learner is added, caught up, promoted only when it is, and counts from t
   await world.close();
 });
 
-test("a single member takes a second one in as a learner, and promotes it as soon as it has caught up", async () => {
+test("a single member adds a learner, and can promote it as soon as it has caught up", async () => {
   const world = await World.start(1, { strictReconfigCheck: true });
   const leader = world.leader as WorldMember;
   await world.value(leader.publish());
@@ -330,7 +330,7 @@ test("a single member takes a second one in as a learner, and promotes it as soo
   await world.close();
 });
 
-test("strict reconfiguration: no change that could cost the quorum", async () => {
+test("the strict reconfiguration check rejects changes that could lose the quorum", async () => {
   const { world, leader, first, second } = await three({ strictReconfigCheck: true });
   const add = (id: bigint) =>
     leader.replica.changeMembership({

@@ -71,7 +71,7 @@ for (const what of ["range", "lease"] as const) {
   });
 }
 
-test("a delete that has to skip tombstones first goes on as an incremental delete", async (t) => {
+test("a delete that first has to skip tombstones continues as an incremental delete", async (t) => {
   const { world, member } = await withManyKeys();
   const { machine } = member.replica;
   const before = machine.mvcc.currentRevision;
@@ -167,7 +167,7 @@ test("flush and shutdown wait for a command boundary, and a crash mid-command lo
   await world.close();
 });
 
-test("a txn of many keys is applied in steps; readers see the state before it until it is over", async () => {
+test("a large txn is applied in steps, and readers see the previous state until it ends", async () => {
   const { world, member } = await withManyKeys();
   const { machine } = member.replica;
   const range = { key: Buffer.from("many/"), rangeEnd: Buffer.from("many0") };

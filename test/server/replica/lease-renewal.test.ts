@@ -23,7 +23,7 @@ async function withBlockedLeader() {
   return { world, leader, follower, resume };
 }
 
-test("renewals are answered and keep a lease alive while apply is blocked", async () => {
+test("renewals succeed and keep a lease alive while apply is blocked", async () => {
   const { world, leader, follower, resume } = await withBlockedLeader();
   for (let second = 0; second < 10; second++) {
     const member = second % 2 === 0 ? leader : follower;

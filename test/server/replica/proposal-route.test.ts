@@ -123,7 +123,7 @@ test("the lessor's own proposals are neither held nor retried", async () => {
   assert.equal(proposed.length, 2);
 });
 
-test("without a leader a proposal waits for an election timeout after it was lost, and not at all after that", async () => {
+test("proposals are held for one election timeout after the leader is lost, then fail at once", async () => {
   const { clock, route, outcomes, propose } = setUp();
   propose();
   await clock.advance(0);

@@ -48,7 +48,7 @@ test("oversized commands are rejected, as are all commands after shutdown", asyn
   await assert.rejects(replica.proposeInternal({ kind: "lease-grant", id: 1n, ttlSeconds: 5 }), { code: "stopped" });
 });
 
-test("what was acknowledged survives a crash at any moment, and nothing is applied twice", async () => {
+test("acknowledged writes survive a crash at any moment, and none is applied twice", async () => {
   const { world, member } = await alone();
   const acknowledged = new Map<string, string>();
   let value = 0;
@@ -79,7 +79,7 @@ test("what was acknowledged survives a crash at any moment, and nothing is appli
   await world.close();
 });
 
-test("a member that is closed has nothing to replay; one that crashed replays what was not flushed", async () => {
+test("a restart replays no entries after a shutdown, and the unflushed ones after a crash", async () => {
   const { world, member } = await alone();
   await world.value(member.put("a", "1"));
   const { appliedIndex } = member.replica.machine;
@@ -109,7 +109,7 @@ test("the store is flushed automatically after a few seconds", async () => {
   await world.close();
 });
 
-test("quota: what adds is rejected and the alarm is raised once; deletes go on; a cleared alarm lets writes in", async () => {
+test("an exceeded quota raises NOSPACE once, which allows deletes and blocks puts until cleared", async () => {
   const { world, member } = await alone({ quotaBytes: 20_000 });
   const { replica } = member;
   const put = { kind: "put", key: "k", value: Buffer.alloc(0), lease: 0n } as never;
@@ -240,7 +240,7 @@ test("corruption during apply stops the member without exposing or flushing a pa
   assertUntouched();
 });
 
-test("leases end by themselves, and those that are renewed do not", async () => {
+test("leases expire unless they are renewed", async () => {
   const { world, member } = await alone();
   const { replica } = member;
   for (const id of [1n, 2n]) {

@@ -92,7 +92,7 @@ test("a follower catches up with one snapshot, despite writes during the transfe
   await assert.rejects(catchUpWhileWritesGoOn(BrokenWorld), /it never catches up|not so within/);
 });
 
-test("a member that installs a snapshot votes, and answers from its old state until it has the new one", async () => {
+test("a member that is installing a snapshot votes, and serves reads from its old state", async () => {
   const { world, leader, second, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
   // The installation cannot finish until the disk has free space.
   third.storeFault = "no-space";

@@ -114,7 +114,7 @@ test("early compaction keeps recent history, and works with auth at feature vers
   await assert.rejects(client.kv.compact(50n), /has been compacted/);
 });
 
-test("live data raises NOSPACE on every member; it clears once there is room, but not on a full disk", async (t) => {
+test("live data raises NOSPACE on every member, which clears below the quota unless a disk is full", async (t) => {
   let isDiskFull = false;
   const disk = { ...systemDisk, freeBytes: (path: string) => (isDiskFull ? 0 : systemDisk.freeBytes(path)) };
   await using cluster = await LocalCluster.start(3, [smallQuota], { disk });

@@ -115,7 +115,7 @@ test("locks and elections", async (t) => {
   const etcdctl = findProgram(t, "etcdctl");
   const programs = { quorate, ...(etcdctl === undefined ? {} : { etcdctl: commandOf(etcdctl) }) };
   for (const [program, run] of Object.entries(programs)) {
-    await t.test(`\`${program} lock\` waits for a call, and a call for it`, async () => {
+    await t.test(`\`${program} lock\` and the Lock RPC exclude each other`, async () => {
       const name = `by ${program}`;
       const { key } = await lock.lock({ name: text(name), lease: await callers.lease() });
       const ended = run("--endpoints", endpoint, "lock", name, "echo", "held");

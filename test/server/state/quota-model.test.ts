@@ -68,7 +68,7 @@ test("moves use a bounded reserve, which starts at the usage if the quota was se
   assert.equal(fillReserve(), 10 + 16);
 });
 
-test("a write to a full prefix waits only until an incremental delete has made room or has left the prefix", () => {
+test("a write to a full prefix waits only until an incremental delete frees quota or leaves the prefix", () => {
   const options = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, maxEventsKept: 3 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({})), options);
   const apply = (command: Command) => machine.apply(machine.appliedIndex + 1, 1, command);

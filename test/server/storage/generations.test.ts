@@ -128,7 +128,7 @@ for (const [side, dir, isFatal] of [
   });
 }
 
-test("a data directory of Quorate 0.1 is rejected with the way out, also if its conversion was interrupted", async (t) => {
+test("a data directory of Quorate 0.1 is rejected with instructions, even if partly converted", async (t) => {
   for (const [format, storeName] of [
     [1, "data.mdb"],
     [2, "data.mdb"],

@@ -79,7 +79,7 @@ test("a frame with any missing sector is torn, never corrupt or valid", (t) => {
   }
 });
 
-test("a frame in a file that was cut short counts as torn", () => {
+test("a frame in a truncated segment counts as torn", () => {
   for (const data of awkwardValues) {
     const placed = place(data, 520);
     for (let size = placed.at; size < placed.payloadEnd; size++) {
@@ -90,7 +90,7 @@ test("a frame in a file that was cut short counts as torn", () => {
   }
 });
 
-test("a value that uses up every mask is still stored as it is", () => {
+test("a value for which no mask works is stored unmasked", () => {
   const data = Buffer.alloc(256 * 1100);
   for (let byte = 0; byte < 256; byte++) data.fill(byte, byte * 1100, (byte + 1) * 1100);
   const placed = place(data, 512);

@@ -72,7 +72,7 @@ async function checkGoesOn(disk: MemoryDisk, expected: readonly string[], what: 
   await again.log.close();
 }
 
-test("a file cut at every byte of its last three frames recovers with the frames before the cut", async () => {
+test("a segment truncated at any byte of its last three frames recovers the preceding frames", async () => {
   const { disk, contents, places, path } = await record(smallSaves);
   const bytes = disk.fileBytes(path);
   const third = places.at(-3);
@@ -161,7 +161,7 @@ test("a torn tail is zeroed before new frames are written", async () => {
   }
 });
 
-test("bytes that a client stored cannot pass for a frame behind a torn one", async () => {
+test("client data after a torn frame is not mistaken for a valid frame", async () => {
   const inner = await record([saveOf(1, [entryOf(1, 1, "inner")])]);
   const from = inner.places[0]?.from ?? 0;
   const frame = inner.disk.fileBytes(inner.path).subarray(from, from + 128);
@@ -229,7 +229,7 @@ test("a misplaced block from elsewhere in the WAL is detected", async () => {
   }
 });
 
-test("an entry that is damaged while the log is open is not served", async () => {
+test("an entry that is corrupted while the WAL is open is not served", async () => {
   const { disk, places, path } = await record(smallSaves);
   const opened = await openLog(disk, { random });
   const bytes = disk.fileBytes(path);

@@ -78,7 +78,7 @@ test("an entry that replaces one before the base becomes the new base", () => {
   assert.throws(() => index.addEntry(entryOf(12, 2)), /entry 12 leaves a gap after/);
 });
 
-test("the cache holds the newest entries within its bytes", (t) => {
+test("the entry cache holds the newest entries within its size limit", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);

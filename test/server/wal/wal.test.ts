@@ -396,7 +396,7 @@ test("on a full disk the WAL reports its remaining space, waits, and then resume
   await again.log.close();
 });
 
-test("a log on a full disk can be closed", async () => {
+test("the WAL can be closed on a full disk", async () => {
   const slow = new SlowDisk(createRandom(1), undefined, segmentBytes + 100);
   const opened = await openLog(slow.disk, { segmentBytes });
   for (let id = 1; id <= 20; id++) opened.log.save(saveOf(id, [entryOf(id, 1, Buffer.alloc(500))]));
@@ -407,7 +407,7 @@ test("a log on a full disk can be closed", async () => {
   assert.equal(opened.failures.length, 0);
 });
 
-test("closing waits for what was saved", async () => {
+test("closing the WAL waits for pending saves", async () => {
   const slow = new SlowDisk(createRandom(1));
   const opened = await openLog(slow.disk, { segmentBytes });
   slow.isFast = false;
@@ -450,7 +450,7 @@ test("a WAL in a new directory keeps all acknowledged saves after a crash", asyn
   }
 });
 
-test("a frame larger than a file gets a file of its size", async () => {
+test("a frame larger than a segment gets a segment of its size", async () => {
   const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk, { segmentBytes: 2048 });
   await saveNow(opened, saveOf(1, [entryOf(1, 1, Buffer.alloc(5000, 1))]));

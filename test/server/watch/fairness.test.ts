@@ -98,7 +98,7 @@ test("live watchers do not wait for the replay of an old large revision", () => 
   scene.stepsUntil(replaying, historyRevisions, () => undefined);
 });
 
-test("a watcher that starts just behind is not held up by older replays", () => {
+test("a watcher that starts at a recent revision is not delayed by older replays", () => {
   const scene = new Scene();
   scene.fill("new/", 1);
   const recent = scene.watch("new/", scene.mvcc.currentRevision);
