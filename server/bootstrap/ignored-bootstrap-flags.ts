@@ -14,16 +14,16 @@ const defaultPeerUrls = "http://localhost:2380";
  * and no peer depends on the old one.
  */
 export function shouldAdoptPeerUrls(
-  { initialAdvertisePeerUrls: wanted, pki }: Pick<MemberConfig, "initialAdvertisePeerUrls" | "pki">,
+  { initialAdvertisePeerUrls: flagUrls, pki }: Pick<MemberConfig, "initialAdvertisePeerUrls" | "pki">,
   members: readonly Member[],
 ): boolean {
   const [own, ...others] = members;
-  if (own === undefined || others.length > 0 || !wanted.every(isValidPeerUrl)) return false;
+  if (own === undefined || others.length > 0 || !flagUrls.every(isValidPeerUrl)) return false;
   const current = [...own.peerUrls].sort().join();
-  if (current === [...wanted].sort().join()) return false;
+  if (current === [...flagUrls].sort().join()) return false;
   if (pki !== undefined && !own.peerUrls.every((url) => url.startsWith("https:"))) return true;
   // A loopback URL other than the default may come from `member update`, which an unchanged flag must not revert.
-  return current === defaultPeerUrls || (areLoopback(own.peerUrls) && !areLoopback(wanted));
+  return current === defaultPeerUrls || (areLoopback(own.peerUrls) && !areLoopback(flagUrls));
 }
 
 /**
@@ -47,11 +47,11 @@ export function ignoredBootstrapFlags(
         "directory; to join another cluster, start with an empty --data-dir",
     );
   }
-  const wanted = config.initialAdvertisePeerUrls.join(",");
-  if (wanted !== defaultPeerUrls && wanted !== own.peerUrls.join(",") && !shouldAdoptPeerUrls(config, members)) {
+  const flagUrls = config.initialAdvertisePeerUrls.join(",");
+  if (flagUrls !== defaultPeerUrls && flagUrls !== own.peerUrls.join(",") && !shouldAdoptPeerUrls(config, members)) {
     listed.push(
-      `ignoring --initial-advertise-peer-urls ${wanted}: this member is registered at ${own.peerUrls.join(",")}; ` +
-        `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${wanted}`,
+      `ignoring --initial-advertise-peer-urls ${flagUrls}: this member is registered at ${own.peerUrls.join(",")}; ` +
+        `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${flagUrls}`,
     );
   }
   return listed;

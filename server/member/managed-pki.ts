@@ -4,10 +4,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
 import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
-import type { MemberConfig } from "../config.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
@@ -40,17 +38,8 @@ import type { Replica } from "../replica/replica.ts";
 import { MemberTable } from "../state/cluster/member-table.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import type { DisposableStack } from "./disposable-stack.ts";
-import type { Env } from "./env.ts";
+import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
-
-export interface ManagedPkiOptions {
-  readonly env: Pick<Env, "clock" | "disk" | "openStore">;
-  readonly config: MemberConfig;
-  readonly logger: Logger;
-  readonly metrics: Metrics;
-  readonly parts: DisposableStack;
-}
 
 /** Interval of the check whether a certificate is due. It compares wall clock times, so it survives a suspend. */
 export const renewalCheckIntervalMs = 60_000;
@@ -64,7 +53,7 @@ const minRemainingMs = 3600_000;
  * @param memberDir The member directory, which must be locked.
  * @throws StartError
  */
-export async function openManagedPki(options: ManagedPkiOptions, memberDir: string): Promise<ManagedPki | undefined> {
+export async function openManagedPki(options: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
   const { config, env } = options;
   if (config.pki === undefined) return undefined;
   const pki = new ManagedPki(options, new PkiDir(config.pki.dir));
@@ -91,7 +80,7 @@ const upgradeWarning =
  *
  * @throws StartError if the member has plaintext peers, which could no longer reach it.
  */
-async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: string): Promise<boolean> {
+async function isPlaintextSingleMember(options: MemberContext, memberDir: string): Promise<boolean> {
   const members = await readStoredMembers(options, memberDir);
   const urls = members.flatMap(({ peerUrls }) => peerUrls);
   if (urls.some((url) => url.startsWith("https:"))) return false;
@@ -108,7 +97,7 @@ async function isPlaintextSingleMember(options: ManagedPkiOptions, memberDir: st
  * lags behind the WAL, so the list is completed from the files that are written synchronously.
  */
 async function readStoredMembers(
-  options: ManagedPkiOptions,
+  options: MemberContext,
   memberDir: string,
 ): Promise<Pick<InitialPeer, "id" | "peerUrls">[]> {
   const { env, config, metrics, logger } = options;
@@ -128,7 +117,7 @@ async function readStoredMembers(
 }
 
 export class ManagedPki {
-  readonly #options: ManagedPkiOptions;
+  readonly #options: MemberContext;
   readonly #dir: PkiDir;
   readonly #logger: Logger;
   readonly #closed = new AbortController();
@@ -142,7 +131,7 @@ export class ManagedPki {
   #renewal: Promise<unknown> | undefined;
   #isRetiring = false;
 
-  constructor(options: ManagedPkiOptions, dir: PkiDir) {
+  constructor(options: MemberContext, dir: PkiDir) {
     this.#options = options;
     this.#dir = dir;
     this.#logger = options.logger.child("member/managed-pki");

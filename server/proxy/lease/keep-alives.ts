@@ -41,7 +41,7 @@ interface PendingRenewal {
  */
 interface LeaseQueue {
   readonly request: Uint8Array;
-  asked: readonly PendingRenewal[];
+  inFlight: readonly PendingRenewal[];
   next: PendingRenewal[];
 }
 
@@ -125,7 +125,7 @@ class SharedKeepAlives {
   }
 
   ask({ id, request }: KeepAlive, renewal: PendingRenewal): void {
-    const queue = this.#leases.get(id) ?? { request, asked: [], next: [] };
+    const queue = this.#leases.get(id) ?? { request, inFlight: [], next: [] };
     this.#leases.set(id, queue);
     queue.next.push(renewal);
     if (this.#call === undefined) this.#open();
@@ -133,8 +133,8 @@ class SharedKeepAlives {
   }
 
   #send(queue: LeaseQueue): void {
-    if (queue.asked.length > 0 || queue.next.length === 0) return;
-    queue.asked = queue.next;
+    if (queue.inFlight.length > 0 || queue.next.length === 0) return;
+    queue.inFlight = queue.next;
     queue.next = [];
     this.#call?.write(queue.request);
   }
@@ -164,12 +164,12 @@ class SharedKeepAlives {
     const id = readInt64Field(new WireReader(message), responseIdTag);
     const queue = this.#leases.get(id);
     if (queue === undefined) return;
-    const { asked } = queue;
-    queue.asked = [];
+    const { inFlight } = queue;
+    queue.inFlight = [];
     if (queue.next.length === 0) this.#leases.delete(id);
     else this.#send(queue);
     const answer = new EncodedMessage([message]);
-    for (const renewal of asked) {
+    for (const renewal of inFlight) {
       renewal.answer = answer;
       renewal.client.responseStream.wake();
     }

@@ -243,7 +243,7 @@ export class ClientWatches {
    * starts at a future revision.
    */
   #requestProgress(): void {
-    const asked = ++this.#progressRequests;
+    const sequence = ++this.#progressRequests;
     const broadcasts = new Set<WatchBroadcast | undefined>(
       [...this.#watches.values()].map(({ broadcast }) => broadcast),
     );
@@ -255,12 +255,12 @@ export class ClientWatches {
       stream.requestProgress((revision) => {
         revisions.set(stream, revision);
         const reached = [...revisions.values()];
-        if (asked <= this.#progressResponses || reached.includes(undefined)) return;
+        if (sequence <= this.#progressResponses || reached.includes(undefined)) return;
         const least = Math.min(...(reached as number[]));
         // The upstream responses do not cover watches that were created or moved since the request.
         const isThere = ({ next, broadcast }: ClientWatch): boolean => broadcasts.has(broadcast) && next <= least + 1;
         if (![...this.#watches.values()].every(isThere)) return;
-        this.#progressResponses = asked;
+        this.#progressResponses = sequence;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));
       });
     }

@@ -38,7 +38,7 @@ export class UpstreamStream {
   readonly #watchers = new Map<bigint, UpstreamWatcher>();
   readonly #ids = new Map<UpstreamWatcher, bigint>();
   /** IDs of pending create requests, in order, because a rejection does not include the watch ID. */
-  #asked: bigint[] = [];
+  #pendingCreates: bigint[] = [];
   readonly #closing = new AbortController();
   #call: StreamCall | undefined;
   #isOpening = false;
@@ -95,7 +95,7 @@ export class UpstreamStream {
   }
 
   #create(watchId: bigint, watcher: UpstreamWatcher): void {
-    this.#asked.push(watchId);
+    this.#pendingCreates.push(watchId);
     this.#send({ $case: "createRequest", value: { ...watcher.createRequest(), watchId, fragment: false } });
   }
 
@@ -119,7 +119,7 @@ export class UpstreamStream {
         call = opened;
         if (this.#closing.signal.aborted) return opened.cancel();
         this.#call = opened;
-        this.#asked = [];
+        this.#pendingCreates = [];
         if (isEnded) return this.#onEnd("upstream stream closed");
         for (const [id, watcher] of this.#watchers) this.#create(id, watcher);
       },
@@ -156,7 +156,7 @@ export class UpstreamStream {
       for (const waiter of waiters.reverse()) waiter(revision);
       return;
     }
-    const id = about.created ? this.#asked.shift() : about.watchId;
+    const id = about.created ? this.#pendingCreates.shift() : about.watchId;
     const watcher = id === undefined ? undefined : this.#watchers.get(id);
     if (watcher === undefined) return;
     if (about.canceled) this.#forget(id!);

@@ -42,7 +42,7 @@ export interface WatchCoalescerOptions extends UpstreamStreamOptions {
 export class WatchCoalescer {
   readonly #options: WatchCoalescerOptions;
   readonly #clock: Clock;
-  readonly #lines = new Map<string, RangeBroadcasts>();
+  readonly #groups = new Map<string, RangeBroadcasts>();
   readonly #stream: UpstreamStream;
   readonly #behind = new Set<WatchBroadcast>();
   #timer: Timer | undefined;
@@ -58,7 +58,7 @@ export class WatchCoalescer {
   /** Number of client watches that share another client's upstream watch. */
   get joinedCount(): number {
     let joined = 0;
-    for (const { main, behind } of this.#lines.values()) {
+    for (const { main, behind } of this.#groups.values()) {
       for (const { receivers } of main === undefined ? behind : [main, ...behind])
         joined += Math.max(0, receivers.size - 1);
     }
@@ -68,29 +68,29 @@ export class WatchCoalescer {
   /** Serves a client's watch from revision `receiver.next`. */
   attach(receiver: Receiver): void {
     const name = nameOf(receiver.spec);
-    const line = this.#lines.get(name) ?? newLine();
-    this.#lines.set(name, line);
+    const group = this.#groups.get(name) ?? newGroup();
+    this.#groups.set(name, group);
     const { next } = receiver;
-    const known = line.main === undefined ? [...line.behind] : [line.main, ...line.behind];
+    const known = group.main === undefined ? [...group.behind] : [group.main, ...group.behind];
     // A negative start revision gets its own broadcast, so that its error affects no other client.
     const broadcast = known.find((candidate) => next >= 0 && candidate.canServe(next));
-    if (broadcast === undefined) this.#start(name, line, receiver).join(receiver);
-    else if (broadcast.isCreated && this.#clock.nowMs() - line.allowedMs > allowedForMs)
-      this.#attachAfterAccessCheck(line, receiver);
+    if (broadcast === undefined) this.#start(name, group, receiver).join(receiver);
+    else if (broadcast.isCreated && this.#clock.nowMs() - group.allowedMs > allowedForMs)
+      this.#attachAfterAccessCheck(group, receiver);
     else broadcast.join(receiver);
   }
 
   /** Attaches the watch after an access check succeeds. */
-  #attachAfterAccessCheck(line: RangeBroadcasts, receiver: Receiver): void {
-    if (line.awaitingAccess !== undefined) {
-      line.awaitingAccess.push(receiver);
+  #attachAfterAccessCheck(group: RangeBroadcasts, receiver: Receiver): void {
+    if (group.awaitingAccess !== undefined) {
+      group.awaitingAccess.push(receiver);
       return;
     }
-    line.awaitingAccess = [receiver];
+    group.awaitingAccess = [receiver];
     new AccessCheck(receiver.spec, this.#stream, (rejection) => {
-      const awaitingAccess = line.awaitingAccess ?? [];
-      line.awaitingAccess = undefined;
-      if (rejection === undefined) line.allowedMs = this.#clock.nowMs();
+      const awaitingAccess = group.awaitingAccess ?? [];
+      group.awaitingAccess = undefined;
+      if (rejection === undefined) group.allowedMs = this.#clock.nowMs();
       for (const waiting of awaitingAccess) {
         if (waiting.isOver) continue;
         if (rejection === undefined) this.attach(waiting);
@@ -106,40 +106,40 @@ export class WatchCoalescer {
     for (const broadcast of this.#behind) broadcast.stream.close();
   }
 
-  #start(name: string, line: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
-    const isMain = line.main === undefined && next >= 0;
+  #start(name: string, group: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
+    const isMain = group.main === undefined && next >= 0;
     const broadcast: WatchBroadcast = new WatchBroadcast({
       spec,
       stream: isMain ? this.#stream : new UpstreamStream(this.#options),
       start: next,
-      onChange: () => this.#onChange(name, line, broadcast),
+      onChange: () => this.#onChange(name, group, broadcast),
       onLeft: (receiver) => this.attach(receiver),
       onShared: this.#options.onShared,
       onAllowed: () => {
-        line.allowedMs = this.#clock.nowMs();
+        group.allowedMs = this.#clock.nowMs();
       },
     });
-    if (isMain) line.main = broadcast;
+    if (isMain) group.main = broadcast;
     else {
-      line.behind.add(broadcast);
+      group.behind.add(broadcast);
       this.#behind.add(broadcast);
       this.#scheduleProgress();
     }
     return broadcast;
   }
 
-  #onChange(name: string, line: RangeBroadcasts, broadcast: WatchBroadcast): void {
+  #onChange(name: string, group: RangeBroadcasts, broadcast: WatchBroadcast): void {
     if (broadcast.isEnded) {
-      if (line.main === broadcast) line.main = undefined;
-      if (line.behind.delete(broadcast)) {
+      if (group.main === broadcast) group.main = undefined;
+      if (group.behind.delete(broadcast)) {
         this.#behind.delete(broadcast);
         broadcast.stream.close();
       }
-      const isDone = line.main === undefined && line.behind.size === 0;
-      if (isDone && this.#lines.get(name) === line) this.#lines.delete(name);
+      const isDone = group.main === undefined && group.behind.size === 0;
+      if (isDone && this.#groups.get(name) === group) this.#groups.delete(name);
       return;
     }
-    const { main } = line;
+    const { main } = group;
     if (main === undefined || broadcast === main || !main.isCreated || !broadcast.isCreated) return;
     if (broadcast.level! >= main.level!) broadcast.mergeInto(main);
   }
@@ -154,7 +154,7 @@ export class WatchCoalescer {
 
   #scheduleMainProgress(): void {
     this.#mainTimer = this.#clock.setTimer(mainProgressIntervalMs, () => {
-      const broadcasts = [...this.#lines.values()].flatMap(({ main }) => main ?? []);
+      const broadcasts = [...this.#groups.values()].flatMap(({ main }) => main ?? []);
       this.#stream.requestProgress((revision) => {
         for (const broadcast of broadcasts) broadcast.reach(revision);
       });
@@ -163,7 +163,7 @@ export class WatchCoalescer {
   }
 }
 
-const newLine = (): RangeBroadcasts => ({
+const newGroup = (): RangeBroadcasts => ({
   main: undefined,
   behind: new Set(),
   allowedMs: Number.NEGATIVE_INFINITY,

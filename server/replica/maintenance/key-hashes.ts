@@ -156,12 +156,12 @@ export class KeyHashes {
       compactRevision: mvcc.compactRevision,
       isOfCompaction: false,
     };
-    const asked = this.#jobs.filter((job) => !job.point.isOfCompaction);
-    const same = asked.find(
+    const requested = this.#jobs.filter((job) => !job.point.isOfCompaction);
+    const same = requested.find(
       (job) => job.point.revision === point.revision && job.point.compactRevision === point.compactRevision,
     );
     if (same !== undefined) return same;
-    if (asked.length >= maxRequested) throw new ReplicaError("too-many-requests");
+    if (requested.length >= maxRequested) throw new ReplicaError("too-many-requests");
     return this.#begin(point);
   }
 

@@ -70,14 +70,14 @@ export class MembershipChanges {
    * @param check Called immediately before each attempt. It cancels the change by throwing.
    * @throws ReplicaError
    */
-  async change(command: MembershipCommand, author: Principal, check?: () => void): Promise<ApplyOutcome> {
+  async change(command: MembershipCommand, principal: Principal, check?: () => void): Promise<ApplyOutcome> {
     const { clock, machine, memberId: ownId, transport, isStrict } = this.#options;
     checkReconfiguration(command, { ownId, members: machine.members.list(), transport, isStrict });
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
     for (;;) {
       check?.();
       const id = this.#options.nextId();
-      const context = encodeInternalCommand(id, machine.auth.principalToLog(author), command);
+      const context = encodeInternalCommand(id, machine.auth.principalToLog(principal), command);
       const change = { transition: "auto", steps: stepsOf(command), context } as const;
       this.#options.admit(command, encodeConfChange(change).length);
       const outcome = this.#options.node.proposeConfChange(change);
@@ -111,8 +111,8 @@ export class MembershipChanges {
       this.adopt(node.applyConfChange(entry));
       return undefined;
     }
-    const { id, principal: author, command } = decodeEnvelope(change.context);
-    const outcome = machine.apply(entry.index, entry.term, command, author);
+    const { id, principal, command } = decodeEnvelope(change.context);
+    const outcome = machine.apply(entry.index, entry.term, command, principal);
     // A change that the state machine rejects is skipped, identically on every member.
     if (outcome.result.kind !== "rejected") this.adopt(node.applyConfChange(entry));
     return { id, outcome };

@@ -130,11 +130,11 @@ export class ProposalRoute {
       waiter.onFailure(rejectionError(outcome.reason));
       return;
     }
-    this.#follow(id, outcome);
+    this.#track(id, outcome);
     this.#options.table.wait(id, command, waiter, data);
   }
 
-  #follow(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "rejected" }>): void {
+  #track(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "rejected" }>): void {
     if (outcome.kind === "forwarded") this.#forwarded.add(outcome.sequence, id);
     else if (!this.#options.isSoleVoter()) {
       // The replaced entry may be in other members' logs and be committed by the next leader, so its outcome is
@@ -196,7 +196,7 @@ export class ProposalRoute {
       const outcome = table.isWaiting(waiting.id) ? this.#tryToPropose(waiting.id, waiting.data) : undefined;
       this.#heldBytes -= waiting.data.length;
       if (outcome === undefined) continue;
-      if (outcome.kind !== "rejected") this.#follow(waiting.id, outcome);
+      if (outcome.kind !== "rejected") this.#track(waiting.id, outcome);
       else if (waiting.untilMs > nowMs) this.#hold(waiting, outcome.reason);
       else table.reject(waiting.id, rejectionError(outcome.reason));
     }

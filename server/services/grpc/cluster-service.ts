@@ -36,8 +36,8 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
   const fields = () => header.fields(0);
   const members = (): WireMember[] => replica.machine.members.list().map(toWireMember);
 
-  async function change(command: MembershipCommand, { principal: author }: Caller): Promise<void> {
-    const { result } = await replica.changeMembership(command, author);
+  async function change(command: MembershipCommand, { principal }: Caller): Promise<void> {
+    const { result } = await replica.changeMembership(command, principal);
     expectResult(result, "membership");
   }
 

@@ -25,11 +25,11 @@ export async function downgrade(
   replica: Replica,
   apiVersion: string,
   { action, version }: Pick<DowngradeRequest, "action" | "version">,
-  { principal: author }: Caller,
+  { principal }: Caller,
 ): Promise<string> {
   const { machine } = replica;
   const setTarget = async (target: string): Promise<void> => {
-    expectResult((await replica.proposeInternal({ kind: "downgrade", target }, author)).result, "downgrade");
+    expectResult((await replica.proposeInternal({ kind: "downgrade", target }, principal)).result, "downgrade");
   };
   if (action === DowngradeRequest_DowngradeAction.CANCEL) {
     const before = clusterVersionOf(machine, apiVersion);

@@ -180,13 +180,13 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
   const { lessor } = replica;
 
   return {
-    leaseGrant: interceptor.unary(path("LeaseGrant"), async ({ ID, TTL }, _context, { principal: author }) => {
+    leaseGrant: interceptor.unary(path("LeaseGrant"), async ({ ID, TTL }, _context, { principal }) => {
       replica.checkQuota({ kind: "lease-grant", id: ID, ttlSeconds: 0 });
       if (TTL > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
       const ttlSeconds = Math.max(Number(TTL), options.minTtlSeconds);
       for (;;) {
         const id = ID === 0n ? randomLeaseId(options.random) : ID;
-        const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds }, author);
+        const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds }, principal);
         // Retry if a generated ID collides. A collision of a client-chosen ID is reported to the client.
         if (ID === 0n && result.kind === "rejected" && result.error.code === "lease-exists") continue;
         const granted = expectResult(result, "lease-grant");

@@ -65,7 +65,7 @@ export function createMaintenanceService(
         },
       };
     }),
-    alarm: interceptor.unary(path("Alarm"), async ({ action, alarm, memberID }, _context, { principal: author }) => {
+    alarm: interceptor.unary(path("Alarm"), async ({ action, alarm, memberID }, _context, { principal }) => {
       const types = typesOf(alarm);
       if (action === AlarmRequest_AlarmAction.GET) {
         await replica.readBarrier();
@@ -77,7 +77,7 @@ export function createMaintenanceService(
       // Activating or deactivating alarm type NONE does nothing.
       for (const type of alarm === AlarmType.NONE ? [] : types) {
         const target = { memberId: memberID, type };
-        const { result } = await replica.proposeInternal({ kind: "alarm", alarm: target, isRaised }, author);
+        const { result } = await replica.proposeInternal({ kind: "alarm", alarm: target, isRaised }, principal);
         if (expectResult(result, "alarm").isKnown) changed.push(target);
       }
       return { header: header.fields(), alarms: changed.map(toAlarmMember) };
@@ -152,12 +152,12 @@ export async function* streamSnapshot(
   const { sendQuota } = context;
   let remainingBytes = snapshot.sizeBytes;
   try {
-    for await (const piece of snapshot.chunks()) {
-      for (let at = 0; at < piece.length; ) {
+    for await (const chunk of snapshot.chunks()) {
+      for (let at = 0; at < chunk.length; ) {
         // Authorize each message, because the caller may lose the root role while the snapshot is taken or
         // downloaded.
         caller.check("root");
-        const blob = piece.subarray(
+        const blob = chunk.subarray(
           at,
           at + (sendQuota?.hasSpaceFor(blobBytes.large) ? blobBytes.large : blobBytes.small),
         );

@@ -20,8 +20,8 @@ function writeRangeFields(writer: WireWriter, result: RangeResult): void {
 /** KeyValueBlocks already include their field tags. */
 function writeKeyValues(writer: WireWriter, field: number, keyValues: KeyValueList): void {
   if (keyValues instanceof KeyValueBlocks) {
-    const { chunks: pieces } = keyValues;
-    for (let i = pieces.length - 1; i >= 0; i--) writer.reference(pieces[i] as Uint8Array);
+    const { chunks } = keyValues;
+    for (let i = chunks.length - 1; i >= 0; i--) writer.reference(chunks[i] as Uint8Array);
   } else for (let i = keyValues.length - 1; i >= 0; i--) writer.bytesField(field, keyValues[i] as Uint8Array);
 }
 

@@ -41,12 +41,12 @@ export interface HttpCase {
 
 export class InProcessServices {
   readonly #calls: LocalCalls;
-  readonly #site: HttpHandler;
+  readonly #httpHandler: HttpHandler;
   readonly passwords: Passwords;
 
-  private constructor(calls: LocalCalls, site: HttpHandler, passwords: Passwords) {
+  private constructor(calls: LocalCalls, httpHandler: HttpHandler, passwords: Passwords) {
     this.#calls = calls;
-    this.#site = site;
+    this.#httpHandler = httpHandler;
     this.passwords = passwords;
   }
 
@@ -111,8 +111,8 @@ export class InProcessServices {
       logger,
     });
     closers.push(() => snapshots.close());
-    const accounts = await createAuthComponents({ ...config, replica, clock });
-    closers.push(() => accounts.passwords.close());
+    const auth = await createAuthComponents({ ...config, replica, clock });
+    closers.push(() => auth.passwords.close());
     const waitingCalls = new WaitingCalls(new WaiterCleanup({ replica, clock, logger }), 64 * 1024 * 1024);
     closers.push(() => waitingCalls.stop(2000));
     const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics: noMetrics });
@@ -125,7 +125,7 @@ export class InProcessServices {
       storeSizeBytes: () => backend.sizeBytes(),
       hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
       snapshots,
-      authComponents: accounts,
+      authComponents: auth,
       hub,
       serving: new ServingState(),
       waitingCalls,
@@ -134,9 +134,9 @@ export class InProcessServices {
       random,
       logger,
     });
-    const site = createClientHttpHandler({
+    const httpHandler = createClientHttpHandler({
       isStarting: () => false,
-      access: accounts.access,
+      access: auth.access,
       memory: new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes),
       config,
       services,
@@ -148,7 +148,7 @@ export class InProcessServices {
       routes: () => ({ status: 404 }),
       mounts: {},
     });
-    return new InProcessServices(new LocalCalls(services, { clock }), site, accounts.passwords);
+    return new InProcessServices(new LocalCalls(services, { clock }), httpHandler, auth.passwords);
   }
 
   /** Calls a gRPC method and returns its first response. Throws ServerError on failure. */
@@ -179,7 +179,7 @@ export class InProcessServices {
       signal: gone.signal,
       body: only(Buffer.from(body)),
     };
-    const response = await this.#site(request);
+    const response = await this.#httpHandler(request);
     const text = await bootstrapPositionOf(response.body ?? "");
     gone.abort();
     return text;
