@@ -13,11 +13,11 @@ import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
 import { parseProxy } from "./connection/address.ts";
-import { loadGrpc } from "./connection/connection.ts";
 import { reservedChannelOptions } from "./connection/connection-options.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
+import { loadGrpc } from "./connection/transport.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "./errors.ts";
 import { type Clock, systemClock, timeoutSignal } from "./internal/clock.ts";
@@ -428,7 +428,7 @@ export async function connect(options: string | readonly string[] | ClientOption
   }
   const client = new Client(full);
   // Loading the packages must not count against `connectTimeout`.
-  await loadGrpc();
+  if (full.dial === undefined) await loadGrpc();
   if (full.lazy) return client;
   try {
     await client.waitForReady();
@@ -443,7 +443,7 @@ const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{ logger: true, clock: true, random: true },
+  ...{ logger: true, clock: true, random: true, dial: true },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -507,6 +507,7 @@ function readSettings(options: ClientOptions) {
     connection: {
       clock: options.clock ?? systemClock,
       random: options.random ?? systemRandom,
+      dial: options.dial,
       tls: options.tls,
       connectTimeoutMs,
       probeAfterMs,

@@ -1,5 +1,6 @@
 // The options of the client and of its calls.
 import type { ClientMiddleware } from "nice-grpc-common";
+import type { Dial } from "./connection/transport.ts";
 import type { Duration } from "./duration.ts";
 import type { Clock } from "./internal/clock.ts";
 import type { Random } from "./internal/random.ts";
@@ -124,6 +125,8 @@ export interface ClientOptions {
   readonly clock?: Clock;
   /** @internal The source of jitter and IDs, which the simulator seeds. */
   readonly random?: Random;
+  /** @internal Replaces grpc-js and the socket, in tests. */
+  readonly dial?: Dial;
 }
 
 /** The options that every asynchronous call accepts. */

@@ -4,6 +4,7 @@ import type { Clock } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
 import type { ChannelOptions, TlsSource } from "../options.ts";
 import type { HttpProxy } from "./address.ts";
+import type { Dial } from "./transport.ts";
 
 export const userAgent = "quorate-sdk/0.3.0";
 
@@ -21,6 +22,8 @@ export interface MessageTypes {
 export interface ConnectionOptions {
   readonly clock: Clock;
   readonly random: Random;
+  /** Default: grpc-js. */
+  readonly dial?: Dial | undefined;
   readonly tls: TlsSource | undefined;
   readonly connectTimeoutMs: number;
   /** Time without received data, while calls are open, after which a health check is sent. */

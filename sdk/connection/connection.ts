@@ -1,14 +1,12 @@
 // One gRPC connection to one member: call timeouts, liveness detection and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
-import type { Socket } from "node:net";
-import { onAbort, raceSignal } from "../internal/abort.ts";
+import { onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, type Timer } from "../internal/clock.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import type { GrpcClient } from "./grpc-client.ts";
 import { CallFailure, grpcStatus, LivenessFailure, LocalFailure } from "./grpc-status.ts";
 import { CallbackStream, type StreamCall, type StreamHandlers } from "./stream-call.ts";
-import { readTls } from "./tls-source.ts";
+import { loadGrpc, type Transport } from "./transport.ts";
 
 /** gRPC request metadata. Names are lowercase and values are printable ASCII. */
 export type Metadata = { readonly [name: string]: string };
@@ -21,23 +19,12 @@ export interface UnaryOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface Transport {
-  readonly client: GrpcClient;
-  readonly socket: Socket;
-  readonly channel: { close(): void };
-}
-
 interface OpenCall {
   end(failure: CallFailure): void;
 }
 
 const probePath = "/grpc.health.v1.Health/Check";
 const emptyMessage = new Uint8Array(0);
-
-/** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
-export async function loadGrpc(): Promise<void> {
-  await import("./grpc-client.ts");
-}
 
 export class Connection {
   readonly address: Address;
@@ -87,21 +74,19 @@ export class Connection {
     onClose: (cause: CallFailure) => void,
     signal?: AbortSignal,
   ): Promise<Connection> {
-    const { dial, GrpcClient } = await import("./grpc-client.ts");
+    const dial = options.dial ?? (await loadGrpc()).connect;
     const attempt = new AbortController();
     const onTimeout = (): void => attempt.abort(new Error(`no response within ${options.connectTimeoutMs} ms`));
     const timer = options.clock.setTimer(options.connectTimeoutMs, onTimeout);
     const stopListening = onAbort(signal, () => attempt.abort(new Error("connection attempt canceled")));
     try {
-      const tls = address.isTls ? await raceSignal(readTls(options.tls), attempt.signal) : undefined;
       let connection: Connection | undefined;
       let earlyReason: string | undefined;
-      const { channel, socket } = await dial(address, options, tls, attempt.signal, (reason) => {
+      const transport = await dial(address, options, attempt.signal, (reason) => {
         if (connection === undefined) earlyReason = reason;
         else connection.#onDisconnect(reason);
       });
-      const client = new GrpcClient(channel, address.url, options);
-      connection = new Connection(address, { client, socket, channel }, options, onClose);
+      connection = new Connection(address, transport, options, onClose);
       if (earlyReason !== undefined) connection.#onDisconnect(earlyReason);
       return connection;
     } catch (cause) {
@@ -147,7 +132,7 @@ export class Connection {
       });
       // nice-grpc has no deadline option, so the header is set directly.
       const headers = { ...options.metadata, "grpc-timeout": grpcTimeout(options.timeoutMs) };
-      this.#transport.client.unary(path, message, headers, controller.signal).then(
+      this.#transport.unary(path, message, headers, controller.signal).then(
         (response) => {
           release();
           this.#aliveMs = Math.max(this.#aliveMs, sentMs);
@@ -163,7 +148,7 @@ export class Connection {
     const call: CallbackStream = new CallbackStream(
       (requests, signal) =>
         this.isUsable
-          ? this.#transport.client.stream(path, requests, metadata, signal)
+          ? this.#transport.stream(path, requests, metadata, signal)
           : { next: () => Promise.reject(this.#notSent()) },
       {
         onMessage: (message) => handlers.onMessage(message),
@@ -197,8 +182,7 @@ export class Connection {
   /** Sends a health check and returns what arrived. Throws like {@link verifyAlive}. */
   async #probe(timeoutMs: number, signal: AbortSignal | undefined): Promise<"response" | "otherData"> {
     const sentMs = this.clock.nowMs();
-    const { socket } = this.#transport;
-    const bytesBefore = socket.bytesRead;
+    const bytesBefore = this.#transport.bytesRead;
     const probeTimeoutMs = this.#options.deadAfterMs - this.#options.probeAfterMs;
     try {
       await this.unary(probePath, emptyMessage, { timeoutMs: Math.min(timeoutMs, probeTimeoutMs), signal });
@@ -212,7 +196,7 @@ export class Connection {
       }
       // After an event loop stall, timers run before I/O is polled, so the response may be waiting in the socket.
       await nextTurn(this.clock);
-      if (socket.bytesRead !== bytesBefore) return "otherData";
+      if (this.#transport.bytesRead !== bytesBefore) return "otherData";
       const waitedMs = Math.round(this.clock.nowMs() - sentMs);
       const text = `connection to ${this.address.url} lost: no response to a health check within ${waitedMs} ms`;
       const failure = new LivenessFailure(text);
@@ -224,15 +208,12 @@ export class Connection {
   /** Destroys the connection. Open calls fail with `cause`, asynchronously. */
   destroy(cause: CallFailure): void {
     this.#closeCause ??= cause;
-    const { socket } = this.#transport;
     // The caller may be running inside Node's HTTP/2 read callback, where closing streams can crash Node 20 with a
     // use-after-free. The session is therefore left alone until the socket has closed.
-    const onClosed = (): void => {
+    this.#transport.destroy(() => {
       this.#closeChannel();
       for (const call of [...this.#calls]) call.end(cause);
-    };
-    if (socket.destroyed) this.clock.nextTurn(onClosed);
-    else socket.once("close", onClosed).destroy();
+    });
   }
 
   /** Closes the connection once its unary calls have finished. Streams fail at once, so that they reopen elsewhere. */
@@ -260,7 +241,7 @@ export class Connection {
   #closeChannel(): void {
     const onClose = this.#onClose;
     this.#onClose = undefined;
-    this.#transport.channel.close();
+    this.#transport.close();
     onClose?.(this.#closeCause!);
   }
 
@@ -282,7 +263,7 @@ export class Connection {
     if (this.#watchdog !== undefined) return;
     // Liveness is checked only while calls are open. Data that arrived earlier does not count.
     this.#quietSinceMs = this.clock.nowMs();
-    this.#lastBytesRead = this.#transport.socket.bytesRead;
+    this.#lastBytesRead = this.#transport.bytesRead;
     this.#tickMs = this.#quietSinceMs;
     this.#watchdog = repeat(this.clock, Math.min(250, this.#options.probeAfterMs / 4), () => this.#checkLiveness());
   }
@@ -298,7 +279,7 @@ export class Connection {
   #checkLiveness(): void {
     const now = this.clock.nowMs();
     const sinceTickMs = now - this.#tickMs;
-    const { bytesRead } = this.#transport.socket;
+    const { bytesRead } = this.#transport;
     if (bytesRead !== this.#lastBytesRead) this.#aliveMs = Math.max(this.#aliveMs, this.#previousTickMs);
     this.#previousTickMs = this.#tickMs;
     this.#tickMs = now;

@@ -9,10 +9,18 @@ import {
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
 } from "nice-grpc";
+import { raceSignal } from "../internal/abort.ts";
+import type { Clock } from "../internal/clock.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
+import { type Dialed, dial } from "./dialer.ts";
 import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
+import { readTls } from "./tls-source.ts";
+import type { Dial, Headers, Transport } from "./transport.ts";
 
-export { dial } from "./dialer.ts";
+export const connect: Dial = async (address, options, signal, onDisconnect) => {
+  const tls = address.isTls ? await raceSignal(readTls(options.tls), signal) : undefined;
+  return new GrpcClient(await dial(address, options, tls, signal, onDisconnect), address.url, options);
+};
 
 /** What happened to one call below the middleware, which may call `next` any number of times and replace errors. */
 interface CallRecord {
@@ -101,21 +109,23 @@ interface Stub {
   readonly invoke: (request: unknown, options: CallOptions & RecordOption) => unknown;
 }
 
-type Headers = { readonly [name: string]: string };
-
 /** The gRPC proxy forwards any path that its clients send, so the stub cache needs a bound. */
 const maxStubs = 128;
 
-export class GrpcClient {
+class GrpcClient implements Transport {
   readonly #channel: Channel;
+  readonly #socket: Dialed["socket"];
+  readonly #clock: Clock;
   readonly #url: string;
   readonly #factory: ClientFactory<RecordOption>;
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
 
-  constructor(channel: Channel, url: string, { middleware = [], messageTypes }: ConnectionOptions) {
+  constructor({ channel, socket }: Dialed, url: string, { clock, middleware = [], messageTypes }: ConnectionOptions) {
     this.#channel = channel;
+    this.#socket = socket;
+    this.#clock = clock;
     this.#url = url;
     // nice-grpc runs the middleware that was added last first.
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
@@ -123,7 +133,19 @@ export class GrpcClient {
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
   }
 
-  /** @throws {CallFailure} */
+  get bytesRead(): number {
+    return this.#socket.bytesRead;
+  }
+
+  close(): void {
+    this.#channel.close();
+  }
+
+  destroy(onClosed: () => void): void {
+    if (this.#socket.destroyed) this.#clock.nextTurn(onClosed);
+    else this.#socket.once("close", onClosed).destroy();
+  }
+
   async unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array> {
     const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
     try {
@@ -135,7 +157,6 @@ export class GrpcClient {
     }
   }
 
-  /** Opens a bidirectional stream. Iterating the responses throws a {@link CallFailure}. */
   async *stream(
     path: string,
     messages: AsyncIterable<Uint8Array>,

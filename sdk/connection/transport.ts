@@ -1,0 +1,40 @@
+// What a connection needs from the network. Timeouts, liveness detection and retries are all above this interface, so
+// tests and the simulator can replace it and still run them.
+import type { Address } from "./address.ts";
+import type { ConnectionOptions } from "./connection-options.ts";
+
+export type Headers = { readonly [name: string]: string };
+
+/** Carries gRPC calls to one member, as encoded messages. Calls fail with a `CallFailure`. */
+export interface Transport {
+  /** Increases whenever data arrives. */
+  readonly bytesRead: number;
+  unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array>;
+  /** Opens a bidirectional stream. */
+  stream(
+    path: string,
+    messages: AsyncIterable<Uint8Array>,
+    headers: Headers,
+    signal: AbortSignal,
+  ): AsyncIterator<Uint8Array>;
+  /** Stops accepting calls. Those that have reached the socket continue. */
+  close(): void;
+  /** Closes the socket at once, and calls `onClosed` asynchronously. */
+  destroy(onClosed: () => void): void;
+}
+
+/**
+ * Connects to a member.
+ *
+ * @param signal Cancels the attempt. It has no effect once the promise has resolved.
+ * @param onDisconnect Called with the reason when the transport stops accepting calls.
+ */
+export type Dial = (
+  address: Address,
+  options: ConnectionOptions,
+  signal: AbortSignal,
+  onDisconnect: (reason: string) => void,
+) => Promise<Transport>;
+
+/** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
+export const loadGrpc = (): Promise<{ readonly connect: Dial }> => import("./grpc-client.ts");
