@@ -11,7 +11,7 @@ import type {
   LeaseLostReason,
   LeaseState,
 } from "../../sdk/index.ts";
-import { systemClock } from "../../sdk/internal/clock.ts";
+import type { Clock } from "../../sdk/internal/clock.ts";
 import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
 import { SessionLostError } from "../errors.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
@@ -51,12 +51,12 @@ export const ttlDefault: DurationString = "15s";
 const maxRevokePauseMs = 5000;
 /** One stall can end thousands of sessions. */
 const stallWarningIntervalMs = 1000;
-let lastStallWarningMs = Number.NEGATIVE_INFINITY;
+const lastStallWarningsMs = new WeakMap<Clock, number>();
 
 /** Registrations, schedules and consumers continue under a new session, so their users would never see the error. */
-function warnOfStall({ message }: SessionLostError): void {
-  if (systemClock.nowMs() - lastStallWarningMs < stallWarningIntervalMs) return;
-  lastStallWarningMs = systemClock.nowMs();
+function warnOfStall(clock: Clock, { message }: SessionLostError): void {
+  if (clock.nowMs() - (lastStallWarningsMs.get(clock) ?? Number.NEGATIVE_INFINITY) < stallWarningIntervalMs) return;
+  lastStallWarningsMs.set(clock, clock.nowMs());
   process.emitWarning(message, "QuorateSessionWarning");
 }
 
@@ -200,7 +200,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     this.#deadlineSignal.abort(lost);
     this.#report("lost");
     safeEmit(() => this.emit("lost", lost));
-    if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(lost);
+    if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client.clock, lost);
     if (reason === "deadline") void this.#revokeAfterLoss();
   }
 
