@@ -1,4 +1,5 @@
 // Tests of Barrier and DoubleBarrier, including crashed participants.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -11,8 +12,10 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
+import { eachTarget, isSettled, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
   test("Barrier blocks all waiters until it is released", async () => {
@@ -52,13 +55,12 @@ eachTarget((world) => {
   });
 
   test("hold returns true after a lost response", async () => {
-    // A reconnect after a missed ping would lose the response to the connection check instead.
-    await using cut = await connectThroughProxy(world, { liveness: { probeAfter: "30s", deadAfter: "60s" } });
-    const barrier = new Barrier(cut.client, `${world.prefix()}import`);
-    cut.proxy.cutNext("toClient");
+    await using faulty = await connectWithFaults(world);
+    const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal(await barrier.hold({ timeout: "30s" }), true);
     assert.equal(await barrier.hold(), false);
-    cut.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal(await barrier.release({ timeout: "30s" }), true);
     assert.equal(await barrier.isHeld(), false);
   });
@@ -87,60 +89,12 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(clients[0]!, `${name}/`), []);
   });
 
-  test("an extra participant is rejected, and a crashed one counts as having left", async () => {
-    const client = await world.connect();
-    const name = `${world.prefix()}round`;
-    const barrier = new DoubleBarrier(client, name, { count: 2 });
-    const session = await openSession(client, { ttl: "60s" });
-    const mortal = new DoubleBarrier(client, name, { count: 2, session });
-    const [survivor, victim] = (await Promise.all([barrier.enter(), mortal.enter()])) as [BarrierHandle, BarrierHandle];
-    const leaving = survivor.leave({ timeout: "60s" });
-    await sleep(50);
-    assert(!(await isSettled(leaving)));
-    await session.close();
-    await leaving;
-    assert(victim.signal.aborted);
-    // The ready key of an older round does not admit a new participant.
-    await client.kv.put(`${name}/ready`, "");
-    assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
-    // The timeout alone proves little on a loaded machine, so also check that a full round writes a new ready key.
-    const { revision } = await client.kv.put(`${name}3/ready`, "");
-    const pair = new DoubleBarrier(client, `${name}3`, { count: 2 });
-    const handles = await Promise.all([pair.enter(), pair.enter()]);
-    assert((await client.kv.get(`${name}3/ready`))!.modRevision > revision);
-    await Promise.all(handles.map((handle) => handle.leave()));
-    const one = new DoubleBarrier(client, `${name}2`, { count: 1 });
-    await client.kv.put(`${name}2/ready`, "");
-    const place = await one.enter();
-    await place.leave();
-  });
-
-  test("a participant that crashes before the round starts is not counted", async () => {
-    const client = await world.connect();
-    const name = `${world.prefix()}round`;
-    const session = await openSession(client, { ttl: "60s" });
-    const lost = new DoubleBarrier(client, name, { count: 3, session }).enter();
-    lost.catch(() => undefined);
-    const barrier = new DoubleBarrier(client, name, { count: 3 });
-    const first = barrier.enter();
-    await waitFor("two have come", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
-    await session.close();
-    assert((await rejection(lost)) instanceof RecipeError);
-    const second = barrier.enter();
-    await waitFor("two are there again", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
-    await sleep(50);
-    assert(!(await isSettled(first)));
-    const places = await Promise.all([first, second, barrier.enter()]);
-    await Promise.all(places.map((place) => place.leave()));
-  });
-
   test("hold() reports an unknown outcome if it is canceled without a response", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const barrier = new Barrier(cut.client, `${world.prefix()}import`);
-    await barrier.isHeld();
-    cut.proxy.blackhole("toClient");
-    assert((await rejection(barrier.hold({ timeout: 100 }))) instanceof UnconfirmedError);
-    cut.proxy.heal();
+    await using faulty = await connectWithFaults(world);
+    const barrier = new Barrier(faulty.client, `${world.prefix()}import`);
+    const giveUp = new AbortController();
+    void faulty.faults.holdResponse("KV/Txn").reached.then(() => giveUp.abort());
+    assert((await rejection(barrier.hold({ signal: giveUp.signal }))) instanceof UnconfirmedError);
     await barrier.release();
     await barrier.wait();
   });
@@ -176,3 +130,50 @@ eachTarget(
   },
   { isAlone: true },
 );
+
+simulate("an extra participant is rejected, and a crashed one counts as having left", async (world) => {
+  const client = await world.connect();
+  const name = "round";
+  const barrier = new DoubleBarrier(client, name, { count: 2 });
+  const session = await openSession(client, { ttl: "60s" });
+  const mortal = new DoubleBarrier(client, name, { count: 2, session });
+  const [survivor, victim] = (await Promise.all([barrier.enter(), mortal.enter()])) as [BarrierHandle, BarrierHandle];
+  const leaving = survivor.leave({ timeout: "60s" });
+  await sleep(50);
+  assert(!(await isSettled(leaving)));
+  await session.close();
+  await leaving;
+  assert(victim.signal.aborted);
+  // The ready key of an older round does not admit a new participant.
+  await client.kv.put(`${name}/ready`, "");
+  assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
+  // A full round writes a new ready key.
+  const { revision } = await client.kv.put(`${name}3/ready`, "");
+  const pair = new DoubleBarrier(client, `${name}3`, { count: 2 });
+  const handles = await Promise.all([pair.enter(), pair.enter()]);
+  assert((await client.kv.get(`${name}3/ready`))!.modRevision > revision);
+  await Promise.all(handles.map((handle) => handle.leave()));
+  const one = new DoubleBarrier(client, `${name}2`, { count: 1 });
+  await client.kv.put(`${name}2/ready`, "");
+  const place = await one.enter();
+  await place.leave();
+});
+
+simulate("a participant that crashes before the round starts is not counted", async (world) => {
+  const client = await world.connect();
+  const name = "round";
+  const session = await openSession(client, { ttl: "60s" });
+  const lost = new DoubleBarrier(client, name, { count: 3, session }).enter();
+  lost.catch(() => undefined);
+  const barrier = new DoubleBarrier(client, name, { count: 3 });
+  const first = barrier.enter();
+  await waitFor("two have come", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
+  await session.close();
+  assert((await rejection(lost)) instanceof RecipeError);
+  const second = barrier.enter();
+  await waitFor("two are there again", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
+  await sleep(50);
+  assert(!(await isSettled(first)));
+  const places = await Promise.all([first, second, barrier.enter()]);
+  await Promise.all(places.map((place) => place.leave()));
+});

@@ -1,4 +1,5 @@
 // Tests of elections: campaigning, guarded writes and observation.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -13,17 +14,10 @@ import {
 import { op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import {
-  connectThroughProxy,
-  connectTwoWays,
-  eachTarget,
-  holdNextWrite,
-  isSettled,
-  keysBelow,
-  lenientLiveness,
-  passes,
-} from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
   test("an election uses etcd's key layout, with the create revision as epoch", async () => {
@@ -151,12 +145,12 @@ eachTarget((world) => {
   });
 
   test("proclaim() resolves a lost response before returning", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const name = `${world.prefix()}election`;
-    const leadership = await new Election(cut.client, name).campaign("0");
+    const leadership = await new Election(faulty.client, name).campaign("0");
     for (const value of ["1", "2", "3"]) {
-      cut.proxy.cutNext(value === "2" ? "toServer" : "toClient");
+      faulty.faults[value === "2" ? "holdRequest" : "holdResponse"]("KV/Txn").drop();
       await leadership.proclaim(value);
       assert.equal((await direct.kv.get(leadership.key))?.value, value);
     }
@@ -171,45 +165,20 @@ eachTarget((world) => {
   });
 
   test("a delayed proclamation does not overwrite a newer one", async () => {
-    await using twoWays = await connectTwoWays(world);
-    const { client, proxy } = twoWays;
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const session = await openSession(client, { ttl: "60s" });
     const leadership = await new Election(client, `${world.prefix()}election`, { session }).campaign("0");
-    await holdNextWrite(twoWays);
-    // The proxy holds the first request, and the client retries on another endpoint.
+    const late = delayWrite(faults);
     await leadership.proclaim("1");
     await leadership.proclaim("2");
     const { revision } = (await direct.kv.list(leadership.key)).header;
-    proxy.heal();
-    // Once a later request through the proxy succeeds, the held one has arrived.
-    await waitFor("the proxy is in use again", async () => (await passes(proxy)) && (await direct.kv.count("x")) === 0);
-    await sleep(200);
+    await late.release();
     const now = await direct.kv.get(leadership.key);
     assert.equal(now?.value, "2");
     assert(now.modRevision <= revision);
     await leadership.resign();
-  });
-
-  test("a partitioned leader's signal aborts before its successor is elected", async () => {
-    await using cut = await connectThroughProxy(world);
-    const other = await world.connect();
-    const name = `${world.prefix()}election`;
-    const events: string[] = [];
-    const first = new Election(cut.client, name, { session: { ttl: "8s" } }).lead("first", async ({ signal }) => {
-      events.push("first leads");
-      await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
-      events.push("first stops");
-    });
-    await waitFor("it leads", () => events.length > 0);
-    const second = new Election(other, name).lead("second", () => {
-      events.push("second leads");
-    });
-    await waitFor("another stands", async () => (await keysBelow(other, `${name}/`)).length === 2);
-    cut.proxy.blackhole();
-    const [error] = await Promise.all([rejection(first), second]);
-    assert(error instanceof LeadershipLostError && error.reason === "session");
-    assert.deepEqual(events, ["first leads", "first stops", "second leads"]);
   });
 
   test("a campaign that times out leaves no key behind", async () => {
@@ -272,4 +241,25 @@ eachTarget((world) => {
     const { value: end } = await watch.next();
     assert.equal(end?.leader, undefined);
   });
+});
+
+simulate("a partitioned leader's signal aborts before its successor is elected", async (world) => {
+  const cut = await world.start();
+  const other = await world.connect();
+  const name = "election";
+  const events: string[] = [];
+  const first = new Election(cut.client, name, { session: { ttl: "8s" } }).lead("first", async ({ signal }) => {
+    events.push("first leads");
+    await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+    events.push("first stops");
+  });
+  await waitFor("it leads", () => events.length > 0);
+  const second = new Election(other, name).lead("second", () => {
+    events.push("second leads");
+  });
+  await waitFor("another stands", async () => (await keysBelow(other, `${name}/`)).length === 2);
+  cut.proxy.blackhole();
+  const [error] = await Promise.all([rejection(first), second]);
+  assert(error instanceof LeadershipLostError && error.reason === "session");
+  assert.deepEqual(events, ["first leads", "first stops", "second leads"]);
 });

@@ -1,10 +1,12 @@
 // Tests of group membership.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Group, type GroupMemberList, openSession, WaitTimeoutError } from "../../recipes/index.ts";
 import { InvalidArgumentError, SchemaError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
@@ -47,33 +49,6 @@ eachTarget((world) => {
     assert.equal(a.state, "left");
     await b.leave();
     await a.leave();
-  });
-
-  test("a member rejoins after losing its session in a partition", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const name = `${world.prefix()}g`;
-    await using list = await new Group(direct, name).members();
-    const seen = record(list);
-    const group = new Group(cut.client, name, { session: { ttl: "5s" } });
-    const membership = await group.join({ id: "a", data: 1 });
-    const states: string[] = [];
-    membership.on("state", (state) => states.push(state));
-    await using own = await group.members();
-    await cut.proxy.refuse();
-    await waitFor("the others see it go", () => seen.at(-1) === "lost a");
-    assert.equal(ids(own.members), "a", "whoever is cut off keeps the last list");
-    assert(own.staleForMs() > 0);
-    const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
-    assert(waiting instanceof WaitTimeoutError, String(waiting));
-    assert.match(waiting.message, /after 100 ms waiting for membership late in group .*: .*127\.0\.0\.1/);
-    await cut.proxy.accept();
-    await waitFor("it is back", () => ids(list.members) === "a" && membership.state === "joined");
-    assert(membership.epoch >= 2);
-    assert.equal(list.get("a")?.data, 1);
-    assert(states.includes("joining"), states.join());
-    await membership.leave();
-    await waitFor("it left", () => seen.at(-1) === "left a");
   });
 
   test("a deleted membership is recreated, and a join with the same ID replaces it", async () => {
@@ -126,4 +101,31 @@ eachTarget((world) => {
     await cut.proxy.accept();
     await waitFor("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
   });
+});
+
+simulate("a member rejoins after losing its session in a partition", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const name = "g";
+  await using list = await new Group(direct, name).members();
+  const seen = record(list);
+  const group = new Group(cut.client, name, { session: { ttl: "5s" } });
+  const membership = await group.join({ id: "a", data: 1 });
+  const states: string[] = [];
+  membership.on("state", (state) => states.push(state));
+  await using own = await group.members();
+  cut.proxy.refuse();
+  await waitFor("the others see it go", () => seen.at(-1) === "lost a");
+  assert.equal(ids(own.members), "a", "whoever is cut off keeps the last list");
+  assert(own.staleForMs() > 0);
+  const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
+  assert(waiting instanceof WaitTimeoutError, String(waiting));
+  assert.match(waiting.message, /after 100 ms waiting for membership late in group .*: .*127\.0\.0\./);
+  cut.proxy.heal();
+  await waitFor("it is back", () => ids(list.members) === "a" && membership.state === "joined");
+  assert(membership.epoch >= 2);
+  assert.equal(list.get("a")?.data, 1);
+  assert(states.includes("joining"), states.join());
+  await membership.leave();
+  await waitFor("it left", () => seen.at(-1) === "left a");
 });

@@ -1,4 +1,5 @@
 // Tests of singleton, once and schedule.
+
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
@@ -16,62 +17,15 @@ import {
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+import { eachTarget } from "./support.ts";
 
 const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
   new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 
 eachTarget((world) => {
-  test("a singleton runs on one instance at a time and fails over on close, error or session loss", async () => {
-    const name = `${world.prefix()}cleanup`;
-    const clients = [await world.connect(), await world.connect(), await world.connect()];
-    const running: string[] = [];
-    let most = 0;
-    const failing = new Set<string>();
-    const start = async (client: Client, id: string) => {
-      const session = await openSession(client, { ttl: "60s" });
-      const body = async (context: SingletonContext): Promise<void> => {
-        running.push(id);
-        most = Math.max(most, running.length);
-        try {
-          if (failing.delete(id)) throw new Error("bad luck");
-          await untilAborted(context);
-        } finally {
-          running.splice(running.indexOf(id), 1);
-        }
-      };
-      return { id, session, job: startSingleton(client, name, body, { session, restartDelay: 50 }) };
-    };
-    const jobs = await Promise.all(clients.map((client, index) => start(client, `instance ${index}`)));
-    await waitFor("all campaign", async () => (await clients[0]!.kv.count({ prefix: `${name}/` })) === jobs.length);
-    const current = async () => {
-      await waitFor("one of them runs", () => running.length > 0);
-      assert.equal(running.length, 1);
-      return jobs.find(({ id }) => id === running[0])!;
-    };
-    const first = await current();
-    assert.equal(first.job.state, "running");
-    await first.job.close();
-    assert.equal(first.job.state, "closed");
-    const second = await current();
-    assert.notEqual(second, first);
-    assert.equal(most, 1);
-    // Revoke its session externally. It notices later, and another instance takes over.
-    const waiting = jobs.find((job) => job !== first && job !== second)!;
-    failing.add(waiting.id);
-    const failures: unknown[] = [];
-    waiting.job.on("failure", (error) => failures.push(error));
-    await clients[0]!.lease.revoke(second.session.id);
-    await waitFor("the next one has failed", () => failures.length === 1);
-    assert.match(String(failures[0]), /bad luck/);
-    await waitFor("the one that lost its session has stopped", () => !running.includes(second.id));
-    // Its fixed session is lost, so only the failed instance remains, and it restarts.
-    assert.equal(await current(), waiting);
-    await Promise.all(jobs.map(({ job }) => job.close()));
-    assert.deepEqual(running, []);
-  });
-
   test("a singleton closes without a failure if its client closes during the campaign", async (t) => {
     const client = await world.connect();
     const txn = client.txn.bind(client);
@@ -107,8 +61,8 @@ eachTarget((world) => {
   });
 
   test("once: a failed task is retried, and finish() commits atomically with the marker", async (t) => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const { client } = cut;
+    await using faulty = await connectWithFaults(world);
+    const { client } = faulty;
     const prefix = world.prefix();
     const name = `${prefix}migration`;
     await assert.rejects(
@@ -119,7 +73,7 @@ eachTarget((world) => {
     await client.kv.put(counter, "0");
     const wasHere = await runOnce(client, name, async ({ finish }) => {
       // Drop the response: the transaction must not be applied twice.
-      cut.proxy.cutNext("toClient");
+      faulty.faults.holdResponse("KV/Txn").drop();
       await finish(client.txn().then(op.put(counter, "1")));
     });
     assert.equal(wasHere, true);
@@ -149,65 +103,6 @@ eachTarget((world) => {
     assert(error instanceof WaitTimeoutError);
     end();
     assert.equal(await working, true);
-  });
-
-  test("a schedule runs each slot once in the cluster", async () => {
-    const name = `${world.prefix()}tick`;
-    const slots: number[] = [];
-    const clients = [await world.connect(), await world.connect(), await world.connect()];
-    const jobs = clients.map((client) => {
-      const body = ({ slot }: { readonly slot: Date }): unknown => slots.push(slot.getTime());
-      return startSchedule(client, name, "* * * * * *", body, {
-        restartDelay: 10,
-        missed: "all",
-        session: { ttl: "60s" },
-      });
-    });
-    for (let handOvers = 0; handOvers < 2; handOvers++) {
-      const { length } = slots;
-      await waitFor("it has run twice more", () => slots.length >= length + 2);
-      const leader = jobs.find(({ state }) => state === "running");
-      await leader?.close();
-    }
-    await waitFor("the last one runs it", () => jobs.filter(({ state }) => state === "running").length === 1);
-    await Promise.all(jobs.map((job) => job.close()));
-    // Every second exactly once.
-    const expected = slots.map((_, index) => slots[0]! + index * 1000);
-    assert.deepEqual(slots, expected);
-    const last = await jobs[0]!.last();
-    assert.deepEqual([last?.outcome, last?.slot.getTime()], ["done", slots.at(-1)]);
-  });
-
-  test("missed slots are handled according to the missed option", async () => {
-    const client = await world.connect();
-    const prefix = world.prefix();
-    const dayMs = 86_400_000;
-    const today = Math.floor(Date.now() / dayMs) * dayMs;
-    const record = (outcome: string): string => {
-      const slot = new Date(today - 3 * dayMs);
-      return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1", pattern: "0 0 * * * UTC", since: slot });
-    };
-    const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
-      await client.kv.put(prefix + name, record(outcome));
-      const runs: number[] = [];
-      await using job = startSchedule(
-        client,
-        prefix + name,
-        "0 0 * * *",
-        ({ slot }) => runs.push(slot.getTime()),
-        options,
-      );
-      await waitFor("it is ready", () => job.state === "running");
-      const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.retryInterrupted ? 1 : 0);
-      await waitFor("it has run", () => runs.length >= expected);
-      await sleep(50);
-      return runs.map((slot) => (slot - today) / dayMs);
-    };
-    assert.deepEqual(await runsOf("a", "done", { missed: "all" }), [-2, -1, 0]);
-    assert.deepEqual(await runsOf("b", "done", {}), [0]);
-    assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
-    assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
-    assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
   });
 
   test("slots from before a change of pattern or time zone are not run", async () => {
@@ -348,4 +243,112 @@ eachTarget((world) => {
     });
     assert.equal((await client.kv.get(`${name}-data`))?.value, "1");
   });
+});
+
+simulate("a singleton runs on one instance at a time and fails over on close, error or session loss", async (world) => {
+  const name = "cleanup";
+  const clients = [await world.connect(), await world.connect(), await world.connect()];
+  const running: string[] = [];
+  let most = 0;
+  const failing = new Set<string>();
+  const start = async (client: Client, id: string) => {
+    const session = await openSession(client, { ttl: "60s" });
+    const body = async (context: SingletonContext): Promise<void> => {
+      running.push(id);
+      most = Math.max(most, running.length);
+      try {
+        if (failing.delete(id)) throw new Error("bad luck");
+        await untilAborted(context);
+      } finally {
+        running.splice(running.indexOf(id), 1);
+      }
+    };
+    return { id, session, job: startSingleton(client, name, body, { session, restartDelay: 50 }) };
+  };
+  const jobs = await Promise.all(clients.map((client, index) => start(client, `instance ${index}`)));
+  await waitFor("all campaign", async () => (await clients[0]!.kv.count({ prefix: `${name}/` })) === jobs.length);
+  const current = async () => {
+    await waitFor("one of them runs", () => running.length > 0);
+    assert.equal(running.length, 1);
+    return jobs.find(({ id }) => id === running[0])!;
+  };
+  const first = await current();
+  assert.equal(first.job.state, "running");
+  await first.job.close();
+  assert.equal(first.job.state, "closed");
+  const second = await current();
+  assert.notEqual(second, first);
+  assert.equal(most, 1);
+  // Revoke its session externally. It notices later, and another instance takes over.
+  const waiting = jobs.find((job) => job !== first && job !== second)!;
+  failing.add(waiting.id);
+  const failures: unknown[] = [];
+  waiting.job.on("failure", (error) => failures.push(error));
+  await clients[0]!.lease.revoke(second.session.id);
+  await waitFor("the next one has failed", () => failures.length === 1);
+  assert.match(String(failures[0]), /bad luck/);
+  await waitFor("the one that lost its session has stopped", () => !running.includes(second.id));
+  // Its fixed session is lost, so only the failed instance remains, and it restarts.
+  assert.equal(await current(), waiting);
+  await Promise.all(jobs.map(({ job }) => job.close()));
+  assert.deepEqual(running, []);
+});
+
+simulate("a schedule runs each slot once in the cluster", async (world) => {
+  const name = "tick";
+  const slots: number[] = [];
+  const clients = [await world.connect(), await world.connect(), await world.connect()];
+  const jobs = clients.map((client) => {
+    const body = ({ slot }: { readonly slot: Date }): unknown => slots.push(slot.getTime());
+    return startSchedule(client, name, "* * * * * *", body, {
+      restartDelay: 10,
+      missed: "all",
+      session: { ttl: "60s" },
+    });
+  });
+  for (let handOvers = 0; handOvers < 2; handOvers++) {
+    const { length } = slots;
+    await waitFor("it has run twice more", () => slots.length >= length + 2);
+    const leader = jobs.find(({ state }) => state === "running");
+    await leader?.close();
+  }
+  await waitFor("the last one runs it", () => jobs.filter(({ state }) => state === "running").length === 1);
+  await Promise.all(jobs.map((job) => job.close()));
+  // Every second exactly once.
+  const expected = slots.map((_, index) => slots[0]! + index * 1000);
+  assert.deepEqual(slots, expected);
+  const last = await jobs[0]!.last();
+  assert.deepEqual([last?.outcome, last?.slot.getTime()], ["done", slots.at(-1)]);
+});
+
+simulate("missed slots are handled according to the missed option", async (world) => {
+  const client = await world.connect();
+  const prefix = "test/";
+  const dayMs = 86_400_000;
+  const today = Math.floor(client.clock.wallMs() / dayMs) * dayMs;
+  const record = (outcome: string): string => {
+    const slot = new Date(today - 3 * dayMs);
+    return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1" });
+  };
+  const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
+    await client.kv.put(prefix + name, record(outcome));
+    const runs: number[] = [];
+    await using job = startSchedule(
+      client,
+      prefix + name,
+      "0 0 * * *",
+      ({ slot }) => runs.push(slot.getTime()),
+      options,
+    );
+    await waitFor("it is ready", () => job.state === "running");
+    const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.retryInterrupted ? 1 : 0);
+    await waitFor("it has run", () => runs.length >= expected);
+    await sleep(50);
+    return runs.map((slot) => (slot - today) / dayMs);
+  };
+  assert.deepEqual(await runsOf("a", "done", { missed: "all" }), [-2, -1, 0]);
+  assert.deepEqual(await runsOf("b", "done", {}), [0]);
+  assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
+  assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
+  assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
 });

@@ -1,150 +1,43 @@
 // Mutex tests with lost responses, delayed requests and partitions.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError } from "../../recipes/index.ts";
 import { AbortError, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import {
-  connectThroughProxy,
-  connectTwoWays,
-  eachTarget,
-  holdNextWrite,
-  isSettled,
-  keysBelow,
-  lenientLiveness,
-  passes,
-} from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
-  test("after a lost response, acquire() adopts its key instead of creating another", async () => {
-    const direct = await world.connect();
-    for (let round = 0; round < 3; round++) {
-      await using cut = await connectThroughProxy(world, lenientLiveness);
-      const name = `${world.prefix()}lock`;
-      const session = await openSession(cut.client, { ttl: "60s" });
-      cut.proxy.cutNext("toClient");
-      const lock = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
-      assert.deepEqual(await keysBelow(direct, `${name}/`), [lock.key]);
-      assert.equal((await direct.kv.get(lock.key))?.createRevision, lock.token);
-      assert.equal(session.state, "held");
-      // The unknown outcome must not affect the next acquisition of the same key.
-      await lock.release();
-      const again = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
-      assert(again.token > lock.token);
-      await sleep(100);
-      assert.equal(again.state, "held");
-      assert.equal((await direct.kv.get(again.key))?.createRevision, again.token);
-      await again.release();
-      assert.deepEqual(await keysBelow(direct, `${name}/`), []);
-    }
-  });
-
-  test("a delayed join leaves no key behind after its caller gave up", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const name = `${world.prefix()}lock`;
-    const session = await openSession(cut.client, { ttl: "60s" });
-    const giveUp = new AbortController();
-    await holdNextWrite(cut);
-    const joining = new Mutex(cut.client, name, { session }).acquire({ signal: giveUp.signal });
-    joining.catch(() => undefined);
-    await sleep(50);
-    giveUp.abort();
-    const error = await rejection(joining);
-    assert(error instanceof UnconfirmedError && error.outcome === "unknown", String(error));
-    assert(error.cause instanceof AbortError);
-    const { revision } = await direct.kv.list(name);
-    cut.proxy.heal();
-    await cut.client.waitForReady({ timeout: "30s" });
-    // The late key is deleted while the session stays alive.
-    await waitFor("its key is gone for good", async () => {
-      const { items } = await direct.kv.list({ prefix: `${name}/` });
-      return items.length === 0 && (await cut.client.kv.get("any")) === undefined;
-    });
-    await sleep(300);
-    await waitFor("nothing is left", async () => (await keysBelow(direct, `${name}/`)).length === 0);
-    assert.equal(session.state, "held");
-    assert(revision > 0n);
-    // And the name can be locked, by this session as by others.
-    const lock = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
-    await sleep(100);
-    assert.equal(lock.state, "held");
-    await lock.release();
-  });
-
-  test("a delayed join that was retried on another endpoint leaves no second key", async () => {
-    await using twoWays = await connectTwoWays(world);
-    const { client, proxy } = twoWays;
+  test("a delayed join that was retried leaves no second key", async () => {
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
-    await holdNextWrite(twoWays);
+    const late = delayWrite(faults);
     const lock = await new Mutex(client, name, { session }).acquire({ timeout: "30s" });
     await lock.release();
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);
     const other = await new Mutex(direct, name).acquire();
-    proxy.heal();
-    // The first request arrives now. Its key appears behind the new holder and is cleaned up.
-    await waitFor("the proxy is in use again", () => passes(proxy));
-    await waitFor("only the holder is there", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
-    await sleep(200);
+    // The key of the first request appears behind the new holder and is cleaned up.
+    await late.release();
     await waitFor("only the holder is left", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
     await other.release();
   });
 
-  test("an orphan key is deleted as soon as it appears", async () => {
-    // Without liveness probes, whose response could be cut instead of the one to the transaction.
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const direct = await world.connect();
-    const name = `${world.prefix()}lock`;
-    const session = await openSession(cut.client, { ttl: "60s" });
-    cut.proxy.cutNext("toClient");
-    await (await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" })).release();
-    // Simulate a delayed request that creates the key after the release.
-    const key = `${name}/${formatLeaseId(session.id)}`;
-    const ghost = await direct.kv.put(key, "late", { leaseId: session.id });
-    await waitFor("it is swept", async () => (await direct.kv.get(key)) === undefined);
-    // A key under another lease is not deleted.
-    const other = await direct.lease.grant({ ttl: "60s" });
-    await direct.kv.put(key, "not ours", { leaseId: other.id });
-    await sleep(200);
-    assert.equal((await direct.kv.get(key))?.value, "not ours");
-    assert(ghost.revision > 0n);
-    await direct.lease.revoke(other.id);
-  });
-
   test("a release whose response is lost counts as released", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
-    const lock = await new Mutex(cut.client, name).acquire();
-    cut.proxy.cutNext("toClient");
+    const lock = await new Mutex(faulty.client, name).acquire();
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.deepEqual(await lock.release(), { released: true });
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);
     assert.equal(lock.state, "released");
-  });
-
-  test("an unconfirmed release is reported, retried in the background and blocks other acquisitions", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const name = `${world.prefix()}lock`;
-    const session = await openSession(cut.client, { ttl: "60s" });
-    const lock = await new Mutex(cut.client, name, { session }).acquire();
-    cut.proxy.blackhole();
-    const releasing = lock.release();
-    assert(lock.signal.aborted, "whoever works under it stops first");
-    assert((await rejection(releasing)) instanceof UnconfirmedError);
-    const next = new Mutex(cut.client, name, { session }).acquire();
-    next.catch(() => undefined);
-    await sleep(50);
-    assert(!(await isSettled(next)));
-    cut.proxy.heal();
-    const again = await next;
-    assert(again.token > lock.token);
-    assert.deepEqual(await keysBelow(direct, `${name}/`), [again.key]);
-    await again.release();
   });
 
   test("a partitioned holder's signal aborts before the next acquisition, and its late writes fail", async () => {
@@ -173,30 +66,6 @@ eachTarget((world) => {
     await successor.release();
   });
 
-  test("a waiter survives a brief disconnect but loses its session in a long partition", async () => {
-    await using cut = await connectThroughProxy(world);
-    const other = await world.connect();
-    const name = `${world.prefix()}lock`;
-    const holder = await new Mutex(other, name).acquire();
-    const session = await openSession(cut.client, { ttl: "12s" });
-    const waiting = new Mutex(cut.client, name, { session }).acquire();
-    waiting.catch(() => undefined);
-    await waitFor("it waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
-    await cut.proxy.refuse();
-    await holder.release();
-    await sleep(300);
-    assert(!(await isSettled(waiting)));
-    await cut.proxy.accept();
-    const lock = await waiting;
-    const second = new Mutex(await world.connect(), name).acquire();
-    await waitFor("another waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
-    cut.proxy.blackhole();
-    await waitFor("the lock is lost", () => lock.signal.aborted);
-    const third = await rejection(new Mutex(cut.client, name, { session }).acquire());
-    assert(third instanceof SessionLostError);
-    await (await second).release();
-  });
-
   test("acquiring under an expired lease marks the session as lost", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
@@ -207,4 +76,119 @@ eachTarget((world) => {
     assert(error instanceof SessionLostError && error.reason === "notFound");
     assert.equal(session.lost, error);
   });
+});
+
+simulate("after a lost response, acquire() adopts its key instead of creating another", async (world) => {
+  const direct = await world.connect();
+  const cut = await world.start(lenientLiveness);
+  const name = "lock";
+  const session = await openSession(cut.client, { ttl: "60s" });
+  cut.faults.holdResponse("KV/Txn").drop();
+  const lock = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
+  assert.deepEqual(await keysBelow(direct, `${name}/`), [lock.key]);
+  assert.equal((await direct.kv.get(lock.key))?.createRevision, lock.token);
+  assert.equal(session.state, "held");
+  // The unknown outcome must not affect the next acquisition of the same key.
+  await lock.release();
+  const again = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
+  assert(again.token > lock.token);
+  await sleep(100);
+  assert.equal(again.state, "held");
+  assert.equal((await direct.kv.get(again.key))?.createRevision, again.token);
+  await again.release();
+  assert.deepEqual(await keysBelow(direct, `${name}/`), []);
+});
+
+simulate("a delayed join leaves no key behind after its caller gave up", async (world) => {
+  const { client, faults, proxy } = await world.start();
+  const direct = await world.connect();
+  const session = await openSession(client, { ttl: "60s" });
+  const giveUp = new AbortController();
+  const held = faults.holdRequest("KV/Txn");
+  const joining = rejection(new Mutex(client, "lock", { session }).acquire({ signal: giveUp.signal }));
+  await held.reached;
+  proxy.blackhole("toServer");
+  giveUp.abort();
+  const error = await joining;
+  assert(error instanceof UnconfirmedError && error.outcome === "unknown", String(error));
+  assert(error.cause instanceof AbortError);
+  proxy.heal();
+  await sleep(5000);
+  await held.release();
+  // The late key is deleted while the session stays alive.
+  await waitFor("nothing is left", async () => (await keysBelow(direct, "lock/")).length === 0);
+  assert.equal(direct.revision, 3n, "the key was created and deleted");
+  assert.equal(session.state, "held");
+  // And the name can be locked, by this session as by others.
+  const lock = await new Mutex(client, "lock", { session }).acquire({ timeout: "30s" });
+  await sleep(100);
+  assert.equal(lock.state, "held");
+});
+
+simulate("an orphan key is deleted as soon as it appears", async (world) => {
+  const cut = await world.start(lenientLiveness);
+  const direct = await world.connect();
+  const name = "lock";
+  const session = await openSession(cut.client, { ttl: "60s" });
+  cut.faults.holdResponse("KV/Txn").drop();
+  await (await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" })).release();
+  // Simulate a delayed request that creates the key after the release.
+  const key = `${name}/${formatLeaseId(session.id)}`;
+  const ghost = await direct.kv.put(key, "late", { leaseId: session.id });
+  await waitFor("it is swept", async () => (await direct.kv.get(key)) === undefined);
+  // A key under another lease is not deleted.
+  const other = await direct.lease.grant({ ttl: "60s" });
+  await direct.kv.put(key, "not ours", { leaseId: other.id });
+  await sleep(200);
+  assert.equal((await direct.kv.get(key))?.value, "not ours");
+  assert(ghost.revision > 0n);
+  await direct.lease.revoke(other.id);
+});
+
+simulate(
+  "an unconfirmed release is reported, retried in the background and blocks other acquisitions",
+  async (world) => {
+    const cut = await world.start();
+    const direct = await world.connect();
+    const name = "lock";
+    const session = await openSession(cut.client, { ttl: "60s" });
+    const lock = await new Mutex(cut.client, name, { session }).acquire();
+    cut.proxy.blackhole();
+    const releasing = lock.release();
+    assert(lock.signal.aborted, "whoever works under it stops first");
+    assert((await rejection(releasing)) instanceof UnconfirmedError);
+    const next = new Mutex(cut.client, name, { session }).acquire();
+    next.catch(() => undefined);
+    await sleep(50);
+    assert(!(await isSettled(next)));
+    cut.proxy.heal();
+    const again = await next;
+    assert(again.token > lock.token);
+    assert.deepEqual(await keysBelow(direct, `${name}/`), [again.key]);
+    await again.release();
+  },
+);
+
+simulate("a waiter survives a brief disconnect but loses its session in a long partition", async (world) => {
+  const cut = await world.start();
+  const other = await world.connect();
+  const name = "lock";
+  const holder = await new Mutex(other, name).acquire();
+  const session = await openSession(cut.client, { ttl: "12s" });
+  const waiting = new Mutex(cut.client, name, { session }).acquire();
+  waiting.catch(() => undefined);
+  await waitFor("it waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
+  cut.proxy.refuse();
+  await holder.release();
+  await sleep(300);
+  assert(!(await isSettled(waiting)));
+  cut.proxy.heal();
+  const lock = await waiting;
+  const second = new Mutex(await world.connect(), name).acquire();
+  await waitFor("another waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
+  cut.proxy.blackhole();
+  await waitFor("the lock is lost", () => lock.signal.aborted);
+  const third = await rejection(new Mutex(cut.client, name, { session }).acquire());
+  assert(third instanceof SessionLostError);
+  await (await second).release();
 });

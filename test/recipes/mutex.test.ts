@@ -1,4 +1,5 @@
 // Mutex tests without faults: layout, ordering, wake-ups and errors.
+
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { test } from "node:test";
@@ -16,6 +17,7 @@ import {
 import { AbortError, type Client, compare, op } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
@@ -113,36 +115,6 @@ eachTarget((world) => {
       [2, 3],
     );
     for (const lock of waiting) await (await lock).release();
-  });
-
-  test("a release wakes one waiter, however many there are", async () => {
-    const clients = await connectMany(6);
-    const name = `${world.prefix()}lock`;
-    const [first, second, ...rest] = await queueUp(clients, name);
-    const holder = await first!;
-    // Other tests make calls too, so compare the watches instead of counting calls.
-    const watches = (): string =>
-      clients
-        .map((client) =>
-          client
-            .inspect()
-            .watches.map(({ keys }) => keys)
-            .join(),
-        )
-        .join();
-    await waitFor("all watch", () => clients.every((client) => client.inspect().watches.length === 1));
-    const before = watches();
-    await holder.release();
-    const next = await second!;
-    await sleep(50);
-    assert.notEqual(watches(), before);
-    for (const [index, client] of clients.slice(2).entries()) {
-      assert.equal(client.inspect().watches.length, 1);
-      assert(before.includes(client.inspect().watches[0]!.keys), `waiter ${index} was woken`);
-      assert(!(await isSettled(rest[index]!)));
-    }
-    await next.release();
-    for (const lock of rest) await (await lock).release();
   });
 
   test("a waiter whose key was recreated does not acquire the lock", async () => {
@@ -276,26 +248,6 @@ eachTarget((world) => {
     assert((await rejection(new Mutex(one!, name).acquire({ timeout: 50 }))) instanceof WaitTimeoutError);
     await held.release();
     await (await new Mutex(one!, name).acquire({ timeout: "30s" })).release();
-  });
-
-  test("aborting rejects with the reason and leaves no key", async () => {
-    const [one, other] = await connectMany(2);
-    const name = `${world.prefix()}lock`;
-    const held = await new Mutex(one!, name).acquire();
-    for (let round = 0; round < 20; round++) {
-      const why = new Error(`round ${round}`);
-      const giveUp = new AbortController();
-      const waiting = new Mutex(other!, name).acquire({ signal: giveUp.signal });
-      waiting.catch(() => undefined);
-      // At every stage: before anything was sent, while the key is made, while waiting.
-      await sleep(round);
-      giveUp.abort(why);
-      const error = await rejection(waiting);
-      assert(error instanceof AbortError && error.cause === why, String(error));
-      assert.deepEqual(await keysBelow(one!, `${name}/`), [held.key]);
-    }
-    assert((await rejection(new Mutex(other!, name).acquire({ signal: AbortSignal.abort() }))) instanceof AbortError);
-    await held.release();
   });
 
   test("deleting the key loses the lock but not the session", async () => {
@@ -452,4 +404,53 @@ eachTarget((world) => {
     assert.equal(await countCalls(proxied.proxy.endpoint, async () => (await mutex.acquire()).release()), 2);
     assert.equal(await countCalls(proxied.proxy.endpoint, async () => (await mutex.tryAcquire())?.release()), 2);
   });
+});
+
+simulate("a release wakes one waiter, however many there are", async (world) => {
+  const clients = await Promise.all(Array.from({ length: 6 }, () => world.connect()));
+  const name = "lock";
+  const [first, second, ...rest] = await queueUp(clients, name);
+  const holder = await first!;
+  const watches = (): string =>
+    clients
+      .map((client) =>
+        client
+          .inspect()
+          .watches.map(({ keys }) => keys)
+          .join(),
+      )
+      .join();
+  await waitFor("all watch", () => clients.every((client) => client.inspect().watches.length === 1));
+  const before = watches();
+  await holder.release();
+  const next = await second!;
+  await sleep(50);
+  assert.notEqual(watches(), before);
+  for (const [index, client] of clients.slice(2).entries()) {
+    assert.equal(client.inspect().watches.length, 1);
+    assert(before.includes(client.inspect().watches[0]!.keys), `waiter ${index} was woken`);
+    assert(!(await isSettled(rest[index]!)));
+  }
+  await next.release();
+  for (const lock of rest) await (await lock).release();
+});
+
+simulate("aborting rejects with the reason and leaves no key", async (world) => {
+  const [one, other] = [await world.connect(), await world.connect()];
+  const name = "lock";
+  const held = await new Mutex(one, name).acquire();
+  for (let round = 0; round < 20; round++) {
+    const why = new Error(`round ${round}`);
+    const giveUp = new AbortController();
+    const waiting = new Mutex(other, name).acquire({ signal: giveUp.signal });
+    waiting.catch(() => undefined);
+    // At every stage: before anything was sent, while the key is made, while waiting.
+    await sleep(round);
+    giveUp.abort(why);
+    const error = await rejection(waiting);
+    assert(error instanceof AbortError && error.cause === why, String(error));
+    assert.deepEqual(await keysBelow(one, `${name}/`), [held.key]);
+  }
+  assert((await rejection(new Mutex(other, name).acquire({ signal: AbortSignal.abort() }))) instanceof AbortError);
+  await held.release();
 });

@@ -1,9 +1,11 @@
 // Locks and elections with unrelated data under their prefix, and during outages.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
-import { waitFor } from "../support/wait.ts";
+import { simulate } from "../support/simulation.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
@@ -44,37 +46,6 @@ eachTarget((world) => {
     await leadership.resign();
   });
 
-  test("a locally lost session is revoked on the server", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const direct = await world.connect();
-    const name = `${world.prefix()}lock`;
-    const session = await openSession(cut.client, { ttl: "4s" });
-    const lock = await new Mutex(cut.client, name, { session }).acquire();
-    // Keep the lease alive on the server, as a leader election would.
-    await direct.lease.adopt(session.id);
-    cut.proxy.blackhole("toClient");
-    await waitFor("it is lost", () => lock.signal.aborted);
-    const next = new Mutex(direct, name).acquire({ timeout: "60s" });
-    cut.proxy.heal();
-    const successor = await next;
-    assert(successor.token > lock.token);
-    assert.equal(await direct.lease.timeToLive(session.id), undefined);
-    await successor.release();
-  });
-
-  test("a session opened after an outage has its full TTL", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    await cut.proxy.refuse();
-    await waitFor("it is noticed", () => cut.client.status !== "connected");
-    const opening = openSession(cut.client, { ttl: "3s", timeout: "60s" });
-    // The outage exceeds the TTL, which must count from the successful grant.
-    setTimeout(() => void cut.proxy.accept(), 3500);
-    const session = await opening;
-    assert.equal(session.lost, undefined);
-    await waitFor("it was kept alive", () => session.remainingMs() > 0 && session.state === "held");
-    await session.close();
-  });
-
   test("acquire() waits during an outage, and a timeout reports the cause", async () => {
     await using cut = await connectThroughProxy(world, { connectTimeout: 300 });
     const name = `${world.prefix()}lock`;
@@ -89,4 +60,35 @@ eachTarget((world) => {
     setTimeout(() => void cut.proxy.accept(), 500);
     await (await waiting).release();
   });
+});
+
+simulate("a locally lost session is revoked on the server", async (world) => {
+  const cut = await world.start(lenientLiveness);
+  const direct = await world.connect();
+  const name = "lock";
+  const session = await openSession(cut.client, { ttl: "4s" });
+  const lock = await new Mutex(cut.client, name, { session }).acquire();
+  // Keep the lease alive on the server, as a leader election would.
+  await direct.lease.adopt(session.id);
+  cut.proxy.blackhole("toClient");
+  await waitFor("it is lost", () => lock.signal.aborted);
+  const next = new Mutex(direct, name).acquire({ timeout: "60s" });
+  cut.proxy.heal();
+  const successor = await next;
+  assert(successor.token > lock.token);
+  assert.equal(await direct.lease.timeToLive(session.id), undefined);
+  await successor.release();
+});
+
+simulate("a session opened after an outage has its full TTL", async (world) => {
+  const cut = await world.start(lenientLiveness);
+  cut.proxy.refuse();
+  await waitFor("it is noticed", () => cut.client.status !== "connected");
+  const opening = openSession(cut.client, { ttl: "3s", timeout: "60s" });
+  // The outage exceeds the TTL, which must count from the successful grant.
+  void sleep(3500).then(() => cut.proxy.heal());
+  const session = await opening;
+  assert.equal(session.lost, undefined);
+  await waitFor("it was kept alive", () => session.remainingMs() > 0 && session.state === "held");
+  await session.close();
 });

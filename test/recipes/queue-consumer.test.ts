@@ -1,9 +1,11 @@
 // Tests of consumers: closing, and the isolation of items that may have crashed a process.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { LockLostError, openSession, Queue, type QueueItem } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
@@ -114,38 +116,6 @@ eachTarget((world) => {
     assert.equal((await queue.deadLetters.list())[0]?.reason, `${start}\ufffd`);
   });
 
-  test("a suspect runs alone in its consumer, and one at a time across queues", async () => {
-    const client = await world.connect();
-    const [name, otherName] = [`${world.prefix()}mails`, `${world.prefix()}sms`];
-    await using queue = new Queue(client, name, { maxAttempts: 1 });
-    await using other = new Queue(client, otherName, { maxAttempts: 1 });
-    const handlers = new Handlers();
-    const session = await openSession(client, { ttl: "60s" });
-    await queue.addAll(["suspect 1", "suspect 2", "running"]);
-    await using crashing = new Queue(client, name, { session });
-    for (let count = 0; count < 2; count++) await crashing.take();
-    queue.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
-    await handlers.waitFor("running");
-    await client.lease.revoke(session.id);
-    await waitFor("both are requeued", async () => (await queue.inspect()).delayed === 2);
-    await queue.add("next");
-    handlers.finish("running");
-    await handlers.waitFor("suspect 1");
-
-    await other.addAll(["other suspect", "other"]);
-    await crash(await world.connect(), otherName, 1);
-    other.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
-    await handlers.waitFor("other", "suspect 1");
-    handlers.finish("suspect 1");
-    await handlers.waitFor("other", "suspect 2");
-    handlers.finish("suspect 2");
-    await handlers.waitFor("next", "other");
-    handlers.finish("other");
-    await handlers.waitFor("next", "other suspect");
-    for (const value of ["next", "other suspect"]) handlers.finish(value);
-    await handlers.waitFor();
-  });
-
   test("after an absence, the items of expired sessions are delivered first and in order", async () => {
     const client = await world.connect();
     await using queue = new Queue(client, `${world.prefix()}mails`);
@@ -154,4 +124,36 @@ eachTarget((world) => {
     await crash(client, queue.name, values.length - 1);
     await assertDelivers(queue, values);
   });
+});
+
+simulate("a suspect runs alone in its consumer, and one at a time across queues", async (world) => {
+  const client = await world.connect();
+  const [name, otherName] = ["mails", "sms"];
+  await using queue = new Queue(client, name, { maxAttempts: 1 });
+  await using other = new Queue(client, otherName, { maxAttempts: 1 });
+  const handlers = new Handlers();
+  const session = await openSession(client, { ttl: "60s" });
+  await queue.addAll(["suspect 1", "suspect 2", "running"]);
+  await using crashing = new Queue(client, name, { session });
+  for (let count = 0; count < 2; count++) await crashing.take();
+  queue.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
+  await handlers.waitFor("running");
+  await client.lease.revoke(session.id);
+  await waitFor("both are requeued", async () => (await queue.inspect()).delayed === 2);
+  await queue.add("next");
+  handlers.finish("running");
+  await handlers.waitFor("suspect 1");
+
+  await other.addAll(["other suspect", "other"]);
+  await crash(await world.connect(), otherName, 1);
+  other.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
+  await handlers.waitFor("other", "suspect 1");
+  handlers.finish("suspect 1");
+  await handlers.waitFor("other", "suspect 2");
+  handlers.finish("suspect 2");
+  await handlers.waitFor("next", "other");
+  handlers.finish("other");
+  await handlers.waitFor("next", "other suspect");
+  for (const value of ["next", "other suspect"]) handlers.finish(value);
+  await handlers.waitFor();
 });

@@ -1,11 +1,13 @@
 // Tests of item IDs, deduplication and cancellation.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { openSession, Queue } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
+import { connectWithFaults } from "../support/faults.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
-import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
+import { eachTarget, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
   for (const keyLayout of ["prefix", "go"] as const) {
@@ -115,12 +117,12 @@ eachTarget((world) => {
   });
 
   test("a lost response does not make an item a duplicate of itself", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(proxied.client, name, { session: { ttl: "60s" } });
+    await using queue = new Queue(faulty.client, name, { session: { ttl: "60s" } });
     await queue.add("first");
-    proxied.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await queue.add("a", { id: "a" })).isDuplicate, false);
     assert.deepEqual(await new Queue(direct, name).inspect(), { ...emptyCounts, ready: 2 });
   });

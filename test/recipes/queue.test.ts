@@ -1,4 +1,5 @@
 // Tests of queue ordering and delivery, with lost responses and crashed consumers.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -13,31 +14,24 @@ import {
 } from "../../recipes/index.ts";
 import { type Client, ClosedError, CodecError, compare, jsonCodec, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
-import {
-  connectThroughProxy,
-  connectTwoWays,
-  eachTarget,
-  holdNextWrite,
-  isSettled,
-  keysBelow,
-  lenientLiveness,
-  passes,
-} from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("done() is unconfirmed if its request is lost and the lease is then revoked", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
-    const session = await openSession(proxied.client, { ttl: "300s" });
-    const queue = new Queue(proxied.client, `${world.prefix()}jobs`, { session });
+    await using faulty = await connectWithFaults(world);
+    const session = await openSession(faulty.client, { ttl: "300s" });
+    const queue = new Queue(faulty.client, `${world.prefix()}jobs`, { session });
     await queue.add("a");
     const item = await queue.take();
-    proxied.proxy.blackhole("toServer");
+    const held = faulty.faults.holdRequest("KV/Txn");
     const error = rejection(item.done());
+    await held.reached;
     await (await world.connect()).lease.revoke(session.id);
-    proxied.proxy.cut();
-    proxied.proxy.heal();
+    held.drop();
     assert.match(String(await error), /UnconfirmedError.*session lost/);
   });
 
@@ -174,27 +168,6 @@ eachTarget((world) => {
     await Promise.all(queues.map((queue) => queue.close()));
   });
 
-  test("a partitioned consumer's items are redelivered, and its late acknowledgment is rejected", async () => {
-    const [mine, other] = [await world.connect(), await world.connect()];
-    const prefix = world.prefix();
-    const session = await openSession(mine, { ttl: "60s" });
-    await using dying = new Queue(mine, `${prefix}mails`, { session });
-    await using living = new Queue(other, `${prefix}mails`);
-    await dying.add("a");
-    const item = await dying.take();
-    const waiting = living.take({ timeout: "60s" });
-    await sleep(50);
-    assert(!(await isSettled(waiting)));
-    await other.lease.revoke(session.id);
-    const again = await waiting;
-    assert.deepEqual([again.value, again.id, again.attempt], ["a", item.id, 2]);
-    assert(again.token > item.token);
-    const late = item.done(mine.txn().then(op.put(`${prefix}result`, "late")));
-    assert((await rejection(late)) instanceof LockLostError);
-    await again.done(other.txn().then(op.put(`${prefix}result`, "good")));
-    assert.equal((await other.kv.get(`${prefix}result`))?.value, "good");
-  });
-
   test("a failing item is redelivered, then dead-lettered, and can be retried or discarded", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
@@ -224,8 +197,8 @@ eachTarget((world) => {
   });
 
   test("done() commits atomically, and a failed condition leaves the item claimed", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const { client } = cut;
+    await using faulty = await connectWithFaults(world);
+    const { client } = faulty;
     const prefix = world.prefix();
     await using queue = new Queue(client, `${prefix}mails`, { session: { ttl: "60s" } });
     await queue.add("a");
@@ -239,24 +212,24 @@ eachTarget((world) => {
     const error = await rejection(refused);
     assert(error instanceof RecipeError && error.code === "CONFLICT");
     // Drop the response: the transaction must be applied once.
-    cut.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     await item.done(client.txn().then(op.put(`${prefix}x`, "2")));
     assert.equal((await client.kv.get(`${prefix}x`))?.version, 1n);
     await assert.rejects(item.done(), /already settled/);
   });
 
   test("adding and taking with lost answers neither loses nor doubles an item", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    await using queue = new Queue(cut.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
+    await using faulty = await connectWithFaults(world);
+    await using queue = new Queue(faulty.client, `${world.prefix()}mails`, { session: { ttl: "60s" } });
     await queue.add("first");
     for (const value of ["a", "b", "c"]) {
-      cut.proxy.cutNext("toClient");
+      faulty.faults.holdResponse("KV/Txn").drop();
       await queue.add(value);
     }
     assert.equal((await queue.inspect()).ready, 4);
     const values: string[] = [];
     for (let i = 0; i < 4; i++) {
-      cut.proxy.cutNext("toClient");
+      faulty.faults.holdResponse("KV/Txn").drop();
       const item = await queue.take({ timeout: "60s" });
       values.push(item.value);
       await item.done();
@@ -266,18 +239,16 @@ eachTarget((world) => {
   });
 
   test("a delayed add does not duplicate an item that was already processed", async () => {
-    await using twoWays = await connectTwoWays(world);
-    const { client, proxy } = twoWays;
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { session: { ttl: "60s" } });
     await queue.add("first", { delay: "1h" });
-    await holdNextWrite(twoWays);
+    const late = delayWrite(faults);
     await queue.add("second", { delay: 1 });
     await (await queue.take()).done();
-    proxy.heal();
-    await waitFor("the proxy is in use again", () => passes(proxy));
-    await sleep(200);
+    await late.release();
     assert.deepEqual(await new Queue(direct, name).inspect(), { ready: 0, delayed: 1, claimed: 0, deadLetters: 0 });
   });
 
@@ -394,4 +365,25 @@ eachTarget((world) => {
     await waitFor("it is done", async () => Object.values(await queue.inspect()).every((count) => count === 0));
     assert.equal(failures.length, 1);
   });
+});
+
+simulate("a partitioned consumer's items are redelivered, and its late acknowledgment is rejected", async (world) => {
+  const [mine, other] = [await world.connect(), await world.connect()];
+  const prefix = "test/";
+  const session = await openSession(mine, { ttl: "60s" });
+  await using dying = new Queue(mine, `${prefix}mails`, { session });
+  await using living = new Queue(other, `${prefix}mails`);
+  await dying.add("a");
+  const item = await dying.take();
+  const waiting = living.take({ timeout: "60s" });
+  await sleep(50);
+  assert(!(await isSettled(waiting)));
+  await other.lease.revoke(session.id);
+  const again = await waiting;
+  assert.deepEqual([again.value, again.id, again.attempt], ["a", item.id, 2]);
+  assert(again.token > item.token);
+  const late = item.done(mine.txn().then(op.put(`${prefix}result`, "late")));
+  assert((await rejection(late)) instanceof LockLostError);
+  await again.done(other.txn().then(op.put(`${prefix}result`, "good")));
+  assert.equal((await other.kv.get(`${prefix}result`))?.value, "good");
 });

@@ -1,4 +1,5 @@
 // Registry tests with an unavailable or full store, and with missing permissions.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -12,88 +13,9 @@ import {
 } from "../../recipes/index.ts";
 import { AuthError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
-
-eachTarget((world) => {
-  test("deregistering during an outage is reported as unconfirmed and completes later", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const session = await openSession(cut.client, { ttl: "60s" });
-    const registry = new Registry(cut.client, { session });
-    const [drained, closed] = await Promise.all(
-      ["a:1", "b:1"].map((address) => registry.register({ service, address })),
-    );
-    await cut.proxy.refuse();
-    const updating = drained!.update({ metadata: "never stored" });
-    const results = await Promise.all([drained!.drain({ drainDelay: 10 }), closed!.close()]);
-    for (const result of results) {
-      assert(!result.removed);
-      assert.match(
-        result.error.message,
-        /no confirmation from the cluster, retrying in the background: .*127\.0\.0\.1/,
-      );
-    }
-    assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
-    await cut.proxy.accept();
-    await updating;
-    await waitFor("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
-    assert.equal(session.state, "held");
-    assert.deepEqual(await drained!.close(), { removed: true });
-  });
-
-  test("register() and resolve() time out with the cause", async () => {
-    await using cut = await connectThroughProxy(world);
-    const service = `${world.prefix()}s`;
-    const registry = new Registry(cut.client);
-    await cut.proxy.refuse();
-    await waitFor("it is cut off", () => cut.client.status !== "connected");
-    const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
-    assert(registering instanceof WaitTimeoutError, String(registering));
-    assert.match(registering.message, /after 300 ms waiting for the registration of .* at a:1: .*127\.0\.0\.1/);
-    const resolving = await rejection(registry.resolve(service, { timeout: "300ms" }));
-    assert(resolving instanceof WaitTimeoutError, String(resolving));
-    assert.match(resolving.message, /after 300 ms waiting for the endpoints of .*: .*127\.0\.0\.1/);
-  });
-
-  test("without a timeout, calls wait indefinitely and emit a warning", async () => {
-    await using cut = await connectThroughProxy(world);
-    const service = `${world.prefix()}s`;
-    const registry = new Registry(cut.client);
-    const warnings: string[] = [];
-    const onWarning = ({ name, message }: Error): void => {
-      if (name === "QuorateWaitingWarning" && message.includes(service)) warnings.push(message);
-    };
-    process.on("warning", onWarning);
-    try {
-      await cut.proxy.refuse();
-      const registering = registry.register({ service, address: "a:1" });
-      const resolving = registry.resolve(service);
-      await waitFor("both say that they wait", () => warnings.length === 2);
-      for (const warning of warnings) assert.match(warning, /still waiting for .* after \d+ s: .*127\.0\.0\.1/);
-      assert(!(await isSettled(registering)) && !(await isSettled(resolving)));
-      await cut.proxy.accept();
-      await using resolver = await resolving;
-      await using registration = await registering;
-      await waitFor("it is seen", () => resolver.endpoints.length === 1);
-      assert.equal(registration.state, "registered");
-    } finally {
-      process.off("warning", onWarning);
-    }
-  });
-
-  test("a registration timeout reports the failing health check", async () => {
-    const client = await world.connect();
-    const run = (): never => {
-      throw new Error("no database");
-    };
-    const options = { service: `${world.prefix()}s`, address: "a:1", check: { run, interval: 10 }, timeout: 100 };
-    const error = await rejection(new Registry(client).register(options));
-    assert(error instanceof WaitTimeoutError, String(error));
-    assert.match(error.message, /after 100 ms waiting for the health check of .*: no database/);
-  });
-});
+import { eachTarget, isSettled } from "./support.ts";
 
 // Uses a dedicated server, because a full store rejects all writes.
 eachTarget((world) => {
@@ -136,4 +58,70 @@ eachTarget((world) => {
     const again = await world.connect({ credentials: { username: "root", password: "root" } });
     await again.auth.disable();
   });
+});
+
+simulate("deregistering during an outage is reported as unconfirmed and completes later", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const service = "s";
+  const session = await openSession(cut.client, { ttl: "60s" });
+  const registry = new Registry(cut.client, { session });
+  const [drained, closed] = await Promise.all(["a:1", "b:1"].map((address) => registry.register({ service, address })));
+  cut.proxy.refuse();
+  const updating = drained!.update({ metadata: "never stored" });
+  const results = await Promise.all([drained!.drain({ drainDelay: 10 }), closed!.close()]);
+  for (const result of results) {
+    assert(!result.removed);
+    assert.match(result.error.message, /no confirmation from the cluster, retrying in the background: .*127\.0\.0\./);
+  }
+  assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
+  cut.proxy.heal();
+  await updating;
+  await waitFor("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
+  assert.equal(session.state, "held");
+  assert.deepEqual(await drained!.close(), { removed: true });
+});
+
+simulate("register() and resolve() time out with the cause", async (world) => {
+  const cut = await world.start();
+  const service = "s";
+  const registry = new Registry(cut.client);
+  cut.proxy.refuse();
+  await waitFor("it is cut off", () => cut.client.status !== "connected");
+  const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
+  assert(registering instanceof WaitTimeoutError, String(registering));
+  assert.match(registering.message, /after 300 ms waiting for the registration of .* at a:1: .*127\.0\.0\./);
+  const resolving = await rejection(registry.resolve(service, { timeout: "300ms" }));
+  assert(resolving instanceof WaitTimeoutError, String(resolving));
+  assert.match(resolving.message, /after 300 ms waiting for the endpoints of .*: .*127\.0\.0\./);
+});
+
+simulate("without a timeout, calls wait indefinitely and emit a warning", async (world) => {
+  const cut = await world.start();
+  const service = "s";
+  const registry = new Registry(cut.client);
+  const { warnings } = world;
+  cut.proxy.refuse();
+  const registering = registry.register({ service, address: "a:1" });
+  const resolving = registry.resolve(service);
+  await waitFor("both say that they wait", () => warnings.length === 2);
+  for (const warning of warnings)
+    assert.match(warning, /^QuorateWaitingWarning: still waiting for .* after \d+ s: .*127\.0\.0\./);
+  assert(!(await isSettled(registering)) && !(await isSettled(resolving)));
+  cut.proxy.heal();
+  await using resolver = await resolving;
+  await using registration = await registering;
+  await waitFor("it is seen", () => resolver.endpoints.length === 1);
+  assert.equal(registration.state, "registered");
+});
+
+simulate("a registration timeout reports the failing health check", async (world) => {
+  const client = await world.connect();
+  const run = (): never => {
+    throw new Error("no database");
+  };
+  const options = { service: "s", address: "a:1", check: { run, interval: 10 }, timeout: 100 };
+  const error = await rejection(new Registry(client).register(options));
+  assert(error instanceof WaitTimeoutError, String(error));
+  assert.match(error.message, /after 100 ms waiting for the health check of .*: no database/);
 });

@@ -1,4 +1,5 @@
 // Tests of registrations: stored format, recovery and replacement.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -11,16 +12,10 @@ import {
 } from "../../recipes/index.ts";
 import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
 import { rejection, type World } from "../sdk/harness.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import {
-  connectThroughProxy,
-  connectTwoWays,
-  eachTarget,
-  holdNextWrite,
-  keysBelow,
-  lenientLiveness,
-  passes,
-} from "./support.ts";
+import { eachTarget, keysBelow } from "./support.ts";
 
 interface Stored {
   readonly Op: number;
@@ -196,49 +191,6 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("it survives an outage longer than its TTL, and its key vanishes and comes back once", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const registry = new Registry(cut.client, { session: { ttl: "8s" } });
-    const registration = await registry.register({ service, address: "a:1" });
-    const states = statesOf(registration);
-    cut.proxy.blackhole();
-    await waitFor("the server has let go", async () => (await direct.kv.get(registration.key)) === undefined);
-    assert.equal(registration.state, "registering");
-    cut.proxy.heal();
-    await waitFor("it is back", async () => (await stored(direct, registration.key)) !== undefined);
-    await waitFor("it knows", () => registration.state === "registered");
-    // A machine under load may lose its session once more.
-    assert((await stored(direct, registration.key))!.Instance.epoch >= 2);
-    assert(states.includes("registering") && states.at(-1) === "registered", states.join());
-    await registration.close();
-  });
-
-  test("a session lost only on the client does not interrupt the registration", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const registry = new Registry(cut.client, { session: { ttl: "20s", margin: "10s" } });
-    const registration = await registry.register({ service, address: "a:1" });
-    const { revision } = await direct.kv.list(registration.key);
-    const lost = registration.session!;
-    // The client's margin expires while the server's lease is still valid.
-    cut.proxy.blackhole();
-    await waitFor("the session is lost", () => registration.state === "registering");
-    cut.proxy.heal();
-    await waitFor("it is registered again", () => registration.state === "registered");
-    const events: string[] = [];
-    await using watch = direct.watch(registration.key, { startRevision: revision + 1n });
-    const { value: batch } = await watch.next();
-    for (const event of batch?.events ?? []) events.push(event.type);
-    assert.deepEqual(events, ["put"], "the new lease took the key over without a gap");
-    assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2);
-    await waitFor("the old lease is ended", async () => (await direct.lease.timeToLive(lost.id)) === undefined);
-    assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2, "the old lease does not take it away");
-    await registration.close();
-  });
-
   test("closing deletes what this registration wrote and nothing else", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -339,20 +291,20 @@ eachTarget((world) => {
   });
 
   test("a lost response causes no duplicate key and undoes no newer write", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
-    const session = await openSession(cut.client, { ttl: "60s" });
-    const registry = new Registry(cut.client, { session });
-    cut.proxy.cutNext("toClient");
+    const session = await openSession(faulty.client, { ttl: "60s" });
+    const registry = new Registry(faulty.client, { session });
+    faulty.faults.holdResponse("KV/Txn").drop();
     const registration = await registry.register({ service, address: "a:1" });
     for (const metadata of [1, 2, 3]) {
-      cut.proxy.cutNext(metadata === 2 ? "toServer" : "toClient");
+      faulty.faults[metadata === 2 ? "holdRequest" : "holdResponse"]("KV/Txn").drop();
       await registration.update({ metadata });
       const there = await stored(direct, registration.key);
       assert.deepEqual([there?.Metadata, there?.Instance.epoch], [metadata, 1]);
     }
-    cut.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     await registration.close();
     assert.equal(await direct.kv.get(registration.key), undefined);
     // A delayed write that recreates the key is cleaned up.
@@ -361,25 +313,21 @@ eachTarget((world) => {
   });
 
   test("a delayed update undoes neither a newer update nor a deregistration", async () => {
-    await using twoWays = await connectTwoWays(world);
-    const { client, proxy } = twoWays;
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
     const session = await openSession(client, { ttl: "60s" });
     const registration = await new Registry(client, { session }).register({ service, address: "a:1", metadata: 0 });
-    await holdNextWrite(twoWays);
+    const late = delayWrite(faults);
     await registration.update({ metadata: 1 });
     await registration.update({ metadata: 2 });
-    proxy.heal();
-    await waitFor("the proxy is in use again", () => passes(proxy));
-    await sleep(200);
+    await late.release();
     assert.equal((await stored(direct, registration.key))?.Metadata, 2);
-    await holdNextWrite(twoWays);
+    const later = delayWrite(faults);
     await registration.update({ metadata: 3 });
     await registration.close();
-    proxy.heal();
-    await waitFor("the proxy is in use again", () => passes(proxy));
-    await sleep(200);
+    await later.release();
     assert.equal(await direct.kv.get(registration.key), undefined);
   });
 
@@ -394,21 +342,63 @@ eachTarget((world) => {
     const error = await rejection(new Registry(client, { session }).register({ service, address: "b:1" }));
     assert(error instanceof RecipeError && error.code === "SESSION_LOST");
   });
+});
 
-  test("a canceled registration leaves no key", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const giveUp = new AbortController();
-    await openSession(cut.client, { ttl: "10s" });
-    cut.proxy.delay(150, "toServer");
-    const registering = new Registry(cut.client).register({ service, address: "a:1", signal: giveUp.signal });
-    registering.catch(() => undefined);
-    await sleep(250);
-    giveUp.abort(new Error("changed my mind"));
-    assert((await rejection(registering)) instanceof AbortError);
-    cut.proxy.heal();
-    await sleep(300);
-    await waitFor("nothing is left", async () => (await keysBelow(direct, `${service}/`)).length === 0);
-  });
+simulate("it survives an outage longer than its TTL, and its key vanishes and comes back once", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const service = "s";
+  const registry = new Registry(cut.client, { session: { ttl: "8s" } });
+  const registration = await registry.register({ service, address: "a:1" });
+  const states = statesOf(registration);
+  cut.proxy.blackhole();
+  await waitFor("the server has let go", async () => (await direct.kv.get(registration.key)) === undefined);
+  assert.equal(registration.state, "registering");
+  cut.proxy.heal();
+  await waitFor("it is back", async () => (await stored(direct, registration.key)) !== undefined);
+  await waitFor("it knows", () => registration.state === "registered");
+  assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2);
+  assert(states.includes("registering") && states.at(-1) === "registered", states.join());
+  await registration.close();
+});
+
+simulate("a session lost only on the client does not interrupt the registration", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const service = "s";
+  const registry = new Registry(cut.client, { session: { ttl: "20s", margin: "10s" } });
+  const registration = await registry.register({ service, address: "a:1" });
+  const { revision } = await direct.kv.list(registration.key);
+  const lost = registration.session!;
+  // The client's margin expires while the server's lease is still valid.
+  cut.proxy.blackhole();
+  await waitFor("the session is lost", () => registration.state === "registering");
+  cut.proxy.heal();
+  await waitFor("it is registered again", () => registration.state === "registered");
+  const events: string[] = [];
+  await using watch = direct.watch(registration.key, { startRevision: revision + 1n });
+  const { value: batch } = await watch.next();
+  for (const event of batch?.events ?? []) events.push(event.type);
+  assert.deepEqual(events, ["put"], "the new lease took the key over without a gap");
+  assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2);
+  await waitFor("the old lease is ended", async () => (await direct.lease.timeToLive(lost.id)) === undefined);
+  assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2, "the old lease does not take it away");
+  await registration.close();
+});
+
+simulate("a canceled registration leaves no key", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const service = "s";
+  const giveUp = new AbortController();
+  await openSession(cut.client, { ttl: "10s" });
+  cut.proxy.delay(150, "toServer");
+  const registering = new Registry(cut.client).register({ service, address: "a:1", signal: giveUp.signal });
+  registering.catch(() => undefined);
+  await sleep(250);
+  giveUp.abort(new Error("changed my mind"));
+  assert((await rejection(registering)) instanceof AbortError);
+  cut.proxy.heal();
+  await sleep(300);
+  await waitFor("nothing is left", async () => (await keysBelow(direct, `${service}/`)).length === 0);
 });

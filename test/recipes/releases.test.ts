@@ -1,4 +1,5 @@
 // Tests of publishing releases and of their rollout.
+
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,6 +17,7 @@ import {
   sharedSession,
 } from "../../recipes/index.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
+import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
 import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
@@ -156,14 +158,14 @@ eachTarget((world) => {
       interfere = undefined;
       return action?.();
     };
-    await using proxied = await connectThroughProxy(world, { ...lenientLiveness, ...beforeWrite(once) });
-    const other = new ConfigReleases(proxied.client, name);
+    await using faulty = await connectWithFaults(world, beforeWrite(once));
+    const other = new ConfigReleases(faulty.client, name);
     interfere = () => shop.publish({ n: 1 });
     await assertFails(other.publish({ n: 2 }), "CONFLICT", /expected version 0, but ci published version 1/);
     await assertFails(other.publish({ n: 2 }, { baseVersion: 0 }), "CONFLICT", /expected version 0/);
-    interfere = () => proxied.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await other.publish({ n: 2 })).outcome, "released");
-    interfere = () => proxied.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     assert.equal((await other.rollback()).outcome, "rolledBack");
     assert.deepEqual(await versions(shop), ["3 released", "2 rolledBack", "1 released"]);
   });

@@ -1,4 +1,5 @@
 // Tests of resolvers: updates, outages and load balancing.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -15,6 +16,7 @@ import {
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
@@ -297,32 +299,6 @@ eachTarget((world) => {
     assert.equal((await resolver.changes().next()).done, true);
     await Promise.all([one, two, three].map((registration) => registration!.close()));
   });
-
-  test("resolve() waits for the cluster until it is canceled", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const service = `${world.prefix()}s`;
-    const [one] = await register(direct, service, "a:1");
-    await cut.proxy.refuse();
-    const giveUp = new AbortController();
-    const vain = new Registry(cut.client).resolve(service, { signal: giveUp.signal });
-    vain.catch(() => undefined);
-    const resolving = new Registry(cut.client).resolve(service);
-    await sleep(100);
-    giveUp.abort(new Error("enough"));
-    const givenUp = await rejection(vain);
-    assert(givenUp instanceof AbortError && givenUp.cause === giveUp.signal.reason, String(givenUp));
-    await cut.proxy.accept();
-    const resolver = await resolving;
-    assert.equal(addresses(resolver.endpoints), "a:1");
-    await resolver.close();
-    await one!.close();
-    await cut.proxy.refuse();
-    const never = new Registry(cut.client).resolve(service);
-    never.catch(() => undefined);
-    await cut.client.close();
-    assert((await rejection(never)) instanceof ClosedError);
-  });
 });
 
 // Uses a dedicated server, because compaction would break the watches of concurrent tests.
@@ -366,3 +342,29 @@ eachTarget(
   },
   { isAlone: true },
 );
+
+simulate("resolve() waits for the cluster until it is canceled", async (world) => {
+  const cut = await world.start();
+  const direct = await world.connect();
+  const service = "s";
+  const one = await new Registry(direct).register({ service, address: "a:1" });
+  cut.proxy.refuse();
+  const giveUp = new AbortController();
+  const vain = new Registry(cut.client).resolve(service, { signal: giveUp.signal });
+  vain.catch(() => undefined);
+  const resolving = new Registry(cut.client).resolve(service);
+  await sleep(100);
+  giveUp.abort(new Error("enough"));
+  const givenUp = await rejection(vain);
+  assert(givenUp instanceof AbortError && givenUp.cause === giveUp.signal.reason, String(givenUp));
+  cut.proxy.heal();
+  const resolver = await resolving;
+  assert.equal(addresses(resolver.endpoints), "a:1");
+  await resolver.close();
+  await one.close();
+  cut.proxy.refuse();
+  const never = new Registry(cut.client).resolve(service);
+  never.catch(() => undefined);
+  await cut.client.close();
+  assert((await rejection(never)) instanceof ClosedError);
+});

@@ -1,13 +1,14 @@
 // Tests of session states and loss detection.
+
 import assert from "node:assert/strict";
-import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { test } from "node:test";
 import { openSession, SessionLostError, SessionSource, type SessionState, sharedSession } from "../../recipes/index.ts";
-import { InvalidArgumentError, type LeaseDiagnostics, LeaseLostError } from "../../sdk/index.ts";
+import { InvalidArgumentError, LeaseLostError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+import { eachTarget, lenientLiveness } from "./support.ts";
 
 eachTarget((world) => {
   test("the recipes of a client share one session; a lost one is replaced by the next use, never revived", async () => {
@@ -24,91 +25,6 @@ eachTarget((world) => {
     assert.equal(second.state, "held");
     const other = await world.connect();
     assert.notEqual((await sharedSession(other)).id, second.id);
-  });
-
-  test("a revoked session is lost permanently and emits lost once", async () => {
-    const client = await world.connect();
-    const session = await openSession(client, { ttl: "12s" });
-    const states: SessionState[] = [];
-    const losses: SessionLostError[] = [];
-    session.on("state", (state) => states.push(state));
-    session.on("lost", (cause) => {
-      assert(session.signal.aborted, "the signal aborts before anybody is told");
-      losses.push(cause);
-    });
-    await client.lease.revoke(session.id);
-    await waitFor("the loss is told", () => losses.length > 0);
-    const [cause] = losses;
-    assert(cause instanceof SessionLostError && cause.cause instanceof LeaseLostError);
-    assert.equal(cause.reason, "notFound");
-    assert.equal(session.signal.reason, cause);
-    assert.equal(session.lost, cause);
-    assert.equal(session.remainingMs(), 0);
-    assert.throws(() => session.throwIfLost(), SessionLostError);
-    await sleep(1500);
-    assert.deepEqual([states.filter((state) => state === "lost"), losses.length], [["lost"], 1]);
-  });
-
-  test("a partitioned session is suspended, then lost before the server expires it, or recovers in time", async () => {
-    await using cut = await connectThroughProxy(world);
-    const direct = await world.connect();
-    const session = await openSession(cut.client, { ttl: "16s" });
-    const key = `${world.prefix()}here`;
-    await direct.kv.put(key, "x", { leaseId: session.id });
-    const states: SessionState[] = [];
-    session.on("state", (state) => states.push(state));
-    cut.proxy.blackhole();
-    await waitFor("it is suspended", () => session.state === "suspended");
-    assert(!session.signal.aborted && session.remainingMs() > 0);
-    cut.proxy.heal();
-    await waitFor("it is held again", () => session.state === "held");
-    cut.proxy.blackhole();
-    await new Promise((resolve) => session.signal.addEventListener("abort", resolve, { once: true }));
-    // The key still exists, so the signal aborts before another holder can take over.
-    assert.equal((await direct.kv.get(key))?.value, "x");
-    // Under load, the session may be suspended once more.
-    assert.match(states.join(" "), /^suspended held( suspended held)* (suspended )?lost$/);
-    assert.equal(session.lost?.reason, "deadline");
-    cut.proxy.heal();
-    await waitFor("the server lets go in the end", async () => (await direct.kv.get(key)) === undefined);
-    assert.equal(session.state, "lost");
-  });
-
-  test("the deadline counts from when a keepalive was sent, not from its response", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const delayMs = 400;
-    cut.proxy.delay(delayMs, "toClient");
-    let session = await openSession(cut.client, { ttl: "4s" });
-    let renewals = 0;
-    const onLease = (message: unknown): void => {
-      const { event, leaseId } = message as LeaseDiagnostics;
-      if (event === "renew" && leaseId === session.id) renewals += 1;
-    };
-    subscribe("quorate:lease", onLease);
-    try {
-      while (renewals < 2) {
-        const remainingMs = session.remainingMs();
-        assert(remainingMs <= 3000 - delayMs, `${remainingMs} ms, after ${renewals} renewals`);
-        await sleep(1);
-        // On a machine under load answers may come too late altogether.
-        if (session.state === "lost") session = await openSession(cut.client, { ttl: "4s" });
-      }
-    } finally {
-      unsubscribe("quorate:lease", onLease);
-    }
-  });
-
-  test("the deadline of a slow grant counts from when it was sent", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const direct = await world.connect();
-    const key = `${world.prefix()}here`;
-    // The delay exceeds the margin, so counting from the response would overestimate the validity.
-    cut.proxy.delay(6000, "toClient");
-    const session = await openSession(cut.client, { ttl: "16s" });
-    cut.proxy.blackhole();
-    await direct.kv.put(key, "x", { leaseId: session.id });
-    if (!session.signal.aborted) await once(session, "lost");
-    assert.equal((await direct.kv.get(key))?.value, "x", "the server let go before the session knew");
   });
 
   test("close() ends the session with reason released, and recipes do not replace it", async () => {
@@ -139,4 +55,75 @@ eachTarget((world) => {
     const client = await world.connect({ electionTimeout: 1000 });
     assert((await rejection(openSession(client, { ttl: "3s" }))) instanceof InvalidArgumentError);
   });
+});
+
+simulate("a revoked session is lost permanently and emits lost once", async (world) => {
+  const client = await world.connect();
+  const session = await openSession(client, { ttl: "12s" });
+  const states: SessionState[] = [];
+  const losses: SessionLostError[] = [];
+  session.on("state", (state) => states.push(state));
+  session.on("lost", (cause) => {
+    assert(session.signal.aborted, "the signal aborts before anybody is told");
+    losses.push(cause);
+  });
+  await client.lease.revoke(session.id);
+  await waitFor("the loss is told", () => losses.length > 0);
+  const [cause] = losses;
+  assert(cause instanceof SessionLostError && cause.cause instanceof LeaseLostError);
+  assert.equal(cause.reason, "notFound");
+  assert.equal(session.signal.reason, cause);
+  assert.equal(session.lost, cause);
+  assert.equal(session.remainingMs(), 0);
+  assert.throws(() => session.throwIfLost(), SessionLostError);
+  await sleep(1500);
+  assert.deepEqual([states.filter((state) => state === "lost"), losses.length], [["lost"], 1]);
+});
+
+simulate(
+  "a partitioned session is suspended, then lost before the server expires it, or recovers in time",
+  async (world) => {
+    const cut = await world.start();
+    const direct = await world.connect();
+    const session = await openSession(cut.client, { ttl: "16s" });
+    const key = "here";
+    await direct.kv.put(key, "x", { leaseId: session.id });
+    const states: SessionState[] = [];
+    session.on("state", (state) => states.push(state));
+    cut.proxy.blackhole();
+    await waitFor("it is suspended", () => session.state === "suspended");
+    assert(!session.signal.aborted && session.remainingMs() > 0);
+    cut.proxy.heal();
+    await waitFor("it is held again", () => session.state === "held");
+    cut.proxy.blackhole();
+    await new Promise((resolve) => session.signal.addEventListener("abort", resolve, { once: true }));
+    // The key still exists, so the signal aborts before another holder can take over.
+    assert.equal((await direct.kv.get(key))?.value, "x");
+    assert.deepEqual(states, ["suspended", "held", "suspended", "lost"]);
+    assert.equal(session.lost?.reason, "deadline");
+    cut.proxy.heal();
+    await waitFor("the server lets go in the end", async () => (await direct.kv.get(key)) === undefined);
+    assert.equal(session.state, "lost");
+  },
+);
+
+simulate("the deadline counts from when a keepalive was sent, not from its response", async (world) => {
+  const { client, proxy } = await world.start();
+  proxy.delay(400, "toClient");
+  const session = await openSession(client, { ttl: "4s" });
+  for (let elapsedMs = 0; elapsedMs < 8000; elapsedMs += 10, await sleep(10))
+    assert(session.remainingMs() > 0 && session.remainingMs() <= 3000 - 400, `${session.remainingMs()} ms`);
+});
+
+simulate("the deadline of a slow grant counts from when it was sent", async (world) => {
+  const cut = await world.start(lenientLiveness);
+  const direct = await world.connect();
+  const key = "here";
+  // The delay exceeds the margin, so counting from the response would overestimate the validity.
+  cut.proxy.delay(6000, "toClient");
+  const session = await openSession(cut.client, { ttl: "16s" });
+  cut.proxy.blackhole();
+  await direct.kv.put(key, "x", { leaseId: session.id });
+  if (!session.signal.aborted) await once(session, "lost");
+  assert.equal((await direct.kv.get(key))?.value, "x", "the server let go before the session knew");
 });

@@ -1,4 +1,5 @@
 // Tests of Semaphore, ReadWriteLock and acquireAll.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -17,8 +18,10 @@ import {
 } from "../../recipes/index.ts";
 import { AbortError, type Client, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { connectWithFaults } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
+import { eachTarget, isSettled, keysBelow } from "./support.ts";
 
 /** Begins to wait, and returns once its key is in the queue. */
 async function begin(client: Client, lock: Lockable, prefix: string): Promise<{ readonly lock: Promise<HeldLock> }> {
@@ -30,41 +33,6 @@ async function begin(client: Client, lock: Lockable, prefix: string): Promise<{ 
 }
 
 eachTarget((world) => {
-  test("a semaphore admits up to permits holders in FIFO order", async () => {
-    const client = await world.connect();
-    const name = `${world.prefix()}exports`;
-    const by = async () => {
-      const session = await openSession(client, { ttl: "60s" });
-      return new Semaphore(client, name, { permits: 2, label: "export", session });
-    };
-    const semaphore = await by();
-    const holders = `${name}/holders/`;
-    const waiting: Promise<HeldLock>[] = [];
-    for (let i = 0; i < 5; i++) waiting.push((await begin(client, await by(), holders)).lock);
-    const [first, second, ...others] = waiting as [Promise<HeldLock>, Promise<HeldLock>, ...Promise<HeldLock>[]];
-    const [a, b] = await Promise.all([first, second]);
-    await sleep(50);
-    for (const other of others) assert(!(await isSettled(other)));
-    const seen = await semaphore.inspect();
-    assert.deepEqual([seen.holders.length, seen.waiters.length], [2, 3]);
-    assert.deepEqual(new Set(seen.holders.map(({ key }) => key)), new Set([a.key, b.key]));
-    assert.equal(seen.waiters[0]?.info?.label, "export");
-    assert.equal(await semaphore.tryAcquire(), undefined);
-    // Whichever of the holders leaves first, the longest waiter comes in.
-    await b.release();
-    const c = await others[0]!;
-    await sleep(50);
-    assert(!(await isSettled(others[1]!)));
-    await Promise.all([a.release(), c.release()]);
-    const last = await Promise.all(others.slice(1));
-    assert.equal(await semaphore.tryAcquire(), undefined);
-    await last[0]?.release();
-    const free = await semaphore.tryAcquire();
-    assert.notEqual(free, undefined);
-    await Promise.all([free?.release(), last[1]?.release()]);
-    assert.deepEqual(await keysBelow(client, holders), []);
-  });
-
   test("one session has at most permits keys, and all local waiters are served", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
@@ -139,48 +107,15 @@ eachTarget((world) => {
   });
 
   test("a lost response does not create a second semaphore key", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using faulty = await connectWithFaults(world);
     const direct = await world.connect();
     const name = `${world.prefix()}exports`;
-    const semaphore = new Semaphore(cut.client, name, { permits: 3, session: { ttl: "60s" } });
+    const semaphore = new Semaphore(faulty.client, name, { permits: 3, session: { ttl: "60s" } });
     await (await semaphore.acquire()).release();
-    cut.proxy.cutNext("toClient");
+    faulty.faults.holdResponse("KV/Txn").drop();
     const permit = await semaphore.acquire({ timeout: "30s" });
     assert.deepEqual(await keysBelow(direct, `${name}/holders/`), [permit.key]);
     await permit.release();
-  });
-
-  test("readers hold together, a writer alone; a reader waits for a writer that came before it", async () => {
-    const client = await world.connect();
-    const name = `${world.prefix()}catalogue`;
-    const lock = new ReadWriteLock(client, name);
-    const prefix = `${name}/`;
-    const readers = await Promise.all([lock.read.acquire(), lock.read.acquire()]);
-    const { lock: writing } = await begin(client, lock.write, prefix);
-    const { lock: reading } = await begin(client, lock.read, prefix);
-    const { lock: later } = await begin(client, lock.write, prefix);
-    const seen = await lock.inspect();
-    assert.deepEqual([seen.readers.length, seen.writer], [2, undefined]);
-    assert.deepEqual(
-      seen.waiters.map(({ mode }) => mode),
-      ["write", "read", "write"],
-    );
-    assert.equal(await lock.read.tryAcquire(), undefined);
-    await readers[0].release();
-    await sleep(50);
-    assert(!(await isSettled(writing)));
-    await readers[1].release();
-    const writer = await writing;
-    assert.equal((await lock.inspect()).writer?.key, writer.key);
-    await sleep(50);
-    assert(!(await isSettled(reading)));
-    await writer.commit(client.txn().then(op.put(`${name}-price`, "12")));
-    await writer.release();
-    const reader = await reading;
-    assert(!(await isSettled(later)));
-    await reader.release();
-    await (await later).release();
-    assert.deepEqual(await keysBelow(client, prefix), []);
   });
 
   test("a writer that gives up lets the readers behind it in", async () => {
@@ -254,4 +189,72 @@ eachTarget((world) => {
     assert.equal(released.released, false);
     assert.deepEqual(await keysBelow(client, `${prefix}a/`), []);
   });
+});
+
+simulate("a semaphore admits up to permits holders in FIFO order", async (world) => {
+  const client = await world.connect();
+  const name = "exports";
+  const by = async () => {
+    const session = await openSession(client, { ttl: "60s" });
+    return new Semaphore(client, name, { permits: 2, label: "export", session });
+  };
+  const semaphore = await by();
+  const holders = `${name}/holders/`;
+  const waiting: Promise<HeldLock>[] = [];
+  for (let i = 0; i < 5; i++) waiting.push((await begin(client, await by(), holders)).lock);
+  const [first, second, ...others] = waiting as [Promise<HeldLock>, Promise<HeldLock>, ...Promise<HeldLock>[]];
+  const [a, b] = await Promise.all([first, second]);
+  await sleep(50);
+  for (const other of others) assert(!(await isSettled(other)));
+  const seen = await semaphore.inspect();
+  assert.deepEqual([seen.holders.length, seen.waiters.length], [2, 3]);
+  assert.deepEqual(new Set(seen.holders.map(({ key }) => key)), new Set([a.key, b.key]));
+  assert.equal(seen.waiters[0]?.info?.label, "export");
+  assert.equal(await semaphore.tryAcquire(), undefined);
+  // Whichever of the holders leaves first, the longest waiter comes in.
+  await b.release();
+  const c = await others[0]!;
+  await sleep(50);
+  assert(!(await isSettled(others[1]!)));
+  await Promise.all([a.release(), c.release()]);
+  const last = await Promise.all(others.slice(1));
+  assert.equal(await semaphore.tryAcquire(), undefined);
+  await last[0]?.release();
+  const free = await semaphore.tryAcquire();
+  assert.notEqual(free, undefined);
+  await Promise.all([free?.release(), last[1]?.release()]);
+  assert.deepEqual(await keysBelow(client, holders), []);
+});
+
+simulate("readers hold together, a writer alone; a reader waits for a writer that came before it", async (world) => {
+  const client = await world.connect();
+  const name = "catalogue";
+  const lock = new ReadWriteLock(client, name);
+  const prefix = `${name}/`;
+  const readers = await Promise.all([lock.read.acquire(), lock.read.acquire()]);
+  const { lock: writing } = await begin(client, lock.write, prefix);
+  const { lock: reading } = await begin(client, lock.read, prefix);
+  const { lock: later } = await begin(client, lock.write, prefix);
+  const seen = await lock.inspect();
+  assert.deepEqual([seen.readers.length, seen.writer], [2, undefined]);
+  assert.deepEqual(
+    seen.waiters.map(({ mode }) => mode),
+    ["write", "read", "write"],
+  );
+  assert.equal(await lock.read.tryAcquire(), undefined);
+  await readers[0].release();
+  await sleep(50);
+  assert(!(await isSettled(writing)));
+  await readers[1].release();
+  const writer = await writing;
+  assert.equal((await lock.inspect()).writer?.key, writer.key);
+  await sleep(50);
+  assert(!(await isSettled(reading)));
+  await writer.commit(client.txn().then(op.put(`${name}-price`, "12")));
+  await writer.release();
+  const reader = await reading;
+  assert(!(await isSettled(later)));
+  await reader.release();
+  await (await later).release();
+  assert.deepEqual(await keysBelow(client, prefix), []);
 });

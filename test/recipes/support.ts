@@ -2,10 +2,9 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
-import { type CallDiagnostics, type Client, type ClientOptions, connect } from "../../sdk/index.ts";
+import type { CallDiagnostics, Client, ClientOptions } from "../../sdk/index.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { waitFor } from "../support/wait.ts";
 
 /**
  * Runs `define` once per target server. The targets and their tests run concurrently in one process. Unless `isAlone`
@@ -24,14 +23,12 @@ export interface ProxiedClient extends AsyncDisposable {
 
 export { lenientLiveness } from "../sdk/harness.ts";
 
-const probeAfterMs = 200;
-
 /** Connects through a proxy, with short liveness timeouts so that partitions are detected quickly. */
 export async function connectThroughProxy(world: World, options: Partial<ClientOptions> = {}): Promise<ProxiedClient> {
   const proxy = await TcpProxy.start(world.server.endpoint);
   const client = await world.connect({
     endpoints: proxy.endpoint,
-    liveness: { probeAfter: probeAfterMs, deadAfter: 400 },
+    liveness: { probeAfter: 200, deadAfter: 400 },
     connectTimeout: "10s",
     // Under load, the first connection may exceed the short connect timeout.
     lazy: true,
@@ -48,42 +45,6 @@ export async function connectThroughProxy(world: World, options: Partial<ClientO
       await proxy.close();
     },
   };
-}
-
-/**
- * Connects with two endpoints: the proxy first, then the server. Requests that the proxy holds during a failover arrive
- * late.
- */
-export const connectTwoWays = async (world: World): Promise<ProxiedClient> => {
-  const proxied = await connectThroughProxy(world);
-  proxied.client.setEndpoints([proxied.proxy.endpoint, world.server.endpoint]);
-  return proxied;
-};
-
-/**
- * Blackholes the requests of a client so that the proxy holds a write that is started next. The client must be using the
- * proxy, and must have had a recent response: otherwise it sends a health check first, and never sends the write.
- */
-export async function holdNextWrite({ client, proxy }: ProxiedClient): Promise<void> {
-  const urls = client.inspect().endpoints.map(({ url }) => url);
-  client.setEndpoints([proxy.endpoint]);
-  await waitFor("a round trip is fast", async () => {
-    const startMs = performance.now();
-    await client.kv.get("any");
-    return performance.now() - startMs < probeAfterMs / 2;
-  });
-  client.setEndpoints(urls);
-  proxy.blackhole("toServer");
-}
-
-/** Returns whether a request through the proxy succeeds. */
-export async function passes(proxy: TcpProxy): Promise<boolean> {
-  try {
-    await (await connect({ endpoints: proxy.endpoint, connectTimeout: 500 })).close();
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** Blocks the event loop without using CPU. */

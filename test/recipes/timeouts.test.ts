@@ -1,4 +1,5 @@
 // Every recipe call that waits takes `timeout` and `signal`.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -23,8 +24,9 @@ import {
 import { systemTiming, WaitDeadline } from "../../recipes/internal/waiting.ts";
 import { type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
-import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
+import { connectWithFaults } from "../support/faults.ts";
+import { simulate } from "../support/simulation.ts";
+import { eachTarget, isSettled, lenientLiveness } from "./support.ts";
 
 type Calls = { readonly [name: string]: (client: Client, options: WaitOptions) => Promise<unknown> };
 
@@ -104,31 +106,14 @@ test("only calls that wait for the cluster time out by default", async (t) => {
 });
 
 eachTarget((world) => {
-  test("an addition that times out in a batch neither affects the others nor misreports its outcome", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
-    const counter = new Counter(proxied.client, `${world.prefix()}counter`);
-    const direct = new Counter(await world.connect(), counter.name);
-    await counter.add(1);
-    proxied.proxy.blackhole("toClient");
-    const sent = rejection(counter.add(10, { timeout: 200 }));
-    // A writer sometimes pauses before its next batch, which would then include the following additions.
-    await waitFor("the write is applied", async () => (await direct.get()) === 11n);
-    const pending = rejection(counter.add(100, { timeout: 1 }));
-    const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
-    assert.match(String(await pending), /WaitTimeoutError/);
-    assert.match(String(await sent), /UnconfirmedError.*may have been applied/);
-    proxied.proxy.heal();
-    assert.equal(await unlimited, 1011n);
-  });
-
   test("a proclamation that times out behind another one is never written", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
-    const election = new Election(proxied.client, `${world.prefix()}election`, { session: { ttl: "120s" } });
+    await using faulty = await connectWithFaults(world);
+    const election = new Election(faulty.client, `${world.prefix()}election`, { session: { ttl: "120s" } });
     await using leadership = await election.campaign("a");
-    proxied.proxy.blackhole("toClient");
+    const held = faulty.faults.holdResponse("KV/Txn");
     const first = leadership.proclaim("b");
     await assert.rejects(leadership.proclaim("c", { timeout: 1 }), { code: "WAIT_TIMEOUT" });
-    proxied.proxy.heal();
+    await held.release();
     await first;
     assert.equal((await election.leader())?.value, "b");
   });
@@ -155,3 +140,24 @@ test("a call with an aborted signal leaves no timer that keeps the process alive
   new WaitDeadline(systemTiming, "nothing", { signal: AbortSignal.abort(), timeout: "30s" }).dispose();
   assert.equal(timers(), before);
 });
+
+simulate(
+  "an addition that times out in a batch neither affects the others nor misreports its outcome",
+  async (world) => {
+    const proxied = await world.start(lenientLiveness);
+    const counter = new Counter(proxied.client, "counter");
+    const direct = new Counter(await world.connect(), counter.name);
+    await counter.add(1);
+    const held = proxied.faults.holdResponse("KV/Txn");
+    const sent = rejection(counter.add(10, { timeout: 200 }));
+    // A writer sometimes pauses before its next batch, which would then include the following additions.
+    await held.reached;
+    assert.equal(await direct.get(), 11n);
+    const pending = rejection(counter.add(100, { timeout: 1 }));
+    const unlimited = counter.add(1000, { timeout: Number.POSITIVE_INFINITY });
+    assert.match(String(await pending), /WaitTimeoutError/);
+    assert.match(String(await sent), /UnconfirmedError.*may have been applied/);
+    await held.release();
+    assert.equal(await unlimited, 1011n);
+  },
+);

@@ -1,10 +1,12 @@
 // Tests of topic ordering, named readers and retention.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Topic, type TopicReader } from "../../recipes/index.ts";
 import { jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
+import { Faults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
 
@@ -64,7 +66,8 @@ eachTarget((world) => {
   });
 
   test("broken connections neither drop nor duplicate messages", async () => {
-    await using cut = await connectThroughProxy(world);
+    using faults = new Faults();
+    await using cut = await connectThroughProxy(world, { ...lenientLiveness, dial: faults.dial });
     const direct = await world.connect();
     const name = `${world.prefix()}prices`;
     const reader = new Topic(cut.client, name).read({ from: "oldest" });
@@ -73,7 +76,7 @@ eachTarget((world) => {
     const expected: string[] = [];
     const values: string[] = [];
     for (let round = 0; round < 4; round++) {
-      cut.proxy.cutNext("toClient");
+      faults.holdResponse("KV/Txn").drop();
       await topic.publish(`mine ${round}`);
       await cut.proxy.refuse();
       await other.publish(`theirs ${round}`);

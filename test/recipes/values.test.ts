@@ -1,20 +1,14 @@
 // Tests of exactly-once updates of counters and shared values.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Counter, SharedValue } from "../../recipes/index.ts";
 import { CodecError, jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
-import { sleep, waitFor } from "../support/wait.ts";
-import {
-  connectThroughProxy,
-  connectTwoWays,
-  eachTarget,
-  holdNextWrite,
-  keysBelow,
-  lenientLiveness,
-  passes,
-} from "./support.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
+import { waitFor } from "../support/wait.ts";
+import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 
 const schema = z.object({ megabytes: z.number() });
 
@@ -40,28 +34,26 @@ eachTarget((world) => {
   });
 
   test("an addition whose response is lost is applied once", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
-    const counter = new Counter(cut.client, `${world.prefix()}orders`, { session: { ttl: "60s" } });
+    await using faulty = await connectWithFaults(world);
+    const counter = new Counter(faulty.client, `${world.prefix()}orders`, { session: { ttl: "60s" } });
     await counter.add();
     for (let expected = 2n; expected <= 4n; expected++) {
-      cut.proxy.cutNext("toClient");
+      faulty.faults.holdResponse("KV/Txn").drop();
       assert.equal(await counter.add(), expected);
       assert.equal(await counter.get(), expected);
     }
   });
 
   test("a delayed addition is not applied after its retry", async () => {
-    await using twoWays = await connectTwoWays(world);
-    const { client, proxy } = twoWays;
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const name = `${world.prefix()}orders`;
     const counter = new Counter(client, name, { session: { ttl: "60s" } });
     await counter.add();
-    await holdNextWrite(twoWays);
+    const late = delayWrite(faults);
     assert.equal(await counter.add(), 2n);
-    proxy.heal();
-    await waitFor("the proxy is in use again", () => passes(proxy));
-    await sleep(200);
+    await late.release();
     assert.equal(await new Counter(direct, name).get(), 2n);
     assert.equal(await counter.add(), 3n);
   });

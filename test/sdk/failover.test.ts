@@ -1,4 +1,5 @@
 // Connecting, load balancing and failover, including half-open and refused connections.
+
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
@@ -16,6 +17,7 @@ import {
   DeadlineError,
   UnavailableError,
 } from "../../sdk/index.ts";
+import { Faults } from "../support/faults.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
@@ -159,9 +161,11 @@ eachTarget(
     test("roundRobin uses every endpoint and skips those that fail", async () => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
+      using faults = new Faults();
       const client = await world.connect({
         endpoints: [first.endpoint, second.endpoint],
         loadBalancingPolicy: "roundRobin",
+        dial: faults.dial,
       });
       await waitFor("both are connected", async () => {
         await client.kv.get("a");
@@ -171,7 +175,7 @@ eachTarget(
       for (let index = 0; index < 10; index++) await client.kv.get("a");
       // The last one that is left is used, however often it has failed.
       for (let round = 0; round < 5; round++) {
-        first.cutNext("toClient");
+        faults.holdResponse("KV/Range").drop();
         await client.kv.get("a");
       }
       await waitFor("it is connected", () => client.inspect().endpoints.some((endpoint) => endpoint.isConnected));

@@ -1,4 +1,5 @@
 // Lost responses. A write is sent at most once and its outcome is accurate. Reads and unprocessed requests are retried.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -17,24 +18,15 @@ import {
   op,
   UnavailableError,
 } from "../../sdk/index.ts";
-import { searchSeed } from "../support/seed.ts";
+import { connectWithFaults } from "../support/faults.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { sleep, waitFor } from "../support/wait.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 
 const putPath = "/etcdserverpb.KV/Put";
 const rangePath = "/etcdserverpb.KV/Range";
 const refusedStream = 7;
-
-/** A small generator with a seed, so that a failing run can be repeated. */
-function randomOf(seed: number): () => number {
-  let state = seed >>> 0;
-  return () => {
-    state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
-    return state / 2 ** 32;
-  };
-}
 
 eachTarget((world) => {
   test("a write whose response is lost is unknown, applied once and not retried", async () => {
@@ -82,15 +74,15 @@ eachTarget((world) => {
   });
 
   test("a read whose response is lost is retried", async () => {
-    await using proxy = await TcpProxy.start(world.server.endpoint);
-    const client = await world.connect({ endpoints: proxy.endpoint });
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const key = `${world.prefix()}a`;
     await client.kv.put(key, "1");
     for (let round = 0; round < 3; round++) {
-      proxy.cutNext("toClient");
+      faults.holdResponse("KV/Range").drop();
       assert.equal((await client.kv.get(key))?.value, "1");
     }
-    proxy.cutNext("toClient");
+    faults.holdResponse("KV/Txn (read)").drop();
     const result = await client.txn().if(compare(key).exists()).then(op.get(key)).commit();
     assert(result.succeeded, "a txn that only reads is a read");
   });
@@ -116,11 +108,11 @@ eachTarget((world) => {
   });
 
   test("a lease whose grant response is lost is neither leaked nor granted twice", async () => {
-    await using proxy = await TcpProxy.start(world.server.endpoint);
-    const client = await world.connect({ endpoints: proxy.endpoint });
+    await using faulty = await connectWithFaults(world);
+    const { client, faults } = faulty;
     const direct = await world.connect();
     const before = new Set(await direct.lease.list());
-    proxy.cutNext("toClient");
+    faults.holdResponse("Lease/LeaseGrant").drop();
     const lease = await client.lease.grant({ ttl: "60s" });
     assert.equal(lease.ttlMs, 60_000);
     assert.deepEqual(
@@ -128,66 +120,6 @@ eachTarget((world) => {
       [lease.id],
     );
     await direct.lease.revoke(lease.id);
-  });
-
-  test("under random disconnects every write is applied at most once and its outcome is accurate", async () => {
-    const seed = searchSeed();
-    console.log(`# QUORATE_SEED=${seed}`);
-    const random = randomOf(seed);
-    const direct = await world.connect();
-    await using first = await TcpProxy.start(world.server.endpoint);
-    await using second = await TcpProxy.start(world.server.endpoint);
-    const proxies = [first, second];
-    const client = await world.connect({
-      endpoints: [first.endpoint, second.endpoint],
-      loadBalancingPolicy: "roundRobin",
-    });
-    const prefix = world.prefix();
-    const outcomes = new Map<string, string>();
-    let isOver = false;
-    const breaking = (async () => {
-      while (!isOver) {
-        const proxy = proxies[Math.floor(random() * 2)]!;
-        const kind = random();
-        if (kind < 0.4) proxy.cutNext("toClient");
-        else if (kind < 0.6) proxy.cutNext("toServer");
-        else if (kind < 0.8) proxy.cut(random() < 0.5 ? "reset" : "end");
-        else {
-          await proxy.refuse();
-          await sleep(20);
-          await proxy.accept();
-        }
-        await sleep(40 + random() * 120);
-      }
-    })();
-    const worker = async (name: number): Promise<void> => {
-      for (let index = 0; index < 60; index++) {
-        const key = `${prefix}${name}/${index}`;
-        try {
-          await client.kv.put(key, "x");
-          outcomes.set(key, "applied");
-        } catch (error) {
-          assert(error instanceof ClientError, String(error));
-          outcomes.set(key, error.outcome);
-        }
-        await sleep(random() * 20);
-      }
-    };
-    await Promise.all(Array.from({ length: 8 }, (_, name) => worker(name)));
-    isOver = true;
-    await breaking;
-    const { items } = await direct.kv.list({ prefix });
-    const versions = new Map(items.map((item) => [item.key, item.version]));
-    const counts: { [outcome: string]: number } = {};
-    for (const [key, outcome] of outcomes) {
-      counts[outcome] = (counts[outcome] ?? 0) + 1;
-      const version = versions.get(key) ?? 0n;
-      assert(version <= 1n, `${key} was written ${version} times`);
-      if (outcome === "applied") assert.equal(version, 1n, `${key} was acknowledged`);
-      if (outcome === "notApplied") assert.equal(version, 0n, `${key} was said not to be applied`);
-    }
-    console.log(`# outcomes ${JSON.stringify(counts)}`);
-    assert(counts["applied"]! > 0);
   });
 });
 

@@ -1,6 +1,14 @@
-import { setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as realSleep } from "node:timers/promises";
 
-export { sleep };
+export let sleep = realSleep;
+let nowMs = (): number => performance.now();
+
+/** Makes `sleep` and `waitFor` use virtual time until the result is disposed of. */
+export function useVirtualTime(time: { readonly nowMs: number; sleep(ms: number): Promise<void> }): Disposable {
+  const real = [sleep, nowMs] as const;
+  [sleep, nowMs] = [time.sleep.bind(time) as typeof sleep, () => time.nowMs];
+  return { [Symbol.dispose]: () => void ([sleep, nowMs] = real) };
+}
 
 /**
  * Polls until `condition` returns true. The timeout only bounds a hung test, so keep it far above the expected time.
@@ -13,9 +21,9 @@ export async function waitFor(
   timeoutMs = 30_000,
   intervalMs = 5,
 ): Promise<void> {
-  const deadlineMs = performance.now() + timeoutMs;
+  const deadlineMs = nowMs() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > deadlineMs) throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}`);
+    if (nowMs() > deadlineMs) throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}`);
     await sleep(intervalMs);
   }
 }

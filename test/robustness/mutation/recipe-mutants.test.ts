@@ -1,29 +1,33 @@
-// Checks that the regular recipe tests kill the recipe mutants. A short run samples three; `npm test -- --long` runs
-// all.
+// Checks that every recipe mutant is killed: by the first seeds of a simulator workload, or by a regular test.
+import assert from "node:assert/strict";
 import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
-import { isLongRun, iterations } from "../../support/iterations.ts";
 import { launchNode } from "../../support/process.ts";
-import { searchSeed } from "../../support/seed.ts";
+import { killMutants } from "../sim/mutants.ts";
+import { recipeSimMutants } from "../sim/sim-mutants.ts";
 import { mutateEach } from "./mutate.ts";
 import { recipeMutants } from "./recipes.ts";
 
-const seed = searchSeed();
-const random = createRandom(seed);
-const draws = recipeMutants
-  .filter(({ isSlow = false }) => isLongRun || !isSlow)
-  .map((mutant) => ({ mutant, draw: random.below(2 ** 30) }))
-  .sort((a, b) => a.draw - b.draw);
-const sampled = draws.slice(0, iterations(3, recipeMutants.length)).map(({ mutant }) => mutant);
-const builds = mutateEach(sampled.map(({ name }) => name));
+test("the simulator kills its recipe mutants", async (t) => {
+  const survivors: string[] = [];
+  await killMutants(recipeSimMutants, { seed: 1, seeds: 200, workers: 2 }, ({ mutant, tried, found }) => {
+    if (found === undefined) survivors.push(mutant.name);
+    else t.diagnostic(`${mutant.name}: seed ${tried}: ${found.split("\n")[0]}`);
+  });
+  assert.deepEqual(survivors, []);
+});
+
+const byTests = recipeMutants.flatMap(({ name, killedBy }) =>
+  typeof killedBy === "string" ? [] : [{ name, killedBy }],
+);
+const builds = mutateEach(byTests.map(({ name }) => name));
 // The child is an independent test run. With etcd removed from its environment, it tests only Quorate.
 const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
-describe(`recipe mutants, seed ${seed}`, { concurrency: 2 }, () => {
-  for (const { name: mutant, killedBy } of sampled) {
+describe("regular tests kill the others", { concurrency: 2 }, () => {
+  for (const { name: mutant, killedBy } of byTests) {
     test(`${mutant} is killed`, async () => {
       const [file, name] = killedBy;
       const path = `test/recipes/${file}.test.js`;

@@ -1,12 +1,12 @@
 // Mutants of the recipes, each with the test that must kill it.
+import type { WorkloadName } from "../sim/recipes/workloads.ts";
 import type { Mutant } from "./mutant.ts";
 
-/** `killedBy` names a file in `test/recipes` and the prefix of a test title. */
-export type RecipeMutant = Mutant & {
-  readonly killedBy: readonly [file: string, test: string];
-  /** The test fails only by timing out. */
-  readonly isSlow?: true;
-};
+/**
+ * `killedBy` names a workload of the simulator, or a file in `test/recipes` and the prefix of a test title. That test
+ * must fail whatever the timing, and without waiting for a timeout in real time.
+ */
+export type RecipeMutant = Mutant & { readonly killedBy: WorkloadName | readonly [file: string, test: string] };
 
 // The source lines contain template placeholders.
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
@@ -49,8 +49,47 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/session/session.ts",
     line: 'if (reason === "deadline") void this.#revokeAfterLoss();',
     broken: "",
-    isSlow: true,
     killedBy: ["neighbours", "a locally lost session is revoked"],
+  },
+  {
+    name: "recipes/guard-checks-nothing",
+    description: "A guarded transaction is applied after the lock was lost.",
+    file: "recipes/internal/ownership/ownership.ts",
+    line: "return txn.if(this.ifOwner());",
+    broken: "return txn;",
+    killedBy: "locks",
+  },
+  {
+    name: "recipes/commit-checks-nothing",
+    description: "A former leader can still commit.",
+    file: "recipes/internal/ownership/ownership.ts",
+    line: ".txn().if(this.ifOwner()).then(txn.asOp())",
+    broken: ".txn().then(txn.asOp())",
+    killedBy: "jobs",
+  },
+  {
+    name: "recipes/lock-outlives-session",
+    description: "A holder believes that it holds a lock after its session has expired.",
+    file: "recipes/internal/ownership/ownership.ts",
+    line: 'this.session.lost !== undefined) this.markLost("session"',
+    broken: 'false) this.markLost("session"',
+    killedBy: "locks",
+  },
+  {
+    name: "recipes/counter-overwrites",
+    description: "An addition overwrites a concurrent one.",
+    file: "recipes/values/atomic-value.ts",
+    line: '[compare(this.name).modRevision("==", stored?.modRevision ?? 0n)]',
+    broken: "[]",
+    killedBy: "counter",
+  },
+  {
+    name: "recipes/watch-resumes-late",
+    description: "A watch skips a revision when it resumes.",
+    file: "sdk/watch/watch.ts",
+    line: "startRevision: this.#next,",
+    broken: "startRevision: this.#next && this.#next + 1n,",
+    killedBy: "kv",
   },
   {
     name: "recipes/one-permit-too-many",
@@ -58,7 +97,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/lock/semaphore.ts",
     line: "capacity: permits,",
     broken: "capacity: permits + 1,",
-    killedBy: ["shared-locks", "a semaphore admits up to"],
+    killedBy: "locks",
   },
   {
     name: "recipes/readers-ignore-writers",
@@ -66,7 +105,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/lock/read-write-lock.ts",
     line: 'waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },',
     broken: 'waiters: { prefix: side === "read" ? `${name}/nobody` : `${name}/` },',
-    killedBy: ["shared-locks", "readers hold together, a writer alone"],
+    killedBy: "locks",
   },
   {
     name: "recipes/some-locks-stay",
@@ -90,7 +129,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/barrier/double-barrier.ts",
     line: "if (readyRevision > entry.token) return readyRevision;",
     broken: "if (readyRevision > 0n) return readyRevision;",
-    killedBy: ["barrier", "an extra participant is rejected"],
+    killedBy: "barrier",
   },
   {
     name: "recipes/late-write-not-barred",
@@ -98,7 +137,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/values/idempotent-writer.ts",
     line: '...wanted.conditions, compare(key).modRevision("==", idempotencyKey.revision))',
     broken: "...wanted.conditions)",
-    killedBy: ["queue", "a delayed add does not duplicate"],
+    killedBy: "counter",
   },
   {
     name: "recipes/late-write-finds-no-receipt",
@@ -114,7 +153,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/queue/item.ts",
     line: "const settling = txn.if(this.ifOwner()).then(",
     broken: "const settling = txn.then(",
-    killedBy: ["queue", "a partitioned consumer's items"],
+    killedBy: "queue",
   },
   {
     name: "recipes/dead-worker-keeps-items",
@@ -122,8 +161,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/queue/isolation.ts",
     line: "if (owned.has(text) || record === undefined) continue;",
     broken: "if (record !== undefined) continue;",
-    isSlow: true,
-    killedBy: ["queue", "a partitioned consumer's items"],
+    killedBy: "queue",
   },
   {
     name: "recipes/duplicate-id-is-added",
@@ -131,7 +169,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/queue/producer.ts",
     line: "idKeys.map((key) => compare(key).missing());",
     broken: "[];",
-    killedBy: ["queue-ids", "concurrent producers add each ID once"],
+    killedBy: "queue",
   },
   {
     name: "recipes/id-is-free-in-flight",
@@ -147,7 +185,6 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/queue/isolation.ts",
     line: "const isDeadLetter = record.isSuspect && failures >= maxAttempts;",
     broken: "const isDeadLetter = failures >= maxAttempts;",
-    isSlow: true,
     killedBy: ["queue-consumer", "a suspect runs alone"],
   },
   {
@@ -156,7 +193,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/topic/topic-reader.ts",
     line: "this.#returned = cursor;",
     broken: "this.#returned = cursor; this.#read = cursor;",
-    killedBy: ["topic", "a named reader resumes"],
+    killedBy: "topic",
   },
   {
     name: "recipes/singleton-runs-everywhere",
@@ -164,7 +201,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/jobs/singleton.ts",
     line: "new Election(client, name, {",
     broken: "new Election(client, `${name}/${Math.random()}`, {",
-    killedBy: ["jobs", "a singleton runs on one instance at a time"],
+    killedBy: "jobs",
   },
   {
     name: "recipes/slot-not-written-down",
@@ -172,7 +209,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/jobs/schedule.ts",
     line: "await retry(deadline, (signal) => leadership.commit(txn, { signal }));",
     broken: "void txn;",
-    killedBy: ["jobs", "a schedule runs each slot once in the cluster"],
+    killedBy: "jobs",
   },
   {
     name: "recipes/mark-apart-from-work",
@@ -188,7 +225,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/registry/registration/registration.ts",
     line: "onExternalWrite: (value) => this.#onRequest(readEndpoint(value)?.instance),",
     broken: "",
-    killedBy: ["drain", "a remotely drained instance"],
+    killedBy: "registry",
   },
   {
     name: "recipes/unfenced-checker",
@@ -244,7 +281,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/release-source.ts",
     line: "decode(own.version, own.values, revision)",
     broken: "decode(own.version, { ...current.stable?.values, ...own.values }, revision)",
-    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+    killedBy: "config",
   },
   {
     name: "recipes/silent-canary-passes",
@@ -252,7 +289,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/release-status.ts",
     line: "if (waiting.length > 0) return",
     broken: "if (waiting.length === instances.length) return",
-    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+    killedBy: "config",
   },
   {
     name: "recipes/canary-reaches-every-instance",
@@ -260,7 +297,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/release-source.ts",
     line: "report ? releaseFor(current, id) : current.stable",
     broken: "current.canary?.release ?? current.stable",
-    killedBy: ["releases-faults", "under faults, no instance sees a mix"],
+    killedBy: "config",
   },
   {
     name: "recipes/promotion-ignores-late-failure",

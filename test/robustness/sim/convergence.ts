@@ -18,6 +18,19 @@ const pollMs = 250;
 /** The time allowed for watches to catch up. */
 const deliverMs = 4000;
 
+/** Removes the faults of the network, the disks and the running processes. */
+export function endFaults({ network, members }: World): void {
+  network.calm();
+  for (const member of members.values()) {
+    member.life?.process.resume();
+    member.diskDelayMs = 0;
+    member.storeDelayMs = 0;
+    member.isDiskFull = false;
+    member.breaksNext = undefined;
+    member.failpoint = undefined;
+  }
+}
+
 export class Convergence {
   readonly #world: World;
   readonly #addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember;
@@ -34,16 +47,8 @@ export class Convergence {
 
   /** Resolves with the bounds for the lease check. Rejects with the condition that was not reached. */
   async run(): Promise<LeaseBounds> {
-    const { scheduler, network, members } = this.#world;
-    network.calm();
-    for (const member of members.values()) {
-      member.life?.process.resume();
-      member.diskDelayMs = 0;
-      member.storeDelayMs = 0;
-      member.isDiskFull = false;
-      member.breaksNext = undefined;
-      member.failpoint = undefined;
-    }
+    const { scheduler } = this.#world;
+    endFaults(this.#world);
     const deadlineMs = scheduler.nowMs + recoveryMsMax;
     let missing: string | undefined;
     do {

@@ -207,6 +207,16 @@ function forJoinScenario(profile: FaultProfile): FaultProfile {
   };
 }
 
+/** For the recipes: three voters, no membership changes and no lost disks, since a client sees only an outage in them. */
+export function forRecipes(profile: FaultProfile): FaultProfile {
+  return {
+    ...forJoinScenario(profile),
+    ...{ voters: 3, heartbeatIntervalMs: 150, electionTimeoutMs: 750, storeWeight: 1 },
+    faultIntervalMs: 2000 + profile.faultIntervalMs * 2,
+    faultPhaseMs: profile.faultPhaseMs,
+  };
+}
+
 /** Disables random kinds of fault and makes one kind frequent. */
 function drawWeights(random: Random, chosen: FaultKind | undefined): { readonly [K in FaultKind]: number } {
   const drawn = oneOf(random, faultKinds);

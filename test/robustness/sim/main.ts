@@ -1,36 +1,44 @@
-// npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and prints a summary. --verbose runs one
-// seed in this thread and prints its trace, --mutation applies a mutant, and --favourite makes one kind of fault
-// frequent. `--favourite join` runs the join scenario.
+// npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 of each scenario and prints a summary.
+//   --scenario NAME   only `cluster`, `recipes`, or one workload of the recipes, such as `queue`
+//   --favourite KIND  makes one kind of fault frequent in the cluster; `join` runs the join scenario
+//   --verbose         runs one seed in this thread and prints its trace
+//   --mutation NAME   applies a mutant
+//   --mutants         counts the seeds needed to kill each mutant, or with `--only A,B` those whose name contains A or B
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
-import { joinProbes, probes } from "./probes.ts";
+import { killMutants } from "./mutants.ts";
+import { joinProbes, probes, recipeProbes } from "./probes.ts";
+import { recipeSimMutants, serverSimMutants } from "./sim-mutants.ts";
+import type { RunOptions } from "./simulation.ts";
 import { runSeeds, TotalCounts } from "./worker-pool.ts";
 
 /** Runs with fewer seeds are not required to hit every probe. */
 const probedSeedsMin = 500;
 const failuresShown = 10;
 
+type Scenario = RunOptions["scenario"];
+
 /** Returns the command that reproduces a seed. */
-function replayLine(seed: number, { mutation, favourite }: SimArguments): string {
+function replayLine(seed: number, { mutation, favourite }: SimArguments, scenario: Scenario): string {
   const armed = mutation === undefined ? "" : ` --mutation ${mutation}`;
   const made = favourite === undefined ? "" : ` --favourite ${favourite}`;
-  return `npm run sim -- --seeds 1 --seed ${seed}${armed}${made} --verbose`;
+  return `npm run sim -- --scenario ${scenario} --seed ${seed}${armed}${made} --verbose`;
 }
 
-async function tell({ seed, mutation, favourite }: SimArguments): Promise<boolean> {
+async function tell({ seed, mutation, favourite }: SimArguments, scenario: Scenario): Promise<boolean> {
   const build = mutate(mutation === undefined ? [] : [mutation]);
   const { runSeed }: typeof import("./simulation.ts") = await import(
     new URL("test/robustness/sim/simulation.js", build).href
   );
-  const { failure, counts } = await runSeed(seed, { favourite, onLine: (line) => console.log(line) });
+  const { failure, counts } = await runSeed(seed, { favourite, scenario, onLine: (line) => console.log(line) });
   console.log(JSON.stringify(counts, undefined, 1));
   console.log(failure === undefined ? `seed ${seed} passes` : `seed ${seed} fails: ${failure}`);
   return failure === undefined;
 }
 
-async function campaign(options: SimArguments): Promise<boolean> {
+async function campaign(options: SimArguments, scenario: Scenario): Promise<boolean> {
   const { seed: first, seeds, workers, mutation, favourite } = options;
   const total = new TotalCounts();
   const bar = new ProgressBar("simulating", { isTerminalOnly: true });
@@ -40,18 +48,20 @@ async function campaign(options: SimArguments): Promise<boolean> {
   await runSeeds({
     workers: Math.min(workers, seeds),
     mutations: mutation === undefined ? [] : [mutation],
-    next: () => (next < first + seeds ? { seed: next++, mutation, favourite } : undefined),
+    next: () => (next < first + seeds ? { seed: next++, mutation, favourite, scenario } : undefined),
     onReport: ({ seed, failure, counts }) => {
       total.add(counts);
       if (failure !== undefined && ++failures <= failuresShown) {
         bar.clear();
-        console.log(`seed ${seed} fails: ${failure}\n  again: ${replayLine(seed, options)}`);
+        console.log(`seed ${seed} fails: ${failure}\n  again: ${replayLine(seed, options, scenario)}`);
       }
       bar.update(total.runs / seeds, `${total.acknowledgedWrites} writes acknowledged, ${failures} failures`);
     },
   });
   bar.clear();
-  const expected = favourite === "join" ? joinProbes : Object.keys(probes);
+  const ofCluster = favourite === "join" ? joinProbes : Object.keys(probes);
+  const expected = scenario === "cluster" ? ofCluster : scenario === "recipes" ? recipeProbes : [];
+  console.log(`scenario ${scenario}:`);
   print(total, expected, (Date.now() - startedMs) / 1000, failures);
   const missing = total.runs >= probedSeedsMin ? expected.filter((probe) => !total.probes.get(probe)) : [];
   if (missing.length > 0) console.log(`\nFAILED: never hit: ${missing.join("; ")}`);
@@ -73,6 +83,23 @@ function print(total: TotalCounts, expected: readonly string[], seconds: number,
   for (const name of expected) console.log(`  ${name.padEnd(46)} ${count(total.probes.get(name) ?? 0).padStart(10)}`);
 }
 
-const chosen = parseSimArguments(process.argv.slice(2), 200);
-const isGood = chosen.isVerbose ? await tell(chosen) : await campaign(chosen);
-process.exitCode = isGood ? 0 : 1;
+async function checkMutants(options: SimArguments): Promise<boolean> {
+  const parts = options.only.split(",");
+  const mutants = [...serverSimMutants, ...recipeSimMutants].filter(({ name }) =>
+    parts.some((part) => name.includes(part)),
+  );
+  let killed = 0;
+  await killMutants(mutants, options, ({ mutant, tried, found }) => {
+    if (found !== undefined) killed++;
+    const needed = found === undefined ? "SURVIVES" : String(tried);
+    const what = found?.split("\n")[0]?.slice(0, 110) ?? "";
+    console.log(`${mutant.name.padEnd(44)} ${mutant.row.padEnd(8)} ${needed.padStart(8)}  ${what}`);
+  });
+  console.log(`${killed} of ${mutants.length} mutants killed within ${options.seeds} seeds each`);
+  return killed === mutants.length;
+}
+
+const chosen = parseSimArguments(process.argv.slice(2));
+const run = chosen.isMutants ? checkMutants : chosen.isVerbose ? tell : campaign;
+for (const scenario of chosen.isMutants ? [undefined] : chosen.scenarios)
+  if (!(await run(chosen, scenario))) process.exitCode = 1;

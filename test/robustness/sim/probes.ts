@@ -94,6 +94,15 @@ export const joinProbes = [
   "join waited for a quorum",
 ] as const;
 
+/** The probes of the recipes scenario. */
+export const recipeProbes = [
+  ...["mutex", "election", "read", "write", "semaphore", "several locks"].map((kind) => `wrote under: ${kind}`),
+  ...["lock lost while held", "late write fenced off", "registered again", "release promoted", "canary rolled back"],
+  ...["canary rejected", "item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
+  ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
+  ...["write applied unconfirmed", "write not applied", "watch resynced"],
+];
+
 export type Probe = keyof typeof probes | (typeof joinProbes)[number];
 
 /** How often each probe was hit. */

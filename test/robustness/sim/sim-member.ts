@@ -58,6 +58,8 @@ export interface SimMemberOptions {
   readonly installed?:
     | { readonly identity: Identity; readonly disk: MemoryDisk; readonly extend: Extension }
     | undefined;
+  /** The extension of a member that is not `installed`. */
+  readonly extend?: Extension | undefined;
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly profile: FaultProfile;
@@ -350,7 +352,7 @@ export class SimMember {
       members: () => replica.machine.members.list(),
     };
     observer.onOpened(this, core);
-    const extension = this.#options.installed?.extend({
+    const extension = (this.#options.installed ?? this.#options).extend?.({
       core,
       process,
       onFailed: (error) => this.#onFailed(life, error),

@@ -1,16 +1,17 @@
 // The mutants that the simulator must kill, each with its failure mode. Raft mutants that need rarer interleavings are
 // killed in test/server/raft. The few other unlisted mutants need too many seeds.
 import { allMutants } from "../mutation/all.ts";
+import { recipeMutants } from "../mutation/recipes.ts";
 import type { Favourite } from "./fault-profile.ts";
+import type { RunOptions } from "./simulation.ts";
 
-export interface SimMutant {
+/** `favourite` is for a mutant that needs a rare interleaving. */
+export interface SimMutant extends Pick<RunOptions, "favourite" | "scenario"> {
   readonly name: string;
   /**
    * The failure mode ID. C: consensus; D: disk; P: snapshots; M: membership; A: auth; K, W, L and X: data and clients.
    */
   readonly row: string;
-  /** The kind of fault to make frequent, for a mutant that needs a rare interleaving. */
-  readonly favourite: Favourite | undefined;
 }
 
 /** Failure modes by mutant name. Unlisted mutants are not run. */
@@ -95,9 +96,13 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "watch/revision-split": "W4",
 };
 
-export const simMutants: readonly SimMutant[] = allMutants.flatMap(({ name }) => {
+export const serverSimMutants: readonly SimMutant[] = allMutants.flatMap(({ name }) => {
   const entry = rows[name];
   if (entry === undefined) return [];
   const [row, favourite] = typeof entry === "string" ? [entry, undefined] : entry;
   return [{ name, row, favourite }];
 });
+
+export const recipeSimMutants: readonly SimMutant[] = recipeMutants.flatMap(({ name, killedBy }) =>
+  typeof killedBy === "string" ? [{ name, row: killedBy, scenario: killedBy }] : [],
+);

@@ -25,6 +25,8 @@ export class SimProcess {
   /** Callbacks that became due during a pause. Undefined while the process is running. */
   #missed: { readonly kind: Kind; readonly run: () => void }[] | undefined;
   #isDead = false;
+  /** Added to the wall clock. Changing it makes that clock jump. */
+  wallOffsetMs = 0;
 
   constructor(options: SimProcessOptions) {
     const { scheduler, rate, startMs } = options;
@@ -32,7 +34,7 @@ export class SimProcess {
     this.#bornMs = scheduler.nowMs;
     this.clock = {
       nowMs: () => startMs + (scheduler.nowMs - this.#bornMs) * rate,
-      wallMs: () => 1_700_000_000_000 + startMs + (scheduler.nowMs - this.#bornMs) * rate,
+      wallMs: () => 1_700_000_000_000 + Math.floor(this.wallOffsetMs + this.clock.nowMs()),
       setTimer: (delayMs, callback): Timer => this.#enqueue("timer", Math.max(0, delayMs) / rate, callback),
       nextTurn: (callback) => {
         this.#enqueue("timer", 0, callback);

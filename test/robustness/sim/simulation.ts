@@ -1,44 +1,19 @@
-// One simulation run: start a cluster, run clients under faults, let the cluster converge without faults, and check the
-// recorded history.
-import type { InitialPeer } from "../../../server/datadir/identity.ts";
-import { assert } from "../../../server/lib/assert.ts";
+// One run of the cluster scenario: start a cluster, run clients under faults, let the cluster converge without faults,
+// and check the recorded history.
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import type { Operation } from "../linearizability/operation.ts";
 import { runAdministrator, userOfClient } from "./auth-workload.ts";
-import { ClientConnection } from "./client-connection.ts";
 import { createCommon, LeaseHolder, runKvClient } from "./clients.ts";
-import { announceExit } from "./connection-faults.ts";
 import { Convergence } from "./convergence.ts";
-import { drawFaultProfile, type FaultProfile, type Favourite } from "./fault-profile.ts";
+import { drawFaultProfile, type Favourite } from "./fault-profile.ts";
 import { JoinScenario } from "./join-scenario.ts";
-import { Nemesis } from "./nemesis.ts";
-import { Network } from "./network.ts";
-import { Oracle } from "./oracle.ts";
 import { watchQuorums } from "./quorum-watch.ts";
-import { Scheduler } from "./scheduler.ts";
-import { SimMember, type SimMemberOptions } from "./sim-member.ts";
-import { Trace } from "./trace.ts";
+import { runRecipes } from "./recipes/scenario.ts";
+import type { WorkloadName } from "./recipes/workloads.ts";
+import { type RunCounts, SimCluster } from "./sim-cluster.ts";
 import { checkRun } from "./verdict.ts";
 import { WatchingClient } from "./watchers.ts";
-import type { World } from "./world.ts";
-
-/** Counters of one run. */
-export interface RunCounts {
-  readonly operations: number;
-  readonly acknowledgedWrites: number;
-  readonly applied: number;
-  readonly messages: number;
-  readonly watchEvents: number;
-  readonly leases: number;
-  readonly events: number;
-  readonly simulatedMs: number;
-  readonly faults: { readonly [kind: string]: number };
-  readonly probes: { readonly [probe: string]: number };
-  readonly traceHash: number;
-}
 
 export interface RunResult {
-  readonly seed: number;
   readonly failure: string | undefined;
   readonly counts: RunCounts;
 }
@@ -46,243 +21,95 @@ export interface RunResult {
 export interface RunOptions {
   /** Receives the trace, line by line, for debugging a seed. */
   readonly onLine?: (line: string) => void;
-  /** The kind of fault to make frequent. Default: random. */
+  /** The kind of fault to make frequent in the cluster scenario. Default: random. */
   readonly favourite?: Favourite | undefined;
+  /** `recipes` draws its workloads from the seed, and the name of a workload runs only that one. Default: `cluster`. */
+  readonly scenario?: "cluster" | "recipes" | WorkloadName | undefined;
 }
 
-class Violation extends Error {
-  override readonly name = "Violation";
-}
-
-/** Limits for bootstrap and convergence, in simulation time. */
-const beginMsMax = 60_000;
-
-export class Simulation {
-  readonly #seed: number;
+class ClusterScenario {
   readonly #random: Random;
-  readonly #scheduler = new Scheduler();
-  readonly #profile: FaultProfile;
-  readonly #world: World;
-  readonly #network: Network;
-  readonly #trace: Trace;
-  readonly #history: Operation[] = [];
+  readonly #cluster: SimCluster;
   readonly #holders: LeaseHolder[] = [];
   readonly #watchers: WatchingClient[] = [];
   readonly #joinScenario: JoinScenario | undefined;
-  #nemesis: Nemesis | undefined;
-  #lastId = 0n;
-  #phase: "begin" | "storm" | "calm" | "over" = "begin";
-  #failure: Error | undefined;
 
-  constructor(seed: number, options: RunOptions = {}) {
-    this.#seed = seed;
+  constructor(seed: number, { favourite, onLine }: RunOptions) {
     this.#random = createRandom(seed);
-    this.#profile = drawFaultProfile(this.#random.fork("weather"), options.favourite);
-    const scheduler = this.#scheduler;
-    this.#network = new Network(scheduler, this.#random.fork("network"), this.#profile.network);
-    const fail = (what: string, cause?: unknown): void => this.#fail(what, cause);
-    const truth = new Oracle(
-      () => scheduler.nowMs,
-      (what) => fail(what),
-      () => this.#trace.note("write refused by accounts"),
-    );
-    const members = new Map<bigint, SimMember>();
-    const door = new ClientConnection({
-      scheduler,
-      random: this.#random.fork("door"),
-      onOperation: (operation) => {
-        this.#history.push(operation);
-        this.#trace.onOperation(operation);
-      },
-      onSerializableRead: (operation) => this.#trace.onSerializableRead(operation),
-      note: (probe) => this.#trace.note(probe),
-      onViolation: fail,
-    });
-    const exits = this.#random.fork("exits");
-    const onExit = (member: SimMember): void => {
-      // The other exits are silent, as when the whole machine fails.
-      if (exits.below(3) > 0) announceExit(this.#world, exits, member);
-    };
-    this.#world = {
-      scheduler,
-      profile: this.#profile,
-      network: this.#network,
-      truth,
-      door,
-      members,
-      isFaultPhase: () => this.#phase === "storm",
-      hooks: { onVote: undefined, onExit },
-      note: (probe) => this.#trace.note(probe),
-    };
-    this.#trace = new Trace(this.#world, fail, options.onLine);
-    if (options.favourite !== "join") return;
+    const cluster = new SimCluster(this.#random, drawFaultProfile(this.#random.fork("weather"), favourite), onLine);
+    this.#cluster = cluster;
+    if (favourite !== "join") return;
     this.#joinScenario = new JoinScenario({
-      world: this.#world,
+      world: cluster.world,
       random: this.#random.fork("join"),
-      addMember: (id, installed) => this.#addMember(id, [], [], installed),
-      log: (line) => this.#trace.line(line),
-      fail,
+      addMember: (id, installed) => cluster.addMember(id, [], [], installed),
+      log: (line) => cluster.trace.line(line),
+      fail: cluster.fail,
     });
-    this.#world.joinScenario = this.#joinScenario;
+    cluster.world.joinScenario = this.#joinScenario;
   }
 
   async run(): Promise<RunResult> {
-    const onRejection = (error: unknown): void => this.#fail("unhandled rejection", error);
-    process.on("unhandledRejection", onRejection);
-    try {
-      await this.#runPhases();
-    } catch (error) {
-      if (!(error instanceof Violation)) this.#fail("the simulation broke", error);
-    } finally {
-      // Unhandled rejections are reported at the end of the event loop turn.
-      await new Promise((resolve) => setImmediate(resolve));
-      process.off("unhandledRejection", onRejection);
-      this.#phase = "over";
-    }
-    return { seed: this.#seed, failure: this.#failure?.message, counts: this.#counts() };
+    const failure = await this.#cluster.run(() => this.#runPhases());
+    const watchEvents = this.#watchers.reduce((sum, { events }) => sum + events, 0);
+    const leases = this.#holders.reduce((sum, { records }) => sum + records.length, 0);
+    return { failure, counts: { ...this.#cluster.counts(), watchEvents, leases } };
   }
 
   async #runPhases(): Promise<void> {
-    const { voters, learners, faultPhaseMs } = this.#profile;
-    const ids = Array.from({ length: this.#joinScenario === undefined ? voters : 0 }, () => ++this.#lastId);
-    this.#joinScenario?.bootstrap();
-    for (const id of ids) this.#addMember(id, ids, []);
-    // Bootstrap completes only after all members have registered with each other.
-    await this.#until(
-      beginMsMax,
-      () =>
-        this.#joinScenario?.isServing ??
-        [...this.#world.members.values()].every(({ life }) => life?.isServing === true),
+    const cluster = this.#cluster;
+    const { world, history } = cluster;
+    const joinScenario = this.#joinScenario;
+    joinScenario?.bootstrap();
+    await (joinScenario === undefined ? cluster.bootstrap() : cluster.until(60_000, () => joinScenario.isServing));
+    const working = this.#beginFaults();
+    await cluster.until(world.profile.faultPhaseMs, () => false);
+    cluster.phase = "recovery";
+    const convergence = new Convergence(world, this.#random.fork("calm"), (id, peers) =>
+      cluster.addMember(id, [], peers),
     );
-    const working = this.#beginStorm(learners);
-    await this.#until(faultPhaseMs, () => false);
-    this.#phase = "calm";
-    const convergence = new Convergence(this.#world, this.#random.fork("calm"), (id, peers) =>
-      this.#addMember(id, [], peers),
-    );
-    const bounds = await this.#watchOver(convergence.run());
-    this.#phase = "over";
-    await this.#watchOver(Promise.all(working));
-    const violations = checkRun({
-      truth: this.#world.truth,
-      history: this.#history,
-      door: this.#world.door,
-      holders: this.#holders,
-      watchers: this.#watchers,
-      bounds,
-    });
-    if (violations.length > 0) this.#fail(violations.join("\n"));
+    const bounds = await cluster.finish(convergence.run());
+    cluster.phase = "over";
+    await cluster.finish(Promise.all(working));
+    const { truth, door } = world;
+    const violations = checkRun({ truth, history, door, holders: this.#holders, watchers: this.#watchers, bounds });
+    if (violations.length > 0) cluster.fail(violations.join("\n"));
   }
 
-  #beginStorm(learners: number): Promise<void>[] {
-    this.#phase = "storm";
+  #beginFaults(): Promise<void>[] {
+    const cluster = this.#cluster;
+    cluster.phase = "faults";
     const random = this.#random;
-    const world = this.#world;
+    const { world, nemesis } = cluster;
+    const { profile } = world;
+    const isOver = (): boolean => cluster.phase === "over";
     const common = createCommon(world);
     const working: Promise<void>[] = [];
-    for (let i = 1; i <= this.#profile.clients; i++)
+    for (let i = 1; i <= profile.clients; i++)
       working.push(
         runKvClient(world, { name: `client${i}`, user: userOfClient(i) }, random.fork(`client${i}`), common),
       );
-    if (this.#profile.hasAccounts) working.push(runAdministrator(world, random.fork("administrator"), common.keys));
-    for (let i = 1; i <= this.#profile.leaseHolders; i++) {
+    if (profile.hasAccounts) working.push(runAdministrator(world, random.fork("administrator"), common.keys));
+    for (let i = 1; i <= profile.leaseHolders; i++) {
       const holder = new LeaseHolder(world, `holder${i}`, random.fork(`holder${i}`), common);
       this.#holders.push(holder);
       working.push(holder.run());
     }
-    for (let i = 1; i <= this.#profile.watchers; i++) {
+    for (let i = 1; i <= profile.watchers; i++) {
       const watcher = new WatchingClient(world, `watcher${i}`, random.fork(`watcher${i}`), common);
       this.#watchers.push(watcher);
-      working.push(watcher.run(() => this.#phase === "over"));
+      working.push(watcher.run(isOver));
     }
-    this.#nemesis = new Nemesis({
-      world,
-      random: random.fork("nemesis"),
-      nextId: () => ++this.#lastId,
-      addMember: (id, peers) => this.#addMember(id, [], peers),
-    });
-    working.push(
-      this.#nemesis.run(),
-      watchQuorums(world, () => this.#phase === "over"),
-    );
+    working.push(nemesis.run(), watchQuorums(world, isOver));
     if (this.#joinScenario !== undefined) working.push(this.#joinScenario.run());
-    for (let i = 0; i < learners; i++) this.#nemesis.addLearner();
-    for (const work of working) work.catch((error: unknown) => this.#fail("a client of the simulation broke", error));
+    for (let i = 0; i < profile.learners; i++) nemesis.addLearner();
+    for (const work of working) work.catch((error: unknown) => cluster.fail("a client of the simulation broke", error));
     return working;
-  }
-
-  #addMember(
-    id: bigint,
-    initialIds: readonly bigint[],
-    peers: readonly InitialPeer[],
-    installed?: SimMemberOptions["installed"],
-  ): SimMember {
-    assert(!this.#world.members.has(id), `member ${id} was added twice: its disk would be lost`);
-    const member = new SimMember({
-      id,
-      initialIds,
-      peers,
-      installed,
-      scheduler: this.#scheduler,
-      network: this.#network,
-      profile: this.#profile,
-      random: this.#random.fork(`member ${id}`),
-      observer: this.#trace,
-      endpoint: (other) => this.#world.members.get(other)?.life?.endpoint,
-    });
-    this.#world.members.set(id, member);
-    member.start();
-    return member;
-  }
-
-  /** Runs the simulation until `isDone`, for at most `forMs`. */
-  async #until(forMs: number, isDone: () => boolean): Promise<void> {
-    await this.#scheduler.run(this.#scheduler.nowMs + forMs, () => this.#failure !== undefined || isDone());
-    if (this.#failure !== undefined) throw new Violation();
-  }
-
-  /** Runs the simulation until `work` settles. */
-  async #watchOver<T>(work: Promise<T>): Promise<T> {
-    let isDone = false;
-    const watched = work.finally(() => (isDone = true));
-    watched.catch(() => undefined);
-    await this.#until(600_000, () => isDone);
-    if (!isDone) this.#fail("the simulation did not finish");
-    return watched;
-  }
-
-  #fail(what: string, cause?: unknown): void {
-    if (this.#failure !== undefined) return;
-    const detail =
-      cause instanceof Error ? `: ${cause.stack ?? cause.message}` : cause === undefined ? "" : `: ${cause}`;
-    this.#failure = new Violation(`${what}${detail}`);
-  }
-
-  #counts(): RunCounts {
-    const { door, truth } = this.#world;
-    const { lost, doubled, late } = this.#network;
-    const faults: { [kind: string]: number } = {
-      "message lost": lost,
-      "message doubled": doubled,
-      "message late": late,
-    };
-    for (const [kind, count] of this.#nemesis?.counts ?? []) faults[kind] = count;
-    return {
-      operations: door.asked,
-      acknowledgedWrites: door.acknowledgedWrites,
-      applied: truth.appliedCount,
-      messages: this.#trace.messages,
-      watchEvents: this.#watchers.reduce((sum, { events }) => sum + events, 0),
-      leases: this.#holders.reduce((sum, { records }) => sum + records.length, 0),
-      events: this.#scheduler.eventCount,
-      simulatedMs: this.#scheduler.nowMs,
-      faults,
-      probes: Object.fromEntries(this.#trace.probes.counts),
-      traceHash: this.#trace.traceHash,
-    };
   }
 }
 
 export function runSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
-  return new Simulation(seed, options).run();
+  const { scenario = "cluster", onLine } = options;
+  if (scenario === "cluster") return new ClusterScenario(seed, options).run();
+  return runRecipes(seed, scenario === "recipes" ? undefined : scenario, onLine);
 }

@@ -68,14 +68,15 @@ export class Trace implements MemberObserver {
     this.#onLine?.(`${(this.#world.scheduler.nowMs / 1000).toFixed(4)} ${text}`);
   }
 
-  #mix(...numbers: number[]): void {
+  /** Adds to the digest of the run. */
+  mix(...numbers: number[]): void {
     for (const number of numbers) this.traceHash = Math.imul(this.traceHash ^ (number | 0), 0x01000193);
   }
 
   onOpened(member: SimMember, core: MemberCore): void {
     const { machine } = core.replica;
     const { appliedIndex } = machine;
-    this.#mix(1, Number(member.id), appliedIndex);
+    this.mix(1, Number(member.id), appliedIndex);
     this.line(`${member.name} starts at entry ${appliedIndex}`);
     void member.life?.ended.then(() => this.#world.hooks.onExit(member));
     if (member.hasReleasedLog) this.note("log released");
@@ -84,7 +85,7 @@ export class Trace implements MemberObserver {
       machine,
       () => this.#world.scheduler.nowMs,
       ({ index, term, command, outcome }) => {
-        this.#mix(2, Number(member.id), index, term);
+        this.mix(2, Number(member.id), index, term);
         const { result } = outcome;
         if (command?.kind === "lease-grant" && !this.#grantedBy.has(command.id))
           this.#grantedBy.set(command.id, leaderOf(this.#world)?.id);
@@ -141,7 +142,7 @@ export class Trace implements MemberObserver {
   }
 
   onRoleState(member: SimMember, state: RoleState): void {
-    this.#mix(3, Number(member.id), state.term, state.role.length);
+    this.mix(3, Number(member.id), state.term, state.role.length);
     this.line(`${member.name} is ${state.role} in term ${state.term}, leader ${state.leader ?? "none"}`);
     if (state.role !== "leader") return;
     this.#checkElection(member, state.term);
@@ -167,7 +168,7 @@ export class Trace implements MemberObserver {
   onSend(member: SimMember, message: Message): void {
     this.messages++;
     const index = message.type === "append" ? message.previous.index + message.entries.length : 0;
-    this.#mix(4, Number(member.id), Number(message.to), message.type.length, message.term, index);
+    this.mix(4, Number(member.id), Number(message.to), message.type.length, message.term, index);
     if (this.#onLine !== undefined) this.line(`${member.name} sends ${drawMessage(message)}`);
     if (message.type === "propose") this.#lookAtProposals(message);
     if (message.type === "vote-response" && message.granted) this.#world.hooks.onVote?.(member);
@@ -215,7 +216,7 @@ export class Trace implements MemberObserver {
   }
 
   onOperation({ request, outcome, invokedAt, id }: Operation): void {
-    this.#mix(5, id, Math.round(invokedAt * 1000), outcome.kind.length);
+    this.mix(5, id, Math.round(invokedAt * 1000), outcome.kind.length);
     if (outcome.kind === "returned" && outcome.result.kind === "refused" && outcome.result.reason === "compacted")
       if (request.kind === "range") this.note("compacted read");
   }

@@ -1,8 +1,8 @@
 // Runs many simulations on worker threads. The caller supplies the next task whenever a worker is idle.
 import { Worker } from "node:worker_threads";
 import { mutate, mutateEach } from "../mutation/mutate.ts";
+import type { RunCounts } from "./sim-cluster.ts";
 import type { Report, Task } from "./sim-worker.ts";
-import type { RunCounts } from "./simulation.ts";
 
 export interface PoolOptions {
   readonly workers: number;

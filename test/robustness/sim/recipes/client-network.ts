@@ -1,0 +1,323 @@
+// The network between SDK clients and simulated members. It replaces sockets, HTTP/2 and grpc-js: the SDK dials through
+// it, and the members answer with their production services.
+import { ServerError } from "nice-grpc-common";
+import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
+import type { Dial, Headers, Transport } from "../../../../sdk/connection/transport.ts";
+import { onAbort } from "../../../../sdk/internal/abort.ts";
+import { Snapshots } from "../../../../server/backup/snapshots.ts";
+import { beginHistory } from "../../../../server/bootstrap/publish.ts";
+import { createDeferred } from "../../../../server/lib/deferred.ts";
+import { silentLogger as logger } from "../../../../server/lib/logger.ts";
+import { noMetrics as metrics } from "../../../../server/lib/metrics.ts";
+import type { Random } from "../../../../server/lib/random.ts";
+import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
+import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";
+import { ServingState } from "../../../../server/services/grpc/health-service.ts";
+import { createServices } from "../../../../server/services/grpc/register.ts";
+import { LocalCalls } from "../../../../server/services/local-calls.ts";
+import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
+import { memberConfigOf } from "../../../../server/testing/member-config.ts";
+import { CallAborted, statusOfError } from "../../../../server/transport/grpc/grpc-status.ts";
+import type { Direction, Directions } from "../../../support/tcp-proxy.ts";
+import type { SimCluster } from "../sim-cluster.ts";
+import type { Extension, Life, SimMember } from "../sim-member.ts";
+import type { SimProcess } from "../sim-process.ts";
+
+export class ClientNetwork {
+  readonly cluster: SimCluster;
+  readonly random: Random;
+  /** The services of each member process that has started to serve. */
+  readonly services = new WeakMap<SimProcess, LocalCalls>();
+  calls = 0;
+  readonly #routes = new Map<string, Route>();
+
+  constructor(cluster: SimCluster, random: Random) {
+    this.cluster = cluster;
+    this.random = random;
+  }
+
+  /** Gives a member its gRPC services, as server.ts does. */
+  readonly serve: Extension = ({ core: { replica, hub, backend }, process }) => {
+    const { clock } = process;
+    const { electionTimeoutMs } = this.cluster.world.profile;
+    const quotaMonitor = new QuotaMonitor({ replica, clock, logger, metrics });
+    const start = async (): Promise<void> => {
+      await beginHistory(replica, 0, { randomId: () => BigInt(this.random.below(2 ** 32)) + 1n, clock, logger });
+      const auth = { replica, clock, electionTimeoutMs, authToken: { kind: "none" }, bcryptCost: 4 } as const;
+      const services = createServices({
+        ...{ replica, hub, clock, logger, metrics, quotaMonitor, clusterId: 1n },
+        config: { ...memberConfigOf("", {}), electionTimeoutMs, quotaBytes: 0 },
+        random: this.random,
+        authComponents: await createAuthComponents(auth),
+        snapshots: new Snapshots({
+          openDump: () => Promise.reject(new Error("not simulated")),
+          dir: "",
+          clock,
+          logger,
+        }),
+        serving: new ServingState(),
+        waitingCalls: new WaitingCalls(new WaiterCleanup({ replica, clock, logger }), 1 << 20),
+        storeSizeBytes: () => backend.sizeBytes(),
+        hasDivergedPeer: () => false,
+      });
+      this.services.set(process, new LocalCalls(services, { clock }));
+    };
+    return { start, close: async () => quotaMonitor.close() };
+  };
+
+  /** Returns a new endpoint for a member, with faults of its own. */
+  route(member: SimMember): Route {
+    const route = new Route(`http://127.0.0.${member.id}:${this.#routes.size + 1}`, member);
+    this.#routes.set(route.endpoint, route);
+    return route;
+  }
+
+  /** Returns the `dial` option for the clients in a process. */
+  dialFrom(process: SimProcess): Dial {
+    return ({ url }, _options, signal, onDisconnect) =>
+      new SimConnection(this, this.#routes.get(url) as Route, process, onDisconnect).open(signal);
+  }
+}
+
+export interface ScriptedStream {
+  send(message: Uint8Array): void;
+  end(status: number, details: string): void;
+}
+
+/** The path from clients to one member. Its faults are those of `TcpProxy`. */
+export class Route {
+  readonly endpoint: string;
+  readonly member: SimMember;
+  readonly open = new Set<SimConnection>();
+  readonly delayMs = { toServer: 0, toClient: 0 };
+  /** For a blackholed direction: the deliveries that wait for `heal`. */
+  held: { [D in Direction]?: (() => void)[] } = {};
+  isRefusing = false;
+  /** By path, handlers that answer the messages of a streaming method in place of the member. */
+  readonly scripts = new Map<string, (call: ScriptedStream, message: Uint8Array) => void>();
+
+  constructor(endpoint: string, member: SimMember) {
+    this.endpoint = endpoint;
+    this.member = member;
+  }
+
+  delay(delayMs: number, directions: Directions = "both"): void {
+    if (directions !== "toClient") this.delayMs.toServer = delayMs;
+    if (directions !== "toServer") this.delayMs.toClient = delayMs;
+  }
+
+  blackhole(directions: Directions = "both"): void {
+    if (directions !== "toClient") this.held.toServer ??= [];
+    if (directions !== "toServer") this.held.toClient ??= [];
+  }
+
+  cut(): void {
+    for (const connection of this.open) connection.reset();
+  }
+
+  refuse(): void {
+    this.isRefusing = true;
+    this.cut();
+  }
+
+  /** Ends all faults, and delivers what was held. */
+  heal(): void {
+    const { toServer = [], toClient = [] } = this.held;
+    this.held = {};
+    this.isRefusing = false;
+    this.delay(0);
+    for (const send of [...toServer, ...toClient]) send();
+  }
+}
+
+/** An async iterable that is fed by callbacks. */
+class Inbox {
+  readonly #items: (Uint8Array | Error | undefined)[] = [];
+  #changed = createDeferred<void>();
+
+  /** Adds a message, or ends the iteration: with an error, or normally with undefined. */
+  push(item?: Uint8Array | Error): void {
+    this.#items.push(item);
+    this.#changed.resolve();
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, void, undefined> {
+    for (;;) {
+      if (this.#items.length === 0) await (this.#changed = createDeferred()).promise;
+      const item = this.#items.shift();
+      if (item instanceof Error) throw item;
+      if (item === undefined) return;
+      yield item;
+    }
+  }
+}
+
+/** A connection. As in TCP, each direction delivers in order, and what was sent may arrive after its sender has left. */
+class SimConnection implements Transport {
+  bytesRead = 0;
+  readonly #network: ClientNetwork;
+  readonly #route: Route;
+  readonly #process: SimProcess;
+  #onDisconnect: (reason: string) => void;
+  #life: Life | undefined;
+  readonly #dueMs = { toServer: 0, toClient: 0 };
+  /** Fails each open call in the client. */
+  readonly #clientCalls = new Set<(failure: CallFailure) => void>();
+  readonly #serverCalls = new Set<AbortController>();
+  #isReset = false;
+  #isDestroyed = false;
+
+  constructor(network: ClientNetwork, route: Route, process: SimProcess, onDisconnect: (reason: string) => void) {
+    this.#network = network;
+    this.#route = route;
+    this.#process = process;
+    this.#onDisconnect = onDisconnect;
+  }
+
+  open(signal: AbortSignal): Promise<Transport> {
+    const onDisconnect = this.#onDisconnect;
+    return new Promise((resolve, reject) => {
+      this.#onDisconnect = () => reject(signal.reason ?? new Error("connection refused"));
+      const stopListening = onAbort(signal, () => this.destroy(() => undefined));
+      const { life } = this.#route.member;
+      if (life?.isServing && this.#network.services.has(life.process) && !this.#route.isRefusing) this.#life = life;
+      this.#route.open.add(this);
+      // The other exits are silent, as when the whole machine fails.
+      if (this.#network.random.below(3) > 0) void this.#life?.ended.then(() => this.reset());
+      this.#send("toServer", () =>
+        this.#send("toClient", () => {
+          stopListening();
+          this.#onDisconnect = onDisconnect;
+          resolve(this);
+        }),
+      );
+    });
+  }
+
+  unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      this.#call(path, headers, signal, reject, async (services, caller) => {
+        const response = await services.unary(path, message, caller);
+        this.#send("toClient", () => resolve(response));
+      });
+    });
+  }
+
+  stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
+    const [requests, responses] = [new Inbox(), new Inbox()];
+    let onMessage = (message?: Uint8Array): void => requests.push(message);
+    const onFailure = (failure: CallFailure): void => responses.push(failure);
+    this.#call(path, headers, signal, onFailure, async (services, caller) => {
+      const script = this.#route.scripts.get(path);
+      const scripted = new Inbox();
+      const call: ScriptedStream = {
+        send: (message) => scripted.push(message),
+        end: (status, details) => scripted.push(new ServerError(status, details)),
+      };
+      if (script !== undefined) onMessage = (message) => message && script(call, message);
+      onAbort(caller.signal, () => (script === undefined ? requests : scripted).push(caller.signal.reason));
+      for await (const response of script === undefined ? services.stream(path, requests, caller) : scripted)
+        this.#send("toClient", () => responses.push(response));
+      this.#send("toClient", () => responses.push());
+    });
+    void (async () => {
+      for await (const message of messages) this.#send("toServer", () => onMessage(message));
+      this.#send("toServer", () => onMessage());
+    })();
+    return responses[Symbol.asyncIterator]();
+  }
+
+  /** Runs `serve` in the member. Errors, cancellation and the loss of the connection go to `onFailure`. */
+  #call(
+    path: string,
+    headers: Headers,
+    signal: AbortSignal,
+    onFailure: (failure: CallFailure) => void,
+    serve: (services: LocalCalls, caller: Parameters<LocalCalls["unary"]>[2]) => Promise<void>,
+  ): void {
+    const { cluster, services } = this.#network;
+    const { endpoint } = this.#route;
+    const number = ++this.#network.calls;
+    cluster.trace.mix(6, path.length, cluster.world.scheduler.nowMs * 1000);
+    cluster.trace.line(`call ${number}: ${path} to ${endpoint}`);
+    const handling = new AbortController();
+    const end = (failure?: CallFailure): void => {
+      cluster.trace.line(`call ${number}: ${failure?.message ?? "ok"}`);
+      this.#clientCalls.delete(end);
+      stopListening();
+      if (failure !== undefined) onFailure(failure);
+    };
+    this.#clientCalls.add(end);
+    const stopListening = onAbort(signal, () => {
+      this.#send("toServer", () => handling.abort(new CallAborted("cancelled")));
+      onFailure(new CallFailure(grpcStatus.canceled, "call canceled", "sent"));
+    });
+    this.#send("toServer", async () => {
+      this.#serverCalls.add(handling);
+      const connection = { peer: endpoint, isTls: false, clientCertificate: undefined };
+      const caller = { metadata: new Map(Object.entries(headers)), connection, signal: handling.signal };
+      let failure: CallFailure | undefined;
+      try {
+        await serve(services.get((this.#life as Life).process) as LocalCalls, caller);
+      } catch (error) {
+        const status = statusOfError(error, undefined);
+        if (status === undefined) return cluster.fail(`${path} threw an internal error`, error);
+        failure = new CallFailure(status.code, status.details, "answered");
+      }
+      this.#serverCalls.delete(handling);
+      this.#send("toClient", () => end(failure));
+    });
+  }
+
+  /** Calls that are in flight continue, so nothing needs to be done. */
+  close(): void {}
+
+  destroy(onClosed: () => void): void {
+    this.#send("toServer", () => this.reset());
+    this.#isDestroyed = true;
+    this.#process.input(0, () => {
+      onClosed();
+      this.#fail("closed by the client");
+    });
+  }
+
+  /** Discards what is in flight, and reports the loss to both ends. */
+  reset(): void {
+    if (this.#isReset) return;
+    this.#isReset = true;
+    this.#route.open.delete(this);
+    this.#life?.process.input(0, () => {
+      for (const call of this.#serverCalls) call.abort(new CallAborted("disconnected"));
+    });
+    this.#process.input(this.#network.random.next() * 2, () => this.#fail("connection reset"));
+  }
+
+  #fail(reason: string): void {
+    this.#onDisconnect(reason);
+    this.#onDisconnect = () => undefined;
+    for (const end of this.#clientCalls) end(new CallFailure(grpcStatus.unavailable, reason, "sent"));
+  }
+
+  #send(direction: Direction, deliver: () => void): void {
+    const isRequest = direction === "toServer";
+    if (isRequest ? this.#isDestroyed : this.#life?.process.isDead) return;
+    const { scheduler } = this.#network.cluster.world;
+    const arrive = (): void => {
+      if (this.#isReset || (!isRequest && this.#isDestroyed)) return;
+      if (!isRequest) this.bytesRead++;
+      deliver();
+    };
+    const transmit = (): void => {
+      const latencyMs = 0.2 + this.#network.random.next() ** 4 * 10 + this.#route.delayMs[direction];
+      // Strictly increasing, so that rounding cannot reorder messages.
+      this.#dueMs[direction] = Math.max(this.#dueMs[direction] + 1e-6, scheduler.nowMs + latencyMs);
+      const delayMs = this.#dueMs[direction] - scheduler.nowMs;
+      const receiver = isRequest ? this.#life?.process : this.#process;
+      if (receiver !== undefined && !receiver.isDead) receiver.input(delayMs, arrive);
+      else if (receiver === undefined || this.#route.member.isUp) scheduler.after(delayMs, () => this.reset());
+    };
+    const held = this.#route.held[direction];
+    if (held === undefined) transmit();
+    else held.push(transmit);
+  }
+}

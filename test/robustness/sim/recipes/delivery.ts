@@ -1,0 +1,157 @@
+// Queues, counters and topics. An operation takes effect once if it was confirmed, never if it failed with a known
+// outcome, and at most once otherwise.
+import assert from "node:assert/strict";
+import { Counter, Queue, type QueueItem, Topic, UnconfirmedError } from "../../../../recipes/index.ts";
+import { ClientError, op } from "../../../../sdk/index.ts";
+import { type App, valuesOf, type Workload } from "./app.ts";
+
+/** What callers were told about their operations. One that is pending when its process crashes stays `unknown`. */
+export class Outcomes {
+  readonly told = new Map<string, "applied" | "notApplied" | "unknown">();
+
+  async record<T>(id: string, call: () => Promise<T>): Promise<T> {
+    this.told.set(id, "unknown");
+    try {
+      const result = await call();
+      this.told.set(id, "applied");
+      return result;
+    } catch (error) {
+      if (!(error instanceof UnconfirmedError))
+        this.told.set(id, error instanceof ClientError ? error.outcome : "notApplied");
+      throw error;
+    }
+  }
+
+  /** @param effects The ID of each operation that took effect, as often as it did. */
+  verify(effects: readonly string[]): void {
+    assert.deepEqual(
+      effects.filter((id, at) => effects.indexOf(id) !== at),
+      [],
+      "operations took effect twice",
+    );
+    for (const [id, outcome] of this.told)
+      if (outcome !== "unknown")
+        assert.equal(effects.includes(id), outcome === "applied", `${id} was reported as ${outcome}`);
+  }
+}
+
+const waitOf = (app: App) => ({ timeout: app.pick([500, 3000, 30_000]) });
+
+export const queue: Workload = (cluster) => {
+  const { note, scheduler } = cluster.world;
+  const outcomes = new Outcomes();
+  const delivered = new Set<string>();
+  // Hosts disagree about the key layout, as in a rolling deploy.
+  const open = (app: App) =>
+    new Queue(app.client, "queue", {
+      ...app.options,
+      maxAttempts: 1000,
+      retryDelay: 10,
+      idRetention: "1h",
+      keyLayout: app.pick(["prefix", "go"]),
+    });
+
+  async function handle(app: App, item: QueueItem<string>): Promise<void> {
+    if (delivered.has(item.value)) note("item redelivered");
+    delivered.add(item.value);
+    await app.dwell();
+    if (app.random.below(8) === 0) await item.fail("try again");
+    else await item.done(app.client.txn().then(op.put("data/queue", item.value)));
+  }
+
+  async function produce(app: App, queue: Queue): Promise<void> {
+    const options = { ...waitOf(app), priority: app.random.below(3), delay: app.pick([0, 0, 500]) };
+    if (app.random.below(3) === 0) {
+      // Hosts add the same custom IDs at about the same time.
+      const id = `slot-${Math.floor(scheduler.nowMs / 2000)}`;
+      if ((await queue.add(id, { ...options, id })).isDuplicate) note("duplicate ID skipped");
+      outcomes.told.set(id, "applied");
+      return;
+    }
+    const value = `item-${outcomes.told.size}`;
+    const { id } = await outcomes.record(value, () => queue.add(value, options));
+    if (app.random.below(4) > 0) return;
+    outcomes.told.set(value, "unknown");
+    const isCanceled = (await queue.cancel(id)) === "canceled";
+    outcomes.told.set(value, isCanceled ? "notApplied" : "applied");
+    if (isCanceled) note("item canceled");
+  }
+
+  return {
+    async run(app) {
+      const queue = open(app);
+      const producing = app.repeat(1500, () => produce(app, queue));
+      if (app.host === "c") await app.repeat(500, async () => handle(app, await queue.take({ timeout: 1000 })));
+      else queue.consume((item) => handle(app, item), { concurrency: 2 }).on("failure", () => undefined);
+      await producing;
+    },
+    async verify(app) {
+      const empty = { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 };
+      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), empty));
+      outcomes.verify(valuesOf(cluster, "data/queue"));
+    },
+  };
+};
+
+/** Addition n adds 16 ** n, so each hexadecimal digit of the total shows how often one addition was applied. */
+export const counter: Workload = ({ world }) => {
+  const outcomes = new Outcomes();
+  const results = new Set<bigint>();
+  const additionsIn = (total: bigint): string[] =>
+    [...total.toString(16)].reverse().flatMap((digit, n) => Array(Number.parseInt(digit, 16)).fill(String(n)));
+
+  async function add(app: App): Promise<void> {
+    const n = String(outcomes.told.size);
+    const counter = new Counter(app.client, "counter", app.options);
+    const result = await outcomes.record(n, () => counter.add(16n ** BigInt(n), waitOf(app)));
+    assert(additionsIn(result).includes(n) && !results.has(result), `addition ${n} returned another's result`);
+    results.add(result);
+  }
+
+  return {
+    run: (app) => Promise.all([1, 2].map(() => app.repeat(1000, () => app.dwell().then(() => add(app))))),
+    async verify(app) {
+      outcomes.verify(additionsIn(await app.retry(() => new Counter(app.client, "counter").get())));
+      if ([...outcomes.told.values()].includes("unknown")) world.note("addition unconfirmed");
+    },
+  };
+};
+
+export const topic: Workload = (cluster) => {
+  const outcomes = new Outcomes();
+  /** By host, the messages that its named reader has processed, across crashes. */
+  const processed = new Map<string, string[]>();
+  const published = (): string[] => valuesOf(cluster, "topic/messages/");
+
+  async function read(app: App, topic: Topic): Promise<void> {
+    const own = processed.get(app.host) ?? [];
+    processed.set(app.host, own);
+    let next: number | undefined;
+    for await (const { value } of topic.read({ name: app.host, from: "oldest" })) {
+      // A reader may start with messages that were processed before, and then gets each one once, in order.
+      const at = published().indexOf(value);
+      assert(next === undefined ? at <= own.length : at === next, `${app.host} got ${value} out of order`);
+      next = at + 1;
+      if (at < own.length) cluster.world.note("message redelivered");
+      await app.dwell();
+      own[at] = value;
+    }
+  }
+
+  return {
+    run(app) {
+      const topic = new Topic(app.client, "topic");
+      app.retry(() => read(app, topic)).catch((error) => cluster.fail("a reader failed", error));
+      return app.repeat(2000, () => {
+        const value = `message-${outcomes.told.size}`;
+        return outcomes.record(value, () => topic.publish(value, waitOf(app)));
+      });
+    },
+    async verify(app) {
+      await app.eventually(() => {
+        for (const own of processed.values()) assert.deepEqual(own, published());
+      });
+      outcomes.verify(published());
+    },
+  };
+};

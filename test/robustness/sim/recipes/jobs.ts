@@ -1,0 +1,114 @@
+// Run-once tasks, singletons, schedules and double barriers.
+import assert from "node:assert/strict";
+import { DoubleBarrier, RecipeError, runOnce, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { op } from "../../../../sdk/index.ts";
+import { type App, changesOf, isOutage, valuesOf, type Workload } from "./app.ts";
+import { Outcomes } from "./delivery.ts";
+
+export const jobs: Workload = (cluster) => {
+  const { note, scheduler } = cluster.world;
+  const tasks = new Outcomes();
+  const slots = new Set<number>();
+  const put = (app: App, key: string, value: string) => app.client.txn().then(op.put(`data/${key}`, value));
+
+  function startJobs(app: App): void {
+    const options = { ...app.options, restartDelay: 100 };
+    // After a lost response the position in the log is unknown, so the task fails and is started again.
+    const log = startSingleton(
+      app.client,
+      "singleton",
+      async ({ leadership }) => {
+        for (let number = 1; number <= 10; number++) {
+          await leadership.commit(put(app, "singleton", `${leadership.epoch} ${number}`));
+          await app.dwell();
+          await app.sleep(1000);
+        }
+      },
+      options,
+    );
+    const ticks = startSchedule(
+      app.client,
+      "schedule",
+      "* * * * * *",
+      async ({ slot, leadership }) => {
+        if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
+        slots.add(slot.getTime());
+        await app.dwell();
+        await leadership.commit(put(app, "schedule", String(slot.getTime())));
+        note("slot run");
+      },
+      options,
+    );
+    const onFailure = (error: unknown) => isOutage(error) || cluster.fail("a job failed", error);
+    log.on("failure", onFailure);
+    ticks.on("failure", onFailure);
+  }
+
+  return {
+    run(app) {
+      startJobs(app);
+      return app.repeat(1500, async () => {
+        const name = `once/${Math.floor(scheduler.nowMs / 2000)}`;
+        await runOnce(
+          app.client,
+          name,
+          ({ finish }) => app.dwell().then(() => finish(put(app, "once", name))),
+          app.options,
+        );
+        tasks.told.set(name, "applied");
+        note("once completed");
+      });
+    },
+    async verify(app) {
+      const { revision } = cluster.world.truth;
+      await app.eventually(() => {
+        for (const key of ["data/singleton", "data/schedule"])
+          assert(
+            changesOf(cluster, key).some((change) => change.revision > revision),
+            `${key} is no longer written`,
+          );
+      });
+      tasks.verify(valuesOf(cluster, "data/once"));
+      const times = valuesOf(cluster, "data/schedule").map(Number);
+      assert.deepEqual(
+        times,
+        times.toSorted((a, b) => a - b),
+      );
+      let [lastEpoch, lastNumber] = [0, 0];
+      for (const entry of valuesOf(cluster, "data/singleton")) {
+        const [epoch = 0, number = 0] = entry.split(" ").map(Number);
+        assert(
+          epoch === lastEpoch ? number === lastNumber + 1 : epoch > lastEpoch && number === 1,
+          `${entry} is out of order`,
+        );
+        if (lastEpoch > 0 && epoch > lastEpoch) note("singleton moved");
+        [lastEpoch, lastNumber] = [epoch, number];
+      }
+    },
+  };
+};
+
+export const barrier: Workload = (cluster) => ({
+  run: (app) =>
+    app.repeat(1000, async () => {
+      const barrier = new DoubleBarrier(app.client, "barrier", { ...app.options, count: 2 });
+      const handle = await barrier.enter({ timeout: 2000 }).catch((error: unknown) => {
+        // The round is full.
+        if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
+      });
+      await app.dwell();
+      await handle?.leave({ timeout: 2000 });
+    }),
+  async verify() {
+    const arrived = new Set<string>();
+    for (const { kind, keyValue, revision } of changesOf(cluster, "barrier/")) {
+      if (kind === "delete") arrived.delete(keyValue.key);
+      else if (keyValue.key.includes("/waiters/")) arrived.add(keyValue.key);
+      else if (keyValue.key.endsWith("/ready")) {
+        assert(arrived.size >= 2, `a round started with ${arrived.size} participants at revision ${revision}`);
+        arrived.clear();
+        cluster.world.note("barrier passed");
+      }
+    }
+  },
+});

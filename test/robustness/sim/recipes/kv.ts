@@ -1,0 +1,86 @@
+// The SDK alone. A write is applied at most once and its outcome is accurate. A watch reports the exact history, or
+// resyncs to the correct state.
+import assert from "node:assert/strict";
+import { op, type WatchOptions } from "../../../../sdk/index.ts";
+import { type App, changesOf, valuesOf, type Workload } from "./app.ts";
+import { Outcomes } from "./delivery.ts";
+
+const prefix = "kv/";
+const keys = Array.from({ length: 6 }, (_, index) => prefix + index);
+
+export const kv: Workload = (cluster) => {
+  const { truth, note } = cluster.world;
+  const outcomes = new Outcomes();
+  const views: { readonly app: App; readonly state: Map<string, string> }[] = [];
+  const stateAt = (revision: number) =>
+    new Map(keys.flatMap((key) => truth.keyAt(key, revision) ?? []).map(({ key, value }) => [key, value]));
+
+  async function follow(app: App, options: WatchOptions<string>, maxPauseMs: number): Promise<void> {
+    const state = new Map<string, string>();
+    views.push({ app, state });
+    let last = 0;
+    for await (const { kind, events, isFullState, ...batch } of app.client.watch({ prefix }, options)) {
+      const revision = Number(batch.revision);
+      const revisions = events.map(({ modRevision }) => Number(modRevision));
+      assert(revision > last, `${kind} at ${revision} after ${last}`);
+      assert.deepEqual(
+        revisions,
+        revisions.toSorted((a, b) => a - b),
+      );
+      assert(
+        revisions.every((at) => (isFullState || at > last) && at <= revision),
+        `events at ${revisions} after ${last}`,
+      );
+      if (kind === "resync") note("watch resynced");
+      if (kind === "delta" && options.overflow !== "latest") {
+        const changes = changesOf(cluster, prefix).filter(
+          (change) => change.revision > last && change.revision <= revision,
+        );
+        assert.deepEqual(
+          events.map(({ modRevision, type, key }) => `${modRevision} ${type} ${key}`),
+          changes.map(({ revision, kind, keyValue }) => `${revision} ${kind} ${keyValue.key}`),
+        );
+      }
+      if (isFullState) state.clear();
+      for (const event of events) {
+        if (event.type === "put") state.set(event.key, event.kv.value);
+        else state.delete(event.key);
+      }
+      assert.deepEqual(state, stateAt(revision));
+      last = revision;
+      await app.sleep(maxPauseMs);
+    }
+  }
+
+  /** Changes up to three keys in one revision, and records its own ID. */
+  function write(app: App): Promise<unknown> {
+    const id = String(outcomes.told.size);
+    const chosen = new Set([app.pick(keys), app.pick(keys), app.pick(keys)]);
+    const ops = [...chosen].map((key) => (app.random.below(3) === 0 ? op.delete(key) : op.put(key, id)));
+    const txn = app.client.txn().then(op.put("data/kv", id), ...ops);
+    return outcomes.record(id, () => txn.commit({ timeout: app.pick([300, 10_000]) }));
+  }
+
+  return {
+    run(app) {
+      const small = { startRevision: 1n, maxBufferedEvents: 4 };
+      for (const options of [
+        app.pick([{ startRevision: 1n }, { snapshot: true }]),
+        app.pick([small, { ...small, overflow: "latest" as const }]),
+      ])
+        follow(app, options, "maxBufferedEvents" in options ? 1000 : 0).catch((error) =>
+          cluster.fail("a watch failed", error),
+        );
+      return app.repeat(600, () => app.dwell().then(() => write(app)));
+    },
+    async verify(app) {
+      await app.eventually(() => {
+        for (const { app, state } of views) if (!app.process.isDead) assert.deepEqual(state, stateAt(truth.revision));
+      });
+      const applied = valuesOf(cluster, "data/kv");
+      outcomes.verify(applied);
+      if (applied.some((id) => outcomes.told.get(id) === "unknown")) note("write applied unconfirmed");
+      if ([...outcomes.told.values()].includes("notApplied")) note("write not applied");
+    },
+  };
+};

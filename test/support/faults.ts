@@ -1,0 +1,138 @@
+// Injects faults into single gRPC calls of a client, below its retry logic, on real sockets or in the simulator.
+//
+//   await using faulty = await connectWithFaults(world);
+//   const held = faulty.faults.holdResponse("KV/Txn");
+//   const acquiring = mutex.acquire();
+//   await held.reached;
+//   held.drop();
+
+import assert from "node:assert/strict";
+import { TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
+import { type Dial, loadGrpc, type Transport } from "../../sdk/connection/transport.ts";
+import type { ClientOptions } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
+import type { World } from "../sdk/harness.ts";
+
+/** A fault that applies to the next matching unary call. The methods may be called before the call is made. */
+export interface Held {
+  /** Resolves once the request or response is held. Rejects if that takes a minute, which only bounds a hung test. */
+  readonly reached: Promise<void>;
+  /** Breaks the call's connection, so that the caller does not learn the outcome. */
+  drop(): void;
+  /**
+   * Delivers what is held, and resolves once the server has answered. A request is delivered even after `drop` or after
+   * its caller has given up, like one that was delayed in the network.
+   */
+  release(): Promise<void>;
+}
+
+interface Armed {
+  readonly method: string;
+  run(send: () => Promise<Uint8Array>, sendLate: () => Promise<Uint8Array>, drop: () => void): Promise<Uint8Array>;
+}
+
+const writes = ({ success, failure }: TxnRequest): boolean =>
+  [...success, ...failure].some(({ request }) =>
+    request?.$case === "requestTxn" ? writes(request.value) : request?.$case !== "requestRange",
+  );
+
+/**
+ * Methods are named as in `KV/Put` or `Lease/LeaseGrant`. `KV/Txn` matches only transactions that can write, and
+ * `KV/Txn (read)` the others.
+ */
+export class Faults implements Disposable {
+  readonly #armed: Armed[] = [];
+  readonly #inner: Dial;
+
+  constructor(inner: Dial = async (...args) => (await loadGrpc()).connect(...args)) {
+    this.#inner = inner;
+  }
+
+  /** Holds the next call of a method before the server sees it. */
+  holdRequest(method: string): Held {
+    return this.#arm(method, true);
+  }
+
+  /** Holds the next call of a method after the server has processed it. */
+  holdResponse(method: string): Held {
+    return this.#arm(method, false);
+  }
+
+  /** @throws AssertionError if a fault has never fired, in which case its test has not tested what it claims. */
+  [Symbol.dispose](): void {
+    assert(this.#armed.length === 0, `faults never fired: ${this.#armed.map(({ method }) => method).join(", ")}`);
+  }
+
+  #arm(method: string, isRequest: boolean): Held {
+    const reached = createDeferred<void>();
+    const dropped = createDeferred<void>();
+    const released = createDeferred<void>();
+    const answered = createDeferred<void>();
+    const run: Armed["run"] = async (send, sendLate, drop) => {
+      const response = isRequest ? released.promise.then(sendLate) : send();
+      const settled = Promise.allSettled([response]).then(() => answered.resolve());
+      if (!isRequest) await settled;
+      reached.resolve();
+      const lose = (): never => {
+        drop();
+        throw new CallFailure(grpcStatus.unavailable, "connection dropped by the test", "sent");
+      };
+      return Promise.race([released.promise.then(() => response), dropped.promise.then(lose)]);
+    };
+    this.#armed.push({ method, run });
+    const release = (): Promise<void> => {
+      released.resolve();
+      return answered.promise;
+    };
+    return {
+      get reached() {
+        const timer = setTimeout(() => reached.reject(new Error(`fault never fired: ${method}`)), 60_000).unref();
+        return reached.promise.finally(() => clearTimeout(timer));
+      },
+      drop: () => dropped.resolve(),
+      release,
+    };
+  }
+
+  /** The `dial` option of the client. */
+  readonly dial: Dial = async (address, options, signal, onDisconnect) => {
+    const transport = await this.#inner(address, options, signal, onDisconnect);
+    const send = transport.unary.bind(transport);
+    const drop = (): void => {
+      onDisconnect("dropped by the test");
+      transport.destroy(() => undefined);
+    };
+    transport.unary = (path, message, headers, callSignal) => {
+      const isRead = path.endsWith("KV/Txn") && this.#armed.length > 0 && !writes(TxnRequest.decode(message));
+      const at = this.#armed.findIndex(({ method }) => (isRead ? `${path} (read)` : path).endsWith(`.${method}`));
+      if (at < 0) return send(path, message, headers, callSignal);
+      // On a connection of its own, because the client may have closed this one by then.
+      const sendLate = async (): Promise<Uint8Array> => {
+        const { signal } = new AbortController();
+        const other: Transport = await this.#inner(address, options, signal, () => undefined);
+        return other.unary(path, message, headers, signal).finally(() => other.destroy(() => other.close()));
+      };
+      return (this.#armed.splice(at, 1)[0] as Armed).run(
+        () => send(path, message, headers, callSignal),
+        sendLate,
+        drop,
+      );
+    };
+    return transport;
+  };
+}
+
+/** Connects to a real server. Disposing of the result closes the client, and throws if a fault has never fired. */
+export async function connectWithFaults(world: World, options: Partial<ClientOptions> = {}) {
+  const faults = new Faults();
+  const client = await world.connect({ ...options, dial: faults.dial });
+  return { client, faults, [Symbol.asyncDispose]: () => client.close().finally(() => faults[Symbol.dispose]()) };
+}
+
+/** Delays the next transaction that writes until `release`. Its caller loses the connection, and may retry. */
+export function delayWrite(faults: Faults): Held {
+  const held = faults.holdRequest("KV/Txn");
+  held.drop();
+  return held;
+}
