@@ -564,7 +564,9 @@ test("no function exceeds the line limit", () => {
   const api = new API({ cwd: repositoryRoot });
   try {
     const scripts = filesBelow("scripts").filter((file) => file.endsWith(".mjs") && !file.includes("node_modules/"));
-    const files = [...sources.filter((file) => !file.startsWith("proto/gen/")), ...scripts];
+    const mayBeLong = (file: string) =>
+      !file.startsWith("proto/gen/") && textOf.get(file)!.split("\n").length > maxFunctionLines;
+    const files = [...sources.filter(mayBeLong), ...scripts];
     const paths = files.map((file) => join(repositoryRoot, file));
     const project = join(scratch, "tsconfig.json");
     const compilerOptions = { allowJs: true, noResolve: true, noLib: true, types: [] };
@@ -640,7 +642,8 @@ test("no test is marked skip, todo or only", () => {
 
 test("tests draw from a fixed seed", () => {
   // Benchmarks and command-line programs may draw, and mutants contain source text. Concurrent files need different ports.
-  const mayDraw = /^test\/bench\/|(main|chaos\/chaos|mutation\/recipes|tidy\.test|support\/(seed|fast-check|free-ports))\.ts$/;
+  const mayDraw =
+    /^test\/bench\/|(main|chaos\/chaos|mutation\/recipes|tidy\.test|support\/(seed|fast-check|free-ports))\.ts$/;
   const draws = /Math\.random|\brandomInt\b|"fast-check"/;
   const found = sources.filter(
     (file) => file.startsWith("test/") && !mayDraw.test(file) && draws.test(textOf.get(file) ?? ""),

@@ -15,6 +15,21 @@ const schema = z.object({
 });
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
+/** Checks the page of a running canary in a read-only console, in Chinese and on a narrow screen. */
+async function expectReadOnlyCanary(endpoint: string, name: string): Promise<void> {
+  await using readOnly = await startConsole({ endpoints: endpoint, canWrite: false });
+  await using narrow = await openPage(`${readOnly.url}configs`, {
+    locale: "zh-CN",
+    colorScheme: "dark",
+    viewport: { width: 390, height: 800 },
+  });
+  await narrow.page.getByRole("link", { name }).click();
+  await narrow.page.getByRole("region", { name: "版本 4 正在灰度发布" }).getByText("13").waitFor();
+  assert.equal(await narrow.page.getByRole("button", { name: /发布|回滚|恢复/ }).count(), 0);
+  assert(await narrow.page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
+  await expectAccessible(narrow.page);
+}
+
 test("creates, edits, withdraws, promotes and restores releases", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
@@ -80,17 +95,7 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   assert(await page.getByRole("button", { name: "Promote" }).isDisabled());
   await expectAccessible(page);
 
-  await using readOnly = await startConsole({ endpoints: member.endpoint, canWrite: false });
-  await using narrow = await openPage(`${readOnly.url}configs`, {
-    locale: "zh-CN",
-    colorScheme: "dark",
-    viewport: { width: 390, height: 800 },
-  });
-  await narrow.page.getByRole("link", { name }).click();
-  await narrow.page.getByRole("region", { name: "版本 4 正在灰度发布" }).getByText("13").waitFor();
-  assert.equal(await narrow.page.getByRole("button", { name: /发布|回滚|恢复/ }).count(), 0);
-  assert(await narrow.page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
-  await expectAccessible(narrow.page);
+  await expectReadOnlyCanary(member.endpoint, name);
 
   await click("Roll back");
   await dialog.getByLabel("Reason").fill("too unlucky");
