@@ -123,7 +123,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
   const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
   memory?.track("wal_cache", () => memory.walCacheBytes);
   memory?.track("write_buffer", () => backend.memoryBytes + machine.deletionBytes);
-  memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes + machine.mvcc.pageCounts.bytes);
+  memory?.track("page_counts", () => machine.mvcc.pageCounts.bytes);
   memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);
   memory?.track("watch_replays", () => hub.replayBytes);
@@ -207,7 +207,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
   await claimWalDir(disk, dir, walDir, directories);
   const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());
-  const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
+  const machine = new StateMachine(backend, options.commandSteps);
   const bootstrap = bootstrapPositionOf(identity);
   if (identity.initialMembers.length > 0) {
     machine.bootstrap(identity.initialMembers, bootstrap.index, bootstrap.term);

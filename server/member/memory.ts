@@ -41,7 +41,6 @@ export class MemberMemory {
   /** The part of the pools for requests that waiting Lock and Campaign calls may hold. */
   readonly waitingCallsBytes: number;
   readonly walCacheBytes: number;
-  readonly rangeCacheBytes: number;
   readonly #usage = new Map<string, () => number>();
 
   /**
@@ -107,7 +106,6 @@ export class MemberMemory {
     };
     this.waitingCallsBytes = this.transportPools.requests.maxBytes / 4;
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);
-    this.rangeCacheBytes = share(1 / 16, 32 * mebibyte);
   }
 
   /** Counts a self-limiting component's memory against the total. `usedBytes` is called often and must be cheap. */

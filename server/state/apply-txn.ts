@@ -127,7 +127,7 @@ function* readRange(state: TxnState, operation: RangeOperation, budget: WorkBudg
   } finally {
     steps.return(undefined as never);
   }
-  return { keyValues: [], isShared: false, count: 0, hasMore: false, revision: state.revision };
+  return { keyValues: [], count: 0, hasMore: false, revision: state.revision };
 }
 
 /**

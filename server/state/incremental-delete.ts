@@ -42,8 +42,8 @@ export class IncrementalDelete {
     this.#target = target;
     this.#txn =
       typeof target === "bigint"
-        ? state.mvcc.beginDeletion(({ lease }) => lease === target, undefined)
-        : state.mvcc.beginDeletion(({ key }) => rangeIncludes(target.range, key), target.range);
+        ? state.mvcc.beginDeletion(({ lease }) => lease === target)
+        : state.mvcc.beginDeletion(({ key }) => rangeIncludes(target.range, key));
   }
 
   /** Starts deleting a non-empty range. `first` has its first versions, which the caller has just read. */

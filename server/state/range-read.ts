@@ -1,7 +1,6 @@
 // Executes a Range request. It scans, filters, sorts and limits in the same order as etcd, because the order affects
 // the result. It can run in steps, so that a large range does not block the event loop.
 
-import type { ByteString } from "../lib/byte-string.ts";
 import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
 import { IncrementalRead } from "./incremental-read.ts";
@@ -9,18 +8,13 @@ import { encodeKeyValue, keyValueLength, withoutValue } from "./mvcc/key-value.t
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { RangeScan } from "./mvcc/range-scan.ts";
-import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
+import type { KeyVersion } from "./mvcc/record.ts";
 import { SortedRange } from "./sorted-range.ts";
-import { TopN } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 export interface RangeResult {
   /** Blocks contain encoded fields of a RangeResponse. */
   readonly keyValues: KeyValueList;
-  /**
-   * Whether `keyValues` comes from the range cache and may be returned again, so that its encoding is worth caching.
-   */
-  readonly isShared: boolean;
   /** The number of keys in the range, ignoring the limit and filters. */
   readonly count: number;
   /** Whether the limit truncated the result. */
@@ -142,14 +136,12 @@ export class RangeRead {
     const keyValues = new KeyValueBlocks(keyValuesField, budget);
     if (isInKeyOrder(this.#operation)) yield* this.#copyAll(scan, keyValues, budget);
     else {
-      const Sorted = TopN.suits(this.#operation) ? TopN : SortedRange;
-      const sorted = new Sorted(this.#store, this.#operation);
+      const sorted = new SortedRange(this.#store, this.#operation);
       for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
         yield* sorted.add(this.#filter(part), budget);
       yield* sorted.copyTo(keyValues, budget);
       this.#hasMore = sorted.isTruncated;
     }
-    yield* this.#keep(keyValues, budget);
     return this.#result(keyValues, scan.count);
   }
 
@@ -196,53 +188,18 @@ export class RangeRead {
     return true;
   }
 
-  /** Returns the result for a single key or a cached range, and undefined if a scan is needed. */
+  /** Returns the result for a single key, and undefined if a scan is needed. */
   #tryFastPath(): RangeResult | undefined {
     const { range, isCountOnly } = this.#operation;
-    if (range.kind === "interval") {
-      const isCacheable = this.#isNewest && isPlain(this.#operation) && this.#maxBytes === Number.POSITIVE_INFINITY;
-      const cached = isCacheable ? this.#store.rangeCache.find(range.from, range.to) : undefined;
-      return cached && this.#resultFromCache(cached);
-    }
+    if (range.kind === "interval") return undefined;
     const version = this.#store.versionAt(range.key, this.#revision);
     if (version === undefined) return this.#result([], 0);
     const isIncluded = !isCountOnly && passes(this.#operation, version);
     return this.#result(isIncluded ? [this.#keyValueOf(version)] : [], 1);
   }
 
-  /** Whether the read's revision equals both the header revision and the revision that the tables reflect. */
-  get #isNewest(): boolean {
-    return this.#revision === this.#headerRevision && this.#revision === this.#store.tableRevision;
-  }
-
-  #result(keyValues: KeyValueList, count: number, isShared = false): RangeResult {
-    return { keyValues, isShared, count, hasMore: this.#hasMore, revision: this.#headerRevision };
-  }
-
-  #resultFromCache(keyValues: readonly Uint8Array[]): RangeResult {
-    const { limit, isCountOnly } = this.#operation;
-    const count = keyValues.length;
-    if (isCountOnly) return this.#result([], count);
-    if (limit <= 0 || count <= limit) return this.#result(keyValues, count, true);
-    this.#hasMore = true;
-    return this.#result(keyValues.slice(0, limit), count);
-  }
-
-  /** Offers the result to the range cache, if it is still current. */
-  *#keep(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    const { range } = this.#operation;
-    const { rangeCache } = this.#store;
-    if (range.kind === "key" || !this.#isNewest || !isPlain(this.#operation) || !readsEntireRange(this.#operation))
-      return;
-    if (this.#hasMore || !rangeCache.fits(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
-    const keys: ByteString[] = [];
-    const ownKeyValues: Uint8Array[] = [];
-    for (const keyValue of keyValues) {
-      keys.push(keyOfKeyValue(keyValue));
-      ownKeyValues.push(new Uint8Array(keyValue));
-      if (budget.spend(1, keyValue.length)) yield;
-    }
-    if (this.#isNewest) rangeCache.keep(range.from, range.to, keys, ownKeyValues);
+  #result(keyValues: KeyValueList, count: number): RangeResult {
+    return { keyValues, count, hasMore: this.#hasMore, revision: this.#headerRevision };
   }
 
   #filter(found: KeyVersion[]): KeyVersion[] {
@@ -258,17 +215,6 @@ export class RangeRead {
 /** Whether the scan order is the requested order. A sort target without a sort order means ascending. */
 function isInKeyOrder({ sortOrder, sortTarget }: RangeOperation): boolean {
   return sortTarget === "unknown" || (sortTarget === "key" && sortOrder !== "descend");
-}
-
-/** Whether the request is for unfiltered KeyValues in key order, so that the range cache can serve it. */
-function isPlain(operation: RangeOperation): boolean {
-  const isInOrder = isInKeyOrder(operation) && (operation.sortTarget === "key" || operation.sortOrder === "none");
-  return isInOrder && !operation.isKeysOnly && !hasFilters(operation);
-}
-
-/** Whether the request returns every key in the range. */
-function readsEntireRange(operation: RangeOperation): boolean {
-  return operation.limit <= 0 && !operation.isCountOnly;
 }
 
 /** Returns how many versions to collect: limit + 1 to detect `more`, or 0 (all) if sorting or filtering needs them. */

@@ -10,7 +10,6 @@ import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import { orderInSteps } from "./sort-in-steps.ts";
-import { sortNumberOf } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Pruning runs when the row count reaches twice the limit plus this. */
@@ -143,8 +142,11 @@ export class SortedRange {
   }
 
   #rankOfVersion(version: KeyVersion): number {
+    const { sortTarget } = this.#operation;
+    if (sortTarget === "version") return version.version;
+    if (sortTarget === "create") return version.createRevision;
     // Versions arrive in key order, so a counter serves as the rank when sorting by key.
-    return sortNumberOf(version, this.#operation.sortTarget) ?? this.#keysSeen++;
+    return sortTarget === "mod" ? version.modRevision : this.#keysSeen++;
   }
 
   #keysSeen = 0;

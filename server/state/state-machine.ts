@@ -135,14 +135,14 @@ export class StateMachine {
    * @throws CorruptRecordError
    * @throws FeatureVersionError
    */
-  constructor(backend: Backend, options: StateMachineOptions = defaults, rangeCacheBytes?: number) {
+  constructor(backend: Backend, options: StateMachineOptions = defaults) {
     this.#featureVersion = checkApplicable(readFeatureVersion(backend));
     const position = readPosition(backend);
     this.#backend = backend;
     this.options = options;
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
-    this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept, rangeCacheBytes);
+    this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept);
     this.revisionLog = this.mvcc.revisionLog;
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);

@@ -33,14 +33,11 @@ const maxEmptyCheckRows = 1024;
 
 const mergeRowsPerTurn = 1000;
 
-/** Tables without a hash index, because they are written often and rarely looked up by key. */
-const unindexed: ReadonlySet<TableName> = new Set(["events", "history", "longHistory"]);
-
 class Layer implements MemoryMeter {
   bytes = 0;
-  readonly tables = Object.fromEntries(
-    tableNames.map((name, number) => [name, new Memtable(number, !unindexed.has(name), this)]),
-  ) as { readonly [T in TableName]: Memtable };
+  readonly tables = Object.fromEntries(tableNames.map((name, number) => [name, new Memtable(number, this)])) as {
+    readonly [T in TableName]: Memtable;
+  };
   readonly #all = Object.values(this.tables);
 
   get isEmpty(): boolean {
@@ -100,31 +97,20 @@ export class BufferedBackend implements Backend {
   }
 
   get(table: TableName, key: ByteString): Uint8Array | undefined {
-    let rows = this.#active.tables[table];
-    let row = rows.find(key);
-    if (row === -1 && this.#merging !== undefined) {
-      rows = this.#merging.tables[table];
-      row = rows.find(key);
-    }
-    if (row === -1 && this.#sealed !== undefined) {
-      rows = this.#sealed.tables[table];
-      row = rows.find(key);
-    }
-    return row === -1 ? this.#store.get(table, key) : rows.valueOf(row);
+    const rows = this.#memtableWith(table, key);
+    return rows === undefined ? this.#store.get(table, key) : rows.valueOf(rows.find(key));
   }
 
   locate(table: TableName, key: ByteString): RowSpan | undefined {
-    let rows = this.#active.tables[table];
-    let row = rows.find(key);
-    if (row === -1 && this.#merging !== undefined) {
-      rows = this.#merging.tables[table];
-      row = rows.find(key);
-    }
-    if (row === -1 && this.#sealed !== undefined) {
-      rows = this.#sealed.tables[table];
-      row = rows.find(key);
-    }
-    return row === -1 ? this.#store.locate(table, key) : rows.locate(row);
+    const rows = this.#memtableWith(table, key);
+    return rows === undefined ? this.#store.locate(table, key) : rows.locate(rows.find(key));
+  }
+
+  /** Returns the newest memtable that has a row or a tombstone for `key`. */
+  #memtableWith(table: TableName, key: ByteString): Memtable | undefined {
+    const within = (layer: Layer | undefined): Memtable | undefined =>
+      layer !== undefined && layer.tables[table].find(key) !== -1 ? layer.tables[table] : undefined;
+    return within(this.#active) ?? within(this.#merging) ?? within(this.#sealed);
   }
 
   insert(table: TableName, key: ByteString, value: Uint8Array): void {

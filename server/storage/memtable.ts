@@ -1,12 +1,11 @@
 // The buffered changes of one table in one layer, with point lookups and ordered iteration. Each row is encoded once,
 // in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
-// chunks of row numbers, so an insertion shifts at most one chunk. Tables with frequent lookups also have a hash index.
+// chunks of row numbers, so an insertion shifts at most one chunk.
 // If keys are only appended, the arena's blocks already form a valid batch.
 import { type ByteString, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";
-import { RowIndex } from "./row-index.ts";
 
 /** Accumulates the memory usage of a layer's memtables. */
 export interface MemoryMeter {
@@ -16,7 +15,7 @@ export interface MemoryMeter {
 // Larger chunks make insertion slower, and more chunks make the chunk lookup slower. At this size both are cheap for up
 // to several hundred thousand rows.
 const maxChunkRows = 512;
-/** Estimated memory per row outside the arena: its entries in `#places`, the key order and the hash index. */
+/** Estimated memory per row outside the arena: its entries in `#places` and the key order. */
 const rowOverheadBytes = 32;
 const minPlaces = 64;
 
@@ -38,7 +37,6 @@ export class Memtable implements RowSpan {
   #hasRemovals = false;
   /** Row numbers in key order. */
   readonly #chunks: number[][] = [];
-  readonly #index: RowIndex | undefined;
   #greatestKey: ByteString | undefined;
   /** Whether the arena holds only live records in key order, so that it can be used as a batch directly. */
   #isBatch = true;
@@ -56,14 +54,10 @@ export class Memtable implements RowSpan {
   at = 0;
   length = 0;
 
-  /**
-   * @param isIndexed Whether to maintain a hash index for point lookups.
-   * @param meter Accounts for row memory. Overwritten records still count, since the arena never frees them.
-   */
-  constructor(tableNumber: number, isIndexed: boolean, meter: MemoryMeter) {
+  /** @param meter Accounts for row memory. Overwritten records still count, since the arena never frees them. */
+  constructor(tableNumber: number, meter: MemoryMeter) {
     this.#tableNumber = tableNumber;
     this.#meter = meter;
-    this.#index = isIndexed ? new RowIndex(this) : undefined;
   }
 
   get size(): number {
@@ -79,7 +73,7 @@ export class Memtable implements RowSpan {
   find(key: ByteString): number {
     if (key === this.#lastKey) return this.#lastRow;
     this.#lastKey = key;
-    this.#lastRow = this.#index === undefined ? this.#search(key) : this.#index.find(key);
+    this.#lastRow = this.#search(key);
     return this.#lastRow;
   }
 
@@ -93,7 +87,7 @@ export class Memtable implements RowSpan {
     }
     this.#locate(key);
     const row = (this.#chunks[this.#foundChunk] as number[])[this.#foundAt];
-    return row !== undefined && this.hasKey(row, key) ? row : -1;
+    return row !== undefined && this.#compare(row, key) === 0 ? row : -1;
   }
 
   /** Sets `#foundChunk` and `#foundAt` to the position of `key`, or to its insertion point. */
@@ -213,10 +207,6 @@ export class Memtable implements RowSpan {
     return this;
   }
 
-  hasKey(row: number, key: ByteString): boolean {
-    return this.#compare(row, key) === 0;
-  }
-
   /** Returns a negative, zero or positive number if the row's key is less than, equal to or greater than `key`. */
   #compare(row: number, key: ByteString): number {
     const place = this.#places[row] as number;
@@ -247,7 +237,6 @@ export class Memtable implements RowSpan {
     this.#write(row, key, valueBytes, isNew);
     this.#size++;
     this.#order(key, row);
-    this.#index?.add(key, row);
     this.#lastKey = key;
     this.#lastRow = row;
     return this;
@@ -280,8 +269,8 @@ export class Memtable implements RowSpan {
       return;
     }
     this.#isBatch = false;
-    // Without a hash index, the preceding failed lookup has already found the insertion point.
-    if (this.#index !== undefined || key !== this.#lastKey) this.#locate(key);
+    // A preceding failed lookup has already found the insertion point.
+    if (key !== this.#lastKey) this.#locate(key);
     const chunk = this.#chunks[this.#foundChunk] as number[];
     chunk.splice(this.#foundAt, 0, row);
     if (chunk.length > maxChunkRows) this.#chunks.splice(this.#foundChunk + 1, 0, chunk.splice(maxChunkRows >>> 1));
@@ -290,7 +279,6 @@ export class Memtable implements RowSpan {
   /** Removes a row without leaving a tombstone. */
   delete(key: ByteString): void {
     this.#isBatch = false;
-    this.#index?.delete(key);
     this.#size--;
     this.#lastKey = undefined;
     this.#lastRow = -1;

@@ -13,7 +13,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { StateError, StateReplacedError } from "../../state/errors.ts";
-import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
+import { KeyValueBlocks, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import type { TxnResult } from "../../state/outcome.ts";
 import type { RangeResult } from "../../state/range-read.ts";
 import { StepSize } from "../../state/work-budget.ts";
@@ -317,18 +317,6 @@ function rowsOf(result: ReadResult): number {
   return result.results.reduce((rows, part) => rows + (part.kind === "range" ? rowsOfRange(part) : 1), 1);
 }
 
-function rowsOfRange({ keyValues, isShared }: RangeResult): number {
-  return 1 + keyValues.length + (isShared ? sizeOfShared(keyValues) : sizeBytesOf(keyValues)) / rowBytes;
-}
-
-/** Caches the size of cached range results, to avoid recomputing it for every response. */
-const sharedSizes = new WeakMap<KeyValueList, number>();
-
-function sizeOfShared(keyValues: KeyValueList): number {
-  let size = sharedSizes.get(keyValues);
-  if (size === undefined) {
-    size = sizeBytesOf(keyValues);
-    sharedSizes.set(keyValues, size);
-  }
-  return size;
+function rowsOfRange({ keyValues }: RangeResult): number {
+  return 1 + keyValues.length + sizeBytesOf(keyValues) / rowBytes;
 }

@@ -13,8 +13,7 @@ const headerHintBytes = 64;
 
 function writeRangeFields(writer: WireWriter, result: RangeResult): void {
   writeRangeTail(writer, result);
-  if (result.isShared) writer.reference(encodeShared(result.keyValues));
-  else writeKeyValues(writer, 2, result.keyValues);
+  writeKeyValues(writer, 2, result.keyValues);
 }
 
 /** KeyValueBlocks already include their field tags. */
@@ -35,22 +34,8 @@ function sizeHintOf(keyValues: KeyValueList): number {
   return headerHintBytes + sizeBytesOf(keyValues) + keyValues.length * 6;
 }
 
-/** Caches the encoded key-values of cached range results. */
-const sharedKeyValues = new WeakMap<KeyValueList, Uint8Array>();
-
-function encodeShared(keyValues: KeyValueList): Uint8Array {
-  let encoded = sharedKeyValues.get(keyValues);
-  if (encoded === undefined) {
-    const writer = new WireWriter(sizeHintOf(keyValues));
-    writeKeyValues(writer, 2, keyValues);
-    encoded = writer.finish();
-    sharedKeyValues.set(keyValues, encoded);
-  }
-  return encoded;
-}
-
 export function toRangeResponse(header: Header, result: RangeResult): EncodedMessage {
-  const writer = new WireWriter(result.isShared ? headerHintBytes : sizeHintOf(result.keyValues));
+  const writer = new WireWriter(sizeHintOf(result.keyValues));
   writeRangeFields(writer, result);
   header.write(writer, result.revision);
   return new EncodedMessage(writer.finishChunks());

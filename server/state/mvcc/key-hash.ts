@@ -10,7 +10,7 @@
 // are included instead. Deletes up to C are never included.
 import type { ByteString } from "../../lib/byte-string.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { putBytes, putUint32, putUint48 } from "../../lib/wire-put.ts";
+import { putUint32, putUint48 } from "../../lib/wire-put.ts";
 import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
@@ -32,9 +32,6 @@ export interface HashPoint {
 
 const bucket = crc32c(Buffer.from("key"));
 const everything = { kind: "interval", from: "", to: undefined } as const;
-const maxRowKeyBytes = 18;
-const separator = 0x5f;
-const deleteMark = 0x74;
 
 /**
  * Hashes the store incrementally. The caller must pin the compact revision, and ensure that all revisions up to
@@ -46,7 +43,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
   if (revision <= 0) return bucket;
   const keepRevision = yield* revisionThatKeeps(store, point, budget);
   const end = eventKeyOf(revision + 1, 0);
-  const hasher = new RowHasher();
+  let hash = bucket;
   let last = compactRevision;
   /** Hashes rows until the budget is spent. Returns the key to resume from, because a cursor cannot outlive a step. */
   const hashRows = (rows: RowCursor): ByteString | undefined => {
@@ -58,12 +55,12 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
       if (main > compactRevision) {
         checkNext(last, main);
         last = main;
-        hasher.add(position, isPut, keyValue);
+        hash = hashRow(hash, position, isPut, keyValue);
       } else if (isPut) {
-        // Hash the row first and undo that if needed, because the lookup overwrites the row's buffer.
-        hasher.add(position, isPut, keyValue);
+        // The lookup overwrites the row, so it is hashed first.
+        const withRow = hashRow(hash, position, isPut, keyValue);
         const version = store.versionAt(keyOfKeyValue(keyValue.bytes, keyValue.at), keepRevision);
-        if (version?.modRevision !== main || version.sub !== sub) hasher.undo();
+        if (version?.modRevision === main && version.sub === sub) hash = withRow;
       }
       if (budget.spend(1, rows.length)) return `${rows.key}\0`;
     }
@@ -76,55 +73,21 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
     } finally {
       rows.close();
     }
-    hasher.drain();
     if (from !== undefined) yield;
   }
   checkNext(last, revision + 1);
-  return hasher.hash;
+  return hash;
 }
 
-/** Collects rows, because CRC-32C is much faster on long inputs. It is shared, and empty between steps. */
-const pending = Buffer.allocUnsafeSlow(128 * 1024);
+/** The key of a row in etcd's format. Only its revisions change. */
+const rowKey = Buffer.from(`${"\0".repeat(8)}_${"\0".repeat(8)}t`);
 
-/** Hashes events in etcd's row format. */
-class RowHasher {
-  /** The hash of the rows before those in `pending`. */
-  hash = bucket;
-  #length = 0;
-  #hashBeforeLast = bucket;
-  #lengthBeforeLast = 0;
-
-  add({ main, sub }: Revision, isPut: boolean, { bytes, at, length }: RowSpan): void {
-    const valueBytes = isPut ? length : keyFieldBytes(bytes, at);
-    if (this.#length + maxRowKeyBytes + valueBytes > pending.length) this.drain();
-    this.#hashBeforeLast = this.hash;
-    this.#lengthBeforeLast = this.#length;
-    const start = this.#length;
-    putUint32(pending, start, 0);
-    putUint48(pending, start + 2, main);
-    pending[start + 8] = separator;
-    putUint32(pending, start + 9, 0);
-    putUint32(pending, start + 13, sub);
-    pending[start + 17] = deleteMark;
-    this.#length += isPut ? maxRowKeyBytes - 1 : maxRowKeyBytes;
-    if (this.#length + valueBytes <= pending.length) {
-      this.#length = putBytes(pending, this.#length, bytes.subarray(at, at + valueBytes));
-    } else {
-      this.drain();
-      this.hash = crc32c(bytes, at, at + valueBytes, this.hash);
-    }
-  }
-
-  /** Reverts the last `add`. */
-  undo(): void {
-    this.hash = this.#hashBeforeLast;
-    this.#length = this.#lengthBeforeLast;
-  }
-
-  drain(): void {
-    this.hash = crc32c(pending, 0, this.#length, this.hash);
-    this.#length = 0;
-  }
+/** Continues `hash` with an event in etcd's row format. */
+function hashRow(hash: number, { main, sub }: Revision, isPut: boolean, { bytes, at, length }: RowSpan): number {
+  putUint48(rowKey, 2, main);
+  putUint32(rowKey, 13, sub);
+  const withKey = crc32c(rowKey, 0, isPut ? rowKey.length - 1 : rowKey.length, hash);
+  return crc32c(bytes, at, at + (isPut ? length : keyFieldBytes(bytes, at)), withKey);
 }
 
 /** Returns the revision that determines which compacted versions are included in the hash. */

@@ -25,7 +25,6 @@ import { decodeKeyValue, hasKey } from "./key-value.ts";
 import { PageCounts } from "./page-counts.ts";
 import { PinnedRevisions, type ReleaseRequest } from "./pinned-revisions.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
-import { RangeCache } from "./range-cache.ts";
 import { type PendingDeletion, RangeScan, type RangeScanOptions, type ScanSource } from "./range-scan.ts";
 import type { KeyVersion } from "./record.ts";
 import {
@@ -53,7 +52,6 @@ export class MvccStore implements ScanSource {
   readonly keySpace: KeySpace;
   readonly revisionLog: RevisionLog;
   /** Cached range results, valid at {@link tableRevision}. */
-  readonly rangeCache: RangeCache;
   readonly pageCounts = new PageCounts();
   #currentRevision: number;
   #compactRevision: number;
@@ -74,9 +72,7 @@ export class MvccStore implements ScanSource {
     backend: Backend,
     position: MvccPosition = initialMvccPosition,
     maxEventsKept = Number.POSITIVE_INFINITY,
-    rangeCacheBytes?: number,
   ) {
-    this.rangeCache = new RangeCache(rangeCacheBytes);
     this.#maxEventsKept = maxEventsKept;
     this.backend = backend;
     this.keySpace = new KeySpace(backend);
@@ -88,7 +84,6 @@ export class MvccStore implements ScanSource {
     this.#writeTxnHost = {
       backend,
       keySpace: this.keySpace,
-      rangeCache: this.rangeCache,
       maxEventsKept,
       onEnd: (batch) => {
         this.#writeTxn = undefined;
@@ -98,8 +93,6 @@ export class MvccStore implements ScanSource {
     this.#deletionHost = {
       backend,
       keySpace: this.keySpace,
-      // `beginDeletion` has already evicted the affected ranges, so this transaction gets a dummy cache.
-      rangeCache: new RangeCache(),
       maxEventsKept,
       onEnd: () => {
         this.#deletion = undefined;
@@ -118,7 +111,6 @@ export class MvccStore implements ScanSource {
     this.#sweepAt = undefined;
     this.keySpace.reload();
     this.revisionLog.reload();
-    this.rangeCache.clear();
     this.pageCounts.clear();
   }
 
@@ -373,11 +365,9 @@ export class MvccStore implements ScanSource {
    * affected keys are hidden. Other transactions may run before it ends, and may write those keys once they are removed.
    * Until it ends, its events are incomplete and the tables must not be flushed.
    * @param takes Whether an existing version is being deleted.
-   * @param range A range that contains all deleted keys, if known.
    */
-  beginDeletion(takes: (version: KeyVersion) => boolean, range: KeyRange | undefined): WriteTxn {
+  beginDeletion(takes: (version: KeyVersion) => boolean): WriteTxn {
     assert(this.isAtCommandBoundary, "incremental delete started while another command is partially applied");
-    this.rangeCache.dropWithin(range);
     this.#currentRevision++;
     const revision = this.#currentRevision;
     this.#deletion = { revision, takes: (version) => version.modRevision < revision && takes(version) };

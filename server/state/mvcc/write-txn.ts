@@ -6,7 +6,6 @@ import type { Backend, RowSpace } from "../../storage/backend.ts";
 import type { AppliedBatch, Event, EventBatch } from "./events.ts";
 import { historyKeyOf, type KeyLocation, type KeySpace } from "./key-space.ts";
 import { deletedKeyValue, type KeyValue } from "./key-value.ts";
-import type { RangeCache } from "./range-cache.ts";
 import {
   eventRowLength,
   type KeyVersion,
@@ -48,7 +47,6 @@ export interface WriteTxnHost {
   readonly backend: Backend;
   readonly keySpace: KeySpace;
   /** Updated on every write. */
-  readonly rangeCache: RangeCache;
   /** If a transaction has more events than this, none of them are kept in memory. */
   readonly maxEventsKept: number;
   /** Called once when the transaction ends. `batch` is undefined if nothing was written. */
@@ -128,8 +126,6 @@ export class WriteTxn {
     if (this.#eventCount++ === 0) this.#events = [event];
     else if (this.#eventCount > this.#host.maxEventsKept) this.#events = undefined;
     else this.#events?.push(event);
-    if (this.#host.rangeCache.size > 0)
-      this.#host.rangeCache.onChange(event.key, kind === "put" ? event.keyValue : undefined);
   }
 
   /** Ends the transaction. If nothing was written, returns undefined and does not advance the revision. */

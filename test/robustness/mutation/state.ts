@@ -202,8 +202,8 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/hash-counts-superseded",
     description: "The key hash includes a superseded version that compaction may have removed.",
     file: "server/state/mvcc/key-hash.ts",
-    line: "if (version?.modRevision !== main || version.sub !== sub) hasher.undo();",
-    broken: "if (version === undefined) hasher.undo();",
+    line: "if (version?.modRevision === main && version.sub === sub) hash = withRow;",
+    broken: "if (version !== undefined) hash = withRow;",
   },
   {
     name: "state/scrub-stale-version-unseen",

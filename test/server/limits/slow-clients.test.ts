@@ -264,7 +264,7 @@ test(
   "with all loads at once, a member stays within its budget and serves a well-behaved client",
   linuxOnly,
   async (t) => {
-    const [connections, cachedRanges] = [iterations(2000, 5000), iterations(20, 100)];
+    const connections = iterations(2000, 5000);
     // The live data is 70 MB and the cached ranges.
     const scene = await Scene.start(t, [quotaOf(iterations(120, 240)), longTimeouts]);
     const { root } = scene;
@@ -317,17 +317,12 @@ test(
       await scene.listSlowly("large/stalled/");
       await scene.stall(rangePath, listOf("large/stalled/"), 6);
       await scene.stall(rangeStreamPath, listOf("large/stalled/"));
-      const loads = Promise.all([
-        scene.overwrite(iterations(40, 100)),
-        scene.growCachedRanges(cachedRanges),
-        fanOut(watchers),
-      ]);
+      const loads = Promise.all([scene.overwrite(iterations(40, 100)), fanOut(watchers)]);
       await Promise.all([loads.finally(() => (isLoaded = false)), listAndWatch(), replay()]);
     });
     t.diagnostic(`slowest list: ${slowestMs.list} ms; slowest delivery of a wide delete: ${slowestMs.event} ms`);
     assert.deepEqual(await scene.alarms(), []);
     assert((await scene.metric("quorate_early_compactions_total")) > 0, "the store never came near its quota");
-    assert((await scene.pool("range_cache")) <= 11 * mebibyte);
     assert.equal(lease.signal.aborted, false);
     assert.notEqual(await root.kv.get("leased"), undefined);
   },

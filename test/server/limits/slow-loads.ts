@@ -149,12 +149,6 @@ export class Scene {
     return sockets;
   }
 
-  /** Lists `count` empty prefixes twice, which caches them, and then writes 1.2 MB to each. */
-  async growCachedRanges(count: number): Promise<void> {
-    for (let i = 0; i < 2 * count; i++) await this.list(`cached/${i % count}/`);
-    for (let i = 0; i < count; i++) await this.put(`cached/${i}/key`, 1_200_000);
-  }
-
   /** Overwrites ten keys with `megabytes` in total. */
   async overwrite(megabytes: number): Promise<void> {
     for (let round = 0; round < megabytes; round++) {

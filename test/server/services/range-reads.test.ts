@@ -21,7 +21,6 @@ const operationOf = (key: string, rangeEnd: string) =>
     sortOrder: "none",
     sortTarget: "key",
     isSerializable: false,
-    // Keys-only results are not cached, so each read hits the store.
     isKeysOnly: true,
     isCountOnly: false,
     minModRevision: 0,

@@ -55,31 +55,26 @@ test("a large range uses few buffers, and no step exceeds its budget", () => {
     minCreateRevision: 0,
     maxCreateRevision: 0,
   } as const;
-  // The second read fills the range cache, and must stay within the same budget.
-  for (const round of ["first", "second"]) {
-    const read = bench.machine.readRange(operation);
-    let lookUps = 0;
-    let lookUpsMax = 0;
-    const { backend } = bench;
-    const locate = backend.locate.bind(backend);
-    backend.locate = (...args) => {
-      lookUps++;
-      return locate(...args);
-    };
-    let result = read.step(500);
-    for (; result === undefined; result = read.step(500)) {
-      lookUpsMax = Math.max(lookUpsMax, lookUps);
-      lookUps = 0;
-    }
-    backend.locate = locate;
-    assert(lookUpsMax > 0 && lookUpsMax <= 510, `${lookUpsMax} look-ups in a step of the ${round} read`);
-    const { keyValues } = result;
-    assert(keyValues instanceof KeyValueBlocks);
-    assert.equal(keyValues.length, keys);
-    assert(keyValues.chunks.length < 20, `${keyValues.chunks.length} chunks`);
+  const read = bench.machine.readRange(operation);
+  let lookUps = 0;
+  let lookUpsMax = 0;
+  const { backend } = bench;
+  const locate = backend.locate.bind(backend);
+  backend.locate = (...args) => {
+    lookUps++;
+    return locate(...args);
+  };
+  let result = read.step(500);
+  for (; result === undefined; result = read.step(500)) {
+    lookUpsMax = Math.max(lookUpsMax, lookUps);
+    lookUps = 0;
   }
-  const shared = bench.machine.readRange(operation).step(1);
-  assert.equal(shared?.isShared, true);
+  backend.locate = locate;
+  assert(lookUpsMax > 0 && lookUpsMax <= 510, `${lookUpsMax} look-ups in a step`);
+  const { keyValues } = result;
+  assert(keyValues instanceof KeyValueBlocks);
+  assert.equal(keyValues.length, keys);
+  assert(keyValues.chunks.length < 20, `${keyValues.chunks.length} chunks`);
 });
 
 test("the keys of a lease are listed in steps, also while some of them are being deleted", () => {
