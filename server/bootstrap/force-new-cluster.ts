@@ -7,7 +7,7 @@ import type { KnownDirectories } from "../peers/known-directories.ts";
 import type { ConfChange } from "../raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../raft/conf-change-codec.ts";
 import type { ConfState, Entry } from "../raft/types.ts";
-import { stepsOf } from "../replica/membership/checks.ts";
+import { confChangeOf } from "../replica/membership/checks.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { historyIdIn, lineageOf } from "../state/cluster/lineage.ts";
 import type { MembershipCommand } from "../state/command.ts";
@@ -70,7 +70,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   const first = wal.lastIndex() + 1;
   const entries = commands.map((command, at): Entry => {
     const context = encodeInternalCommand(noProposal, systemUser, command);
-    const data = encodeConfChange({ transition: "auto", steps: stepsOf(command), context });
+    const data = encodeConfChange(confChangeOf(command, context));
     return { index: first + at, term, kind: "conf-change", data };
   });
   const historyId = historyIdIn(lineageOf(machine.historyId), options.historyId);
@@ -92,7 +92,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
 function othersIn(options: ForceOptions): readonly bigint[] {
   const { identity, machine, confState } = options;
   const ids = new Set([...confState.voters, ...confState.learners, ...machine.members.list().map(({ id }) => id)]);
-  for (const { steps } of unappliedConfChanges(options)) for (const { id } of steps) ids.add(id);
+  for (const { id } of unappliedConfChanges(options)) ids.add(id);
   ids.delete(identity.memberId);
   return [...ids];
 }
@@ -101,9 +101,9 @@ async function isAnotherMemberRunning(options: ForceOptions): Promise<boolean> {
   const { identity, machine, fetchMembers } = options;
   const peers = new Map<bigint, InitialPeer>(machine.members.list().map((member) => [member.id, member]));
   for (const { context } of unappliedConfChanges(options)) {
-    const command = context.length === 0 ? undefined : decodeEnvelope(context).command;
-    if (command?.kind === "member-add") peers.set(command.member.id, { ...command.member, name: "" });
-    if (command?.kind === "member-remove") peers.delete(command.id);
+    const { command } = decodeEnvelope(context);
+    if (command.kind === "member-add") peers.set(command.member.id, { ...command.member, name: "" });
+    if (command.kind === "member-remove") peers.delete(command.id);
   }
   peers.delete(identity.memberId);
   return (await fetchMembers([...peers.values()]))?.some(({ id }) => id === identity.memberId) ?? false;

@@ -85,21 +85,17 @@ const ids = listOf<bigint>({
   read: (reader) => reader.id(),
 });
 
+/** The empty lists and the flag are for joint consensus, which no release has used. */
 const confState: FieldKind<ConfState> = {
-  write: (writer, value) => {
-    ids.write(writer, value.voters);
-    ids.write(writer, value.votersOutgoing);
-    ids.write(writer, value.learners);
-    ids.write(writer, value.learnersNext);
-    writer.boolean(value.autoLeave);
+  write: (writer, { voters, learners }) => {
+    for (const list of [voters, [], learners, []]) ids.write(writer, list);
+    writer.boolean(false);
   },
-  read: (reader) => ({
-    voters: ids.read(reader),
-    votersOutgoing: ids.read(reader),
-    learners: ids.read(reader),
-    learnersNext: ids.read(reader),
-    autoLeave: reader.boolean(),
-  }),
+  read: (reader) => {
+    const [voters, , learners] = [ids.read(reader), ids.read(reader), ids.read(reader), ids.read(reader)];
+    reader.boolean();
+    return { voters, learners };
+  },
 };
 
 const snapshotMeta: FieldKind<SnapshotMeta> = {

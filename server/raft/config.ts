@@ -2,7 +2,7 @@
 import type { Random } from "../lib/random.ts";
 import { membersOf, normalizeConfState } from "./conf-change.ts";
 import type { LogReader } from "./log-reader.ts";
-import { type ConfState, emptyConfState, type HardState, type MemberId, type SnapshotMeta } from "./types.ts";
+import type { ConfState, HardState, MemberId, SnapshotMeta } from "./types.ts";
 
 /** Tunable settings. All have defaults. */
 export type RaftOptions = {
@@ -16,8 +16,6 @@ export type RaftOptions = {
   readonly heartbeatTicks: number;
   /** Enables Pre-Vote, which keeps a member that cannot win from disrupting the leader. Default: true. */
   readonly preVote: boolean;
-  /** Whether followers forward proposals to the leader instead of rejecting them. Default: true. */
-  readonly forwardProposals: boolean;
   /**
    * Piggybacks a new commit index on the next append or heartbeat instead of sending it separately, until the
    * application calls `announceCommit`. Followers that wait for the index still get it immediately. Default: false.
@@ -70,7 +68,6 @@ export const defaultRaftOptions: RaftOptions = {
   electionTicks: 10,
   heartbeatTicks: 1,
   preVote: true,
-  forwardProposals: true,
   holdCommits: false,
   maxAppendBytes: 1024 * 1024,
   maxInflightMessages: 256,
@@ -89,7 +86,7 @@ export const defaultRaftOptions: RaftOptions = {
  * which contains the configuration.
  */
 export function bootstrapSnapshot(voters: readonly MemberId[], learners: readonly MemberId[] = []): SnapshotMeta {
-  return { index: 1, term: 1, confState: normalizeConfState({ ...emptyConfState, voters, learners }) };
+  return { index: 1, term: 1, confState: normalizeConfState({ voters, learners }) };
 }
 
 /**

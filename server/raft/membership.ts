@@ -1,15 +1,13 @@
 // Rules for proposing and applying configuration changes; conf-change.ts defines which changes are valid. A
 // configuration takes effect when its entry is applied, not when it is appended. See DESIGN.md.
 import { assert } from "../lib/assert.ts";
-import { type ConfChange, changeConfiguration, isJoint, leavesJoint, membersOf } from "./conf-change.ts";
-import { decodeConfChange, encodeConfChange } from "./conf-change-codec.ts";
+import { changeConfiguration, membersOf } from "./conf-change.ts";
+import { decodeConfChange } from "./conf-change-codec.ts";
 import type { ProposalRejection } from "./message.ts";
 import type { Leadership, RaftState } from "./raft-state.ts";
 import { advanceCommit, confirmReads, sendAppends } from "./replication.ts";
 import { pickTransferee } from "./transferee.ts";
-import { type ConfState, type Entry, noBytes } from "./types.ts";
-
-const leaveJointChange: ConfChange = { transition: "auto", steps: [], context: noBytes };
+import type { ConfState, Entry } from "./types.ts";
 
 /**
  * Returns the reason why the leader must not propose this change now, or undefined if it may.
@@ -27,8 +25,7 @@ export function checkConfChange(
   if (change === undefined) return "conf-change-invalid";
   if (leadership.confChangeIndex > raft.log.applied)
     return leadership.confChangeIndex === leadership.openedAt ? "leader-not-ready" : "conf-change-in-flight";
-  if (isJoint(raft.tracker.confState) && !leavesJoint(change)) return "conf-change-in-flight";
-  return changeConfiguration(raft.tracker.confState, change).kind === "rejected" ? "conf-change-invalid" : undefined;
+  return changeConfiguration(raft.tracker.confState, change) === undefined ? "conf-change-invalid" : undefined;
 }
 
 /** Applies a committed configuration change to this node. */
@@ -36,10 +33,10 @@ export function applyConfChange(raft: RaftState, entry: Entry): ConfState {
   const change = entry.kind === "conf-change" ? decodeConfChange(entry.data) : undefined;
   assert(change !== undefined, () => `entry ${entry.index} is not a configuration change`);
   const result = changeConfiguration(raft.tracker.confState, change);
-  assert(result.kind === "changed", () => `committed configuration change is invalid: ${JSON.stringify(result)}`);
+  assert(result !== undefined, () => `the configuration change in entry ${entry.index} leaves no voter`);
   // This is the last opportunity to send the commit index to the members that are being removed.
   if (raft.role === "leader") sendAppends(raft);
-  adoptConfState(raft, result.confState);
+  adoptConfState(raft, result);
   if (raft.leadership !== undefined) onLeaderAppliedConfChange(raft, raft.leadership, entry.index);
   return raft.tracker.confState;
 }
@@ -76,13 +73,4 @@ export function maybeStepDown(raft: RaftState): void {
   const best = pickTransferee(raft);
   if (best !== undefined) raft.send({ type: "timeout-now", from: raft.id, to: best, term: raft.term });
   raft.becomeFollower(raft.term, undefined);
-}
-
-/** Proposes leaving an `autoLeave` joint configuration as soon as a configuration change is allowed. */
-export function maybeLeaveJoint(raft: RaftState): void {
-  const { leadership } = raft;
-  if (leadership === undefined || !raft.tracker.confState.autoLeave || leadership.transferee !== undefined) return;
-  const data = encodeConfChange(leaveJointChange);
-  if (checkConfChange(raft, leadership, data) !== undefined) return;
-  leadership.confChangeIndex = raft.appendEntry(leadership, "conf-change", data);
 }

@@ -161,10 +161,10 @@ export type MessageType = Message["type"];
 /**
  * Reason why a proposal was rejected. In every case the proposal is not in any log.
  * - `no-leader`: this member knows no leader, or is a leader that has been removed.
- * - `not-leader`: forwarding is disabled, or the recipient of the forwarded proposal is no longer leader.
+ * - `not-leader`: the recipient of the forwarded proposal is no longer leader.
  * - `leader-transfer`: a leadership transfer is in progress; retry shortly.
  * - `uncommitted-full`: the uncommitted entries have reached `maxUncommittedBytes`.
- * - `conf-change-in-flight`: an earlier configuration change is not applied yet, or the configuration is joint.
+ * - `conf-change-in-flight`: an earlier configuration change is not applied yet.
  * - `leader-not-ready`: the leader has not yet applied an entry of its own term.
  * - `conf-change-invalid`: the change is invalid for the current configuration.
  */

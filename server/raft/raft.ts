@@ -3,7 +3,7 @@
 
 import { precedesRival, tickSuspicion, yieldToRival } from "./early-election.ts";
 import { checkAcknowledged } from "./lost-entries.ts";
-import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
+import { adoptConfState } from "./membership.ts";
 import type { Message, PreVoteRequestMessage, VoteRequestMessage } from "./message.ts";
 import { isWellFormed } from "./message-check.ts";
 import type { RaftState } from "./raft-state.ts";
@@ -147,10 +147,4 @@ export function saved(raft: RaftState, id: number): void {
   const { term, vote } = outcome.hardState;
   if (raft.role === "candidate" && term === raft.term && vote === raft.id) countOwnVote(raft);
   else if (raft.role === "leader") updateOwnMatch(raft);
-}
-
-/** Records that the state machine has applied all entries up to `index`. */
-export function applied(raft: RaftState, index: number): void {
-  raft.log.appliedTo(index);
-  maybeLeaveJoint(raft);
 }

@@ -8,7 +8,7 @@ import { suspectLeader } from "./early-election.ts";
 import { Inflights } from "./inflights.ts";
 import { applyConfChange } from "./membership.ts";
 import type { Message, Proposal, ProposalRejection } from "./message.ts";
-import { applied, saved, step, tick } from "./raft.ts";
+import { saved, step, tick } from "./raft.ts";
 import { RaftState } from "./raft-state.ts";
 import type { Ready, Save } from "./ready.ts";
 import {
@@ -196,7 +196,7 @@ export class RawNode {
   /** Reports that the state machine has applied all entries up to `index`, or installed a snapshot at that index. */
   onApplied(index: number): void {
     assertSafeInteger(index, "applied index");
-    applied(this.#raft, index);
+    this.#raft.log.appliedTo(index);
     this.#applyWindow.freeTo(index);
   }
 
@@ -250,7 +250,6 @@ export class RawNode {
       return { kind: "rejected", reason: result };
     }
     if (raft.leader === undefined) return { kind: "rejected", reason: "no-leader" };
-    if (!raft.options.forwardProposals) return { kind: "rejected", reason: "not-leader" };
     const sequence = raft.forwards.add({ kind, data });
     if (sequence === undefined) return { kind: "rejected", reason: "uncommitted-full" };
     return { kind: "forwarded", to: raft.leader, sequence };

@@ -1,6 +1,6 @@
 // The leader's handling of proposals, follower responses and ticks.
 import { assert } from "../lib/assert.ts";
-import { checkConfChange, maybeLeaveJoint, maybeStepDown } from "./membership.ts";
+import { checkConfChange, maybeStepDown } from "./membership.ts";
 import type {
   AppendAcceptedMessage,
   AppendRejectedMessage,
@@ -218,7 +218,6 @@ export function tickLeader(raft: RaftState, leadership: Leadership): void {
   }
   if (leadership.transferee !== undefined && ++leadership.transferTicks >= electionTicks)
     leadership.transferee = undefined;
-  maybeLeaveJoint(raft);
   if (++leadership.heartbeatElapsed < heartbeatTicks) return;
   leadership.heartbeatElapsed = 0;
   sendHeartbeats(raft);

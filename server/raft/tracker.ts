@@ -1,8 +1,8 @@
 // Tracks the current configuration, each member's progress and the votes, and computes quorums over them.
 import { assert } from "../lib/assert.ts";
-import { isVoter, membersOf, normalizeConfState } from "./conf-change.ts";
+import { membersOf, normalizeConfState } from "./conf-change.ts";
 import { Progress } from "./progress.ts";
-import { type JointConfig, jointReached, jointVote, type VoteResult } from "./quorum.ts";
+import { majorityReached, majorityVote, type VoteResult } from "./quorum.ts";
 import { type ConfState, emptyConfState, type MemberId } from "./types.ts";
 
 export type TrackerOptions = { readonly maxInflightMessages: number; readonly maxInflightBytes: number };
@@ -10,7 +10,6 @@ export type TrackerOptions = { readonly maxInflightMessages: number; readonly ma
 export class Tracker {
   readonly #options: TrackerOptions;
   #confState: ConfState = emptyConfState;
-  #quorum: JointConfig = { incoming: [], outgoing: [] };
   /** Sorted by ID, so that iteration order is deterministic. */
   #members: readonly Progress[] = [];
   readonly #byId = new Map<MemberId, Progress>();
@@ -24,7 +23,7 @@ export class Tracker {
     return this.#confState;
   }
 
-  /** Incoming voters, outgoing voters and learners, sorted by ID. */
+  /** Voters and learners, sorted by ID. */
   get members(): readonly Progress[] {
     return this.#members;
   }
@@ -34,7 +33,7 @@ export class Tracker {
   }
 
   isVoter(id: MemberId): boolean {
-    return isVoter(this.#confState, id);
+    return this.#confState.voters.includes(id);
   }
 
   /**
@@ -44,9 +43,8 @@ export class Tracker {
   reconfigure(confState: ConfState, next: number, nowTicks: number): void {
     const normalized = normalizeConfState(confState);
     for (const id of normalized.learners)
-      assert(!isVoter(normalized, id), () => `member ${id} is both learner and voter`);
+      assert(!normalized.voters.includes(id), () => `member ${id} is both learner and voter`);
     this.#confState = normalized;
-    this.#quorum = { incoming: normalized.voters, outgoing: normalized.votersOutgoing };
     const members = membersOf(normalized).map(
       (id) => this.#byId.get(id) ?? new Progress({ id, next, nowTicks, ...this.#options }),
     );
@@ -61,7 +59,7 @@ export class Tracker {
 
   /** Returns the highest value that a quorum of voters has reached. */
   reachedByQuorum(value: (progress: Progress) => number): number {
-    return jointReached(this.#quorum, (id) => {
+    return majorityReached(this.#confState.voters, (id) => {
       const progress = this.#byId.get(id);
       return progress === undefined ? 0 : value(progress);
     });
@@ -81,7 +79,7 @@ export class Tracker {
   }
 
   voteResult(): VoteResult {
-    return jointVote(this.#quorum, (id) => this.#votes.get(id));
+    return majorityVote(this.#confState.voters, (id) => this.#votes.get(id));
   }
 
   #adopt(members: readonly Progress[]): void {

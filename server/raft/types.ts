@@ -31,21 +31,11 @@ export type HardState = {
   readonly commit: number;
 };
 
-/**
- * The cluster configuration at some applied index. Each list is sorted and has no duplicates.
- *
- * While `votersOutgoing` is not empty, the configuration is *joint*: every decision requires a majority of `voters` and
- * a majority of `votersOutgoing` (Raft §6, dissertation §4.3).
- */
+/** The cluster configuration at some applied index. Each list is sorted and has no duplicates. */
 export type ConfState = {
   readonly voters: readonly MemberId[];
-  readonly votersOutgoing: readonly MemberId[];
-  /** Members that replicate the log but do not count toward quorums. Disjoint from both voter lists. */
+  /** Members that replicate the log but do not count toward quorums. Disjoint from `voters`. */
   readonly learners: readonly MemberId[];
-  /** Outgoing voters that become learners when the joint configuration is left. */
-  readonly learnersNext: readonly MemberId[];
-  /** Whether the leader leaves the joint configuration automatically. */
-  readonly autoLeave: boolean;
 };
 
 /** Metadata of a snapshot of the state after applying `index`. The snapshot's data never passes through Raft. */
@@ -58,13 +48,10 @@ export type RoleState = { readonly role: Role; readonly term: number; readonly l
 
 export const noEntryId: EntryId = { index: 0, term: 0 };
 
-export const emptyConfState: ConfState = {
-  voters: [],
-  votersOutgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
-};
+export const emptyConfState: ConfState = { voters: [], learners: [] };
+
+/** Stored configurations have these fields for joint consensus, which no release has used. Quorate 0.3 requires them. */
+export const unusedConfFields = { votersOutgoing: [], learnersNext: [], autoLeave: false } as const;
 
 export const emptyHardState: HardState = { term: 0, vote: undefined, commit: 0 };
 

@@ -34,7 +34,7 @@ export interface ApplyLoopOptions {
   /** Called with the outcome of each applied command. */
   readonly onOutcome: (outcome: ApplyOutcome, entry: Entry) => void;
   /** Applies a configuration change to both Raft and the state machine. */
-  readonly applyConfChange: (entry: Entry) => { readonly id: ProposalId; readonly outcome: ApplyOutcome } | undefined;
+  readonly applyConfChange: (entry: Entry) => { readonly id: ProposalId; readonly outcome: ApplyOutcome };
   /** Called for every applied entry, whichever member proposed it. */
   readonly onEntry: (entry: Entry, id: ProposalId | undefined) => void;
   /** Called when all entries up to `index` have been applied. */
@@ -247,8 +247,8 @@ export class ApplyLoop {
     }
     if (entry.kind === "conf-change") {
       const applied = this.#options.applyConfChange(entry);
-      this.#options.onEntry(entry, applied?.id);
-      if (applied !== undefined) proposals.resolve(applied.id, applied.outcome);
+      this.#options.onEntry(entry, applied.id);
+      proposals.resolve(applied.id, applied.outcome);
       return true;
     }
     const { id, principal, stamp, command } = proposals.envelopeOf(entry.data);

@@ -19,7 +19,7 @@
 // sector is therefore torn, and one without is corrupt.
 import { assert } from "../lib/assert.ts";
 import { crc32 } from "../lib/crc32.ts";
-import type { Entry, EntryKind, HardState, SnapshotMeta } from "../raft/types.ts";
+import { type Entry, type EntryKind, type HardState, type SnapshotMeta, unusedConfFields } from "../raft/types.ts";
 
 export const frameHeaderBytes = 24;
 const frameMagic = 0x51_46_52_4d; // "QFRM"
@@ -87,7 +87,9 @@ export class FrameEncoder {
   }
 
   addReset(snapshot: SnapshotMeta): void {
-    const confState = Buffer.from(JSON.stringify(snapshot.confState, (_, value) => encodeBigint(value)));
+    const confState = Buffer.from(
+      JSON.stringify({ ...snapshot.confState, ...unusedConfFields }, (_, value) => encodeBigint(value)),
+    );
     const at = this.#reserve(17 + confState.length);
     this.#bytes[at] = 3;
     this.#bytes.writeUIntLE(snapshot.index, at + 1, 6);
@@ -269,8 +271,14 @@ export function* decodeRecords(bytes: Buffer): IterableIterator<LogRecord> {
     } else {
       assert(kind === 3, () => `unknown record kind ${kind} at byte ${at} of a valid frame`);
       const textEnd = at + 17 + bytes.readUInt32LE(at + 13);
-      const confState = JSON.parse(bytes.toString("utf8", at + 17, textEnd), (_, value) => decodeBigint(value));
-      const snapshot = { index: bytes.readUIntLE(at + 1, 6), term: bytes.readUIntLE(at + 7, 6), confState };
+      const { voters, learners } = JSON.parse(bytes.toString("utf8", at + 17, textEnd), (_, value) =>
+        decodeBigint(value),
+      );
+      const snapshot = {
+        index: bytes.readUIntLE(at + 1, 6),
+        term: bytes.readUIntLE(at + 7, 6),
+        confState: { voters, learners },
+      };
       yield { kind: "reset", snapshot };
       at = textEnd;
     }

@@ -13,7 +13,7 @@ import { decodeEnvelope, encodeInternalCommand, type ProposalId } from "../../st
 import type { ApplyOutcome } from "../../state/outcome.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import type { PeerAddress, Transport } from "../transport.ts";
-import { checkLearnerReady, checkReconfiguration, stepsOf } from "./checks.ts";
+import { checkLearnerReady, checkReconfiguration, confChangeOf } from "./checks.ts";
 import { encodeConfState } from "./conf-state-codec.ts";
 
 export interface MembershipChangesOptions {
@@ -40,13 +40,11 @@ const retryMs = 50;
 export class MembershipChanges {
   readonly #options: MembershipChangesOptions;
   #confState: ConfState;
-  #isSoleVoter: boolean;
   #leader: bigint | undefined;
 
   constructor(options: MembershipChangesOptions) {
     this.#options = options;
     this.#confState = options.confState;
-    this.#isSoleVoter = isSoleVoter(options.confState, options.memberId);
   }
 
   /** Raft configuration at the applied index. */
@@ -56,12 +54,13 @@ export class MembershipChanges {
 
   /** Whether this member is the only voter. */
   get isSoleVoter(): boolean {
-    return this.#isSoleVoter;
+    const { voters } = this.#confState;
+    return voters.length === 1 && voters[0] === this.#options.memberId;
   }
 
   /** Whether this member is the only voter and there are no learners. */
   get isSingleMember(): boolean {
-    return this.#isSoleVoter && this.#confState.learners.length === 0;
+    return this.isSoleVoter && this.#confState.learners.length === 0;
   }
 
   /**
@@ -78,7 +77,7 @@ export class MembershipChanges {
       check?.();
       const id = this.#options.nextId();
       const context = encodeInternalCommand(id, machine.auth.principalToLog(principal), command);
-      const change = { transition: "auto", steps: stepsOf(command), context } as const;
+      const change = confChangeOf(command, context);
       this.#options.admit(command, encodeConfChange(change).length);
       const outcome = this.#options.node.proposeConfChange(change);
       const isBusy =
@@ -101,16 +100,10 @@ export class MembershipChanges {
   }
 
   /** Applies a `conf-change` entry to the state machine and to Raft. Returns its proposal ID and outcome. */
-  apply(entry: Entry): { readonly id: ProposalId; readonly outcome: ApplyOutcome } | undefined {
+  apply(entry: Entry): { readonly id: ProposalId; readonly outcome: ApplyOutcome } {
     const { machine, node } = this.#options;
     const change = decodeConfChange(entry.data);
     assert(change !== undefined, () => `entry ${entry.index} is not a configuration change`);
-    if (change.context.length === 0) {
-      // Raft proposed this entry itself, to leave a joint configuration.
-      machine.apply(entry.index, entry.term, undefined);
-      this.adopt(node.applyConfChange(entry));
-      return undefined;
-    }
     const { id, principal, command } = decodeEnvelope(change.context);
     const outcome = machine.apply(entry.index, entry.term, command, principal);
     // A change that the state machine rejects is skipped, identically on every member.
@@ -121,7 +114,6 @@ export class MembershipChanges {
   /** Switches to the configuration of a change or a snapshot. */
   adopt(confState: ConfState): void {
     this.#confState = confState;
-    this.#isSoleVoter = isSoleVoter(confState, this.#options.memberId);
     this.#options.machine.setConfiguration(encodeConfState(confState));
     this.updatePeers();
     this.#options.logger.log("info", "membership changed", {
@@ -151,9 +143,4 @@ export class MembershipChanges {
       this.#leader,
     );
   }
-}
-
-function isSoleVoter(confState: ConfState, memberId: bigint): boolean {
-  const { voters, votersOutgoing } = confState;
-  return voters.length === 1 && voters[0] === memberId && votersOutgoing.length === 0;
 }

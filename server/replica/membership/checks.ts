@@ -1,7 +1,7 @@
 // Safety checks for membership changes (`--strict-reconfig-check`), and their translation to Raft configuration
 // changes.
 
-import type { ConfChangeStep } from "../../raft/conf-change.ts";
+import type { ConfChange } from "../../raft/conf-change.ts";
 import { majoritySize } from "../../raft/quorum.ts";
 import type { Status } from "../../raft/status.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
@@ -22,17 +22,17 @@ export const connectedForMs = 5000;
 /** Fraction of the leader's log that a learner must have replicated before it can be promoted. */
 const readyShare = 0.9;
 
-/** Translates a membership command to Raft configuration change steps. */
-export function stepsOf(command: MembershipCommand): readonly ConfChangeStep[] {
+/** Translates a membership command to a Raft configuration change. */
+export function confChangeOf(command: MembershipCommand, context: Uint8Array): ConfChange {
   switch (command.kind) {
     case "member-add":
-      return [{ kind: command.member.isLearner ? "add-learner" : "add-voter", id: command.member.id }];
+      return { kind: command.member.isLearner ? "add-learner" : "add-voter", id: command.member.id, context };
     case "member-remove":
-      return [{ kind: "remove", id: command.id }];
+      return { kind: "remove", id: command.id, context };
     case "member-update":
-      return [{ kind: "update", id: command.id }];
+      return { kind: "update", id: command.id, context };
     case "member-promote":
-      return [{ kind: "add-voter", id: command.id }];
+      return { kind: "add-voter", id: command.id, context };
   }
 }
 

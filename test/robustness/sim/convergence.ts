@@ -134,7 +134,6 @@ export class Convergence {
       if (leases.size > 0) return `${leases.size} leases have not expired`;
       if (mvcc.position.sweptRevision < mvcc.compactRevision)
         return `member ${member.name} has not finished physical compaction`;
-      if (replica.raftStatus().confState.votersOutgoing.length > 0) return "the membership stays joint";
     }
     return undefined;
   }

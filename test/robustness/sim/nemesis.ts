@@ -450,9 +450,9 @@ export class Nemesis {
     if (this.#operations > 0 || leaderOf(this.#world) === undefined) return false;
     return running(this.#world).every(({ core }) => {
       if (core === undefined) return true;
-      const { voters, votersOutgoing } = core.replica.raftStatus().confState;
+      const { voters } = core.replica.raftStatus().confState;
       const spoiled = voters.filter((id) => id === member.id || this.#isSpoiled(id));
-      return votersOutgoing.length === 0 && voters.length >= 3 && spoiled.length * 2 < voters.length;
+      return voters.length >= 3 && spoiled.length * 2 < voters.length;
     });
   }
 

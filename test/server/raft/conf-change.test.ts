@@ -3,12 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { createRandom } from "../../../server/lib/random.ts";
-import {
-  type ConfChange,
-  type ConfChangeStep,
-  changeConfiguration,
-  isJoint,
-} from "../../../server/raft/conf-change.ts";
+import { type ConfChange, changeConfiguration } from "../../../server/raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../../../server/raft/conf-change-codec.ts";
 import { type ConfState, emptyConfState, noBytes } from "../../../server/raft/types.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -29,27 +24,14 @@ test("every change keeps voters and learners disjoint, and majorities overlappin
   for (let story = 0; story < 60; story++) {
     let confState: ConfState = { ...emptyConfState, voters: [1n] };
     for (let move = 0; move < 25; move++) {
-      const steps = Array.from({ length: random.below(4) }, () => ({
-        kind: (["add-voter", "add-learner", "remove"] as const)[random.below(3)] as ConfChangeStep["kind"],
-        id: BigInt(1 + random.below(5)),
-      }));
-      const change: ConfChange = {
-        transition: random.below(2) === 0 ? "auto" : "joint-explicit",
-        steps,
-        context: noBytes,
-      };
-      const result = changeConfiguration(confState, change);
-      if (result.kind === "rejected") continue;
+      const kind = (["add-voter", "add-learner", "remove"] as const)[random.below(3)]!;
+      const next = changeConfiguration(confState, { kind, id: BigInt(1 + random.below(5)), context: noBytes });
+      if (next === undefined) continue;
       changed++;
-      const next = result.confState;
       const where = `seed ${seed}, story ${story}: ${inspect(confState)} -> ${inspect(next)}`;
       assert(next.voters.length > 0, where);
-      for (const id of next.learners) assert(![...next.voters, ...next.votersOutgoing].includes(id), where);
-      for (const id of next.learnersNext) assert(next.votersOutgoing.includes(id) && !next.voters.includes(id), where);
-      // A joint and a simple configuration share a half; the majorities of two simple ones must overlap.
-      if (!isJoint(confState) && !isJoint(next)) assert(!canSplit(confState.voters, next.voters), where);
-      if (!isJoint(confState) && isJoint(next)) assert.deepEqual(next.votersOutgoing, confState.voters, where);
-      if (isJoint(confState)) assert.deepEqual(next.voters, confState.voters, where);
+      for (const id of next.learners) assert(!next.voters.includes(id), where);
+      assert(!canSplit(confState.voters, next.voters), where);
       confState = next;
     }
   }
@@ -57,20 +39,12 @@ test("every change keeps voters and learners disjoint, and majorities overlappin
 });
 
 test("a change round-trips through its encoding, and malformed bytes are rejected", () => {
-  const change: ConfChange = {
-    transition: "joint-explicit",
-    steps: [
-      { kind: "add-voter", id: 0xffff_ffff_ffff_fffen },
-      { kind: "remove", id: 7n },
-      { kind: "update", id: 1n },
-      { kind: "add-learner", id: 2n },
-    ],
-    context: new TextEncoder().encode("http://127.0.0.1:2380"),
-  };
-  const bytes = encodeConfChange(change);
-  assert.deepEqual(decodeConfChange(bytes), change);
-  const leave: ConfChange = { transition: "auto", steps: [], context: noBytes };
-  assert.deepEqual(decodeConfChange(encodeConfChange(leave)), leave);
+  for (const kind of ["add-voter", "add-learner", "remove", "update"] as const) {
+    const change: ConfChange = { kind, id: 0xffff_ffff_ffff_fffen, context: new TextEncoder().encode("context") };
+    assert.deepEqual(decodeConfChange(encodeConfChange(change)), change);
+  }
+  const bytes = encodeConfChange({ kind: "remove", id: 7n, context: Uint8Array.of(9) });
+  assert.equal(Buffer.from(bytes).toString("hex"), "0100000102000000000000000709", "the encoding of Quorate 0.3");
   for (const broken of [noBytes, bytes.slice(0, 12), bytes.with(0, 9), bytes.with(1, 3), bytes.with(4, 4)])
     assert.equal(decodeConfChange(broken), undefined);
 });

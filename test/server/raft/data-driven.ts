@@ -1,6 +1,6 @@
 // Commands of the data-driven tests. Output is queued until a command releases it, so any order can be tested.
 import assert from "node:assert/strict";
-import type { ConfChange, ConfChangeStep } from "../../../server/raft/conf-change.ts";
+import type { ConfChange } from "../../../server/raft/conf-change.ts";
 import { bootstrapSnapshot } from "../../../server/raft/config.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
@@ -258,12 +258,6 @@ export class Story {
 }
 
 function parseChange(command: TestCommand): ConfChange {
-  const steps = command.input
-    .split("\n")
-    .filter((line) => line !== "")
-    .map((line) => {
-      const [kind, id] = line.split(" ");
-      return { kind: kind as ConfChangeStep["kind"], id: BigInt(id as string) };
-    });
-  return { transition: argValue(command, "transition", "auto") as ConfChange["transition"], steps, context: noBytes };
+  const [kind, id] = command.input.trim().split(" ");
+  return { kind: kind as ConfChange["kind"], id: BigInt(id as string), context: noBytes };
 }

@@ -9,12 +9,9 @@ export function randomId({ term, index }: EntryId): string {
   return `${term}/${index}`;
 }
 
-export function drawConfState({ voters, votersOutgoing, learners, learnersNext, autoLeave }: ConfState): string {
+export function drawConfState({ voters, learners }: ConfState): string {
   const parts = [`(${voters.join(" ")})`];
-  if (votersOutgoing.length > 0) parts.push(`&& (${votersOutgoing.join(" ")})`);
   if (learners.length > 0) parts.push(`learners (${learners.join(" ")})`);
-  if (learnersNext.length > 0) parts.push(`next (${learnersNext.join(" ")})`);
-  if (autoLeave) parts.push("auto-leave");
   return parts.join(" ");
 }
 
@@ -26,8 +23,7 @@ export function drawEntry(entry: Entry): string {
       return `${randomId(entry)} "${new TextDecoder().decode(entry.data)}"`;
     case "conf-change": {
       const change = decodeConfChange(entry.data);
-      const steps = change?.steps.map(({ kind, id }) => `${kind} ${id}`).join(", ") ?? "?";
-      return `${randomId(entry)} ${steps === "" ? "leave joint" : steps}`;
+      return `${randomId(entry)} ${change?.kind} ${change?.id}`;
     }
     default:
       return entry.kind satisfies never;

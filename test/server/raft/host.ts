@@ -188,8 +188,8 @@ export class Host {
 
   #applyConfChange(entry: Entry): Pick<AppliedState, "confState" | "removed"> {
     const { confState: before, removed } = this.applied;
-    const steps = decodeConfChange(entry.data)?.steps ?? [];
-    if (steps.some(({ kind, id }) => kind !== "remove" && removed.includes(id))) return this.applied;
+    const change = decodeConfChange(entry.data);
+    if (change !== undefined && change.kind !== "remove" && removed.includes(change.id)) return this.applied;
     const confState = this.node.applyConfChange(entry);
     const gone = membersOf(before).filter((id) => !membersOf(confState).includes(id));
     return { confState, removed: [...removed, ...gone] };

@@ -64,11 +64,11 @@ export const memberRules: readonly Rule[] = [
   }),
 
   rule("an invalid configuration change is rejected before it is appended", () => {
-    const group = new Group({ voters: [1n, 2n] });
+    const group = new Group({ voters: [1n], learners: [2n] });
     group.elect(1n);
     const { node } = group.host(1n);
     const last = node.status().lastIndex;
-    for (const what of [change(remove(1n), remove(2n)), change()])
+    for (const what of [change(remove(1n)), change(addLearner(1n))])
       assert.deepEqual(node.proposeConfChange(what), { kind: "rejected", reason: "conf-change-invalid" });
     assert.equal(node.status().lastIndex, last);
   }),
@@ -93,61 +93,6 @@ export const memberRules: readonly Rule[] = [
     changeAndSettle(group, change(addVoter(4n)));
     assert.deepEqual(group.host(4n).applied.confState.voters, [1n, 2n, 3n, 4n]);
     assert.equal(group.host(4n).node.status().lastIndex, group.host(1n).node.status().lastIndex);
-  }),
-
-  rule("§6: through a joint configuration both majorities decide, and the leader leaves it by itself", () => {
-    const group = new Group({ voters });
-    for (const newcomer of [4n, 5n]) group.join(newcomer);
-    group.elect(1n);
-    group.host(1n).compact();
-    group.isolate(4n);
-    group.isolate(5n);
-    // Replace two voters. Entering the joint configuration needs the old majority; leaving it needs both.
-    group.host(1n).node.proposeConfChange(change(remove(2n), remove(3n), addVoter(4n), addVoter(5n)));
-    group.tick(3);
-    const { confState } = group.host(1n).applied;
-    assert.deepEqual([confState.voters, confState.votersOutgoing], [[1n, 4n, 5n], voters]);
-    group.heal();
-    group.tick(3);
-    for (const member of [1n, 4n, 5n]) {
-      const state = group.host(member).applied.confState;
-      assert.deepEqual([state.voters, state.votersOutgoing, state.autoLeave], [[1n, 4n, 5n], [], false]);
-    }
-  }),
-
-  rule("§6: an explicit joint configuration stays until it is left on demand, and allows no other change", () => {
-    const group = new Group({ voters });
-    group.elect(1n);
-    changeAndSettle(group, { transition: "joint-explicit", steps: [addLearner(3n)], context: noBytes });
-    const { confState } = group.host(2n).applied;
-    assert.deepEqual([confState.votersOutgoing, confState.learnersNext], [voters, [3n]]);
-    group.tick(20);
-    assert.deepEqual(group.host(1n).node.proposeConfChange(change(addVoter(4n))), {
-      kind: "rejected",
-      reason: "conf-change-in-flight",
-    });
-    changeAndSettle(group, change());
-    for (const member of voters) {
-      const left = group.host(member).applied.confState;
-      assert.deepEqual([left.voters, left.votersOutgoing, left.learners], [[1n, 2n], [], [3n]]);
-    }
-  }),
-
-  rule("§6: a leader that takes over in a joint configuration leaves it", () => {
-    const group = new Group({ voters });
-    group.join(4n);
-    group.elect(1n);
-    group.host(1n).compact();
-    group.host(1n).node.proposeConfChange({ transition: "joint-implicit", steps: [addVoter(4n)], context: noBytes });
-    group.intercept = (sent) =>
-      sent.type === "append" && sent.entries.some(({ kind, data }) => kind === "conf-change" && data.length === 4)
-        ? undefined
-        : sent;
-    group.tick(2);
-    group.host(1n).crash();
-    group.intercept = (sent) => sent;
-    group.tick(60);
-    assert.deepEqual(group.host(2n).applied.confState.votersOutgoing, []);
   }),
 
   rule("§4.2.2: a leader that removes itself commits that, hands over, and there is no gap", () => {

@@ -1,6 +1,6 @@
 // Checks Raft's safety properties from outside, with access to every member's output and disk.
 import assert from "node:assert/strict";
-import { isJoint, isVoter, membersOf } from "../../../server/raft/conf-change.ts";
+import { membersOf } from "../../../server/raft/conf-change.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import { majorityVote } from "../../../server/raft/quorum.ts";
 import type { Ready } from "../../../server/raft/ready.ts";
@@ -149,11 +149,7 @@ export class Oracle implements HostObserver {
       if (disk.firstIndex() > entry.index || disk.term(entry.index) === entry.term) holders.add(id);
     // The committing leader may be up to two configuration changes behind.
     const recent = this.#confStates.slice(-3);
-    const durable = recent.some(({ confState }) =>
-      [confState.voters, confState.votersOutgoing].every(
-        (half) => majorityVote(half, (id) => holders.has(id)) === "won",
-      ),
-    );
+    const durable = recent.some(({ confState }) => majorityVote(confState.voters, (id) => holders.has(id)) === "won");
     const numbers = `only ${[...holders]} hold it, of ${draw(recent)}`;
     assert(
       durable,
@@ -169,10 +165,6 @@ export class Oracle implements HostObserver {
   /** Whether a member belongs to the newest configuration. */
   isMember(id: MemberId): boolean {
     const { confState } = this;
-    return isVoter(confState, id) || confState.learners.includes(id);
-  }
-
-  get joint(): boolean {
-    return isJoint(this.confState);
+    return confState.voters.includes(id) || confState.learners.includes(id);
   }
 }

@@ -3,18 +3,11 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import {
-  type JointConfig,
-  jointReached,
-  jointVote,
-  majorityReached,
-  majorityVote,
-} from "../../../server/raft/quorum.ts";
+import { majorityReached, majorityVote } from "../../../server/raft/quorum.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
 import { argValues, runDataDriven, type TestCommand } from "../../support/datadriven.ts";
 import { externalPath } from "../../support/external-data.ts";
 
-const uniqueIds = (...lists: readonly (readonly MemberId[])[]): MemberId[] => [...new Set(lists.flat())];
 const byId = (a: MemberId, b: MemberId): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /** Draws each member's index as a bar whose length is the number of members behind it; `?` means no index. */
@@ -34,10 +27,8 @@ function drawReached(ids: readonly MemberId[], reached: ReadonlyMap<MemberId, nu
 function runQuorumCommand(command: TestCommand): string {
   const ids = (key: string): MemberId[] =>
     (argValues(command, key) ?? []).filter((word) => word !== "zero").map((word) => BigInt(word));
-  const config: JointConfig = { incoming: ids("cfg").sort(byId), outgoing: ids("cfgj").sort(byId) };
-  // Values are listed in the order of cfg, then of those only in cfgj.
-  const members = uniqueIds(ids("cfg"), ids("cfgj"));
-  const isJoint = argValues(command, "cfgj") !== undefined;
+  const config = ids("cfg").sort(byId);
+  const members = ids("cfg");
   const values = <T>(key: string, parse: (word: string) => T): Map<MemberId, T> =>
     new Map(
       (argValues(command, key) ?? []).flatMap((word, i) =>
@@ -47,19 +38,19 @@ function runQuorumCommand(command: TestCommand): string {
   if (command.name === "vote") {
     const votes = values("votes", (word) => word === "y");
     const vote = (id: MemberId): boolean | undefined => votes.get(id);
-    const result = isJoint ? jointVote(config, vote) : majorityVote(config.incoming, vote);
+    const result = majorityVote(config, vote);
     return { pending: "VotePending", won: "VoteWon", lost: "VoteLost" }[result];
   }
   assert.equal(command.name, "committed", command.at);
   const indexes = values("idx", Number);
   const reached = (id: MemberId): number => indexes.get(id) ?? 0;
-  const result = isJoint ? jointReached(config, reached) : majorityReached(config.incoming, reached);
+  const result = majorityReached(config, reached);
   return drawReached(members, indexes) + (result === Number.POSITIVE_INFINITY ? "∞" : String(result));
 }
 
 test("quorum vectors", () => {
   const folder = externalPath("spec/raft-vectors/quorum");
-  const files = readdirSync(folder);
+  const files = readdirSync(folder).filter((name) => name.startsWith("majority"));
   assert(files.length > 0, folder);
   for (const file of files) runDataDriven(join(folder, file), runQuorumCommand, false);
 });

@@ -4,7 +4,7 @@ import { bootstrapSnapshot } from "../../../server/raft/config.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
 import { Group } from "./group.ts";
 import { Host } from "./host.ts";
-import { addVoter, alone, append, encode, entriesOf, id, lead, message, type Rule, rule, take } from "./rule.ts";
+import { alone, append, entriesOf, id, lead, message, type Rule, rule, take } from "./rule.ts";
 
 const voters: readonly MemberId[] = [1n, 2n, 3n];
 const accepted = (from: MemberId, term: number, index: number) =>
@@ -195,32 +195,13 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, [{ kind: "dropped", id: read }]);
   }),
 
-  rule("learners, or only one half of a joint configuration, cannot confirm a read", () => {
+  rule("learners cannot confirm a read", () => {
     const group = new Group({ voters: [1n, 2n], learners: [3n] });
     group.elect(1n);
     group.isolate(2n);
     ask(group.host(1n));
     group.tick(2);
     assert.deepEqual(group.host(1n).readStates, []);
-    const joint = new Group({ voters: [1n, 2n, 3n] });
-    for (const newcomer of [4n, 5n, 6n]) joint.join(newcomer);
-    joint.elect(1n);
-    joint.host(1n).compact();
-    joint.host(1n).node.proposeConfChange({
-      transition: "joint-explicit",
-      steps: [4n, 5n, 6n].map(addVoter),
-      context: encode(""),
-    });
-    joint.tick(3);
-    assert.equal(joint.host(1n).applied.confState.voters.length, 6);
-    joint.isolate(2n);
-    joint.isolate(3n);
-    ask(joint.host(1n));
-    joint.tick(2);
-    assert.deepEqual(joint.host(1n).readStates, []);
-    joint.heal();
-    joint.tick(2);
-    assert.equal(joint.host(1n).readStates[0]?.kind, "confirmed");
   }),
 
   rule("reads that wait are limited", () => {

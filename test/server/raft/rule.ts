@@ -1,6 +1,6 @@
 // A Raft rule and a scenario that checks it. Scenarios run as tests, and again against each mutant.
 import assert from "node:assert/strict";
-import type { ConfChange, ConfChangeStep } from "../../../server/raft/conf-change.ts";
+import type { ConfChange } from "../../../server/raft/conf-change.ts";
 import { encodeConfChange } from "../../../server/raft/conf-change-codec.ts";
 import { bootstrapSnapshot, type RaftOptions } from "../../../server/raft/config.ts";
 import type { Message, MessageType } from "../../../server/raft/message.ts";
@@ -25,11 +25,9 @@ export const entry = (term: number, index: number, text = `${term}/${index}`): E
 /** Creates entries with the given terms, starting at index 2, after the bootstrap snapshot. */
 export const entriesOf = (...terms: readonly number[]): Entry[] => terms.map((term, i) => entry(term, i + 2));
 
-export const change = (...steps: readonly ConfChangeStep[]): ConfChange => ({
-  transition: "auto",
-  steps,
-  context: noBytes,
-});
+type ConfChangeStep = Omit<ConfChange, "context">;
+
+export const change = (step: ConfChangeStep): ConfChange => ({ ...step, context: noBytes });
 
 export const addVoter = (id: MemberId): ConfChangeStep => ({ kind: "add-voter", id });
 export const addLearner = (id: MemberId): ConfChangeStep => ({ kind: "add-learner", id });

@@ -2,7 +2,7 @@
 // membership changes and compaction. After the fault phase, everything is healed and the members must converge.
 import assert from "node:assert/strict";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import { type ConfChange, type ConfChangeStep, isVoter, membersOf } from "../../../server/raft/conf-change.ts";
+import { membersOf } from "../../../server/raft/conf-change.ts";
 import { bootstrapSnapshot, type RaftOptions } from "../../../server/raft/config.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import { type MemberId, noBytes, type SnapshotMeta } from "../../../server/raft/types.ts";
@@ -44,7 +44,6 @@ export type SimulationCounts = {
 
 const one = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 const pattern = new TextEncoder();
-const leaveJoint: ConfChange = { transition: "auto", steps: [], context: noBytes };
 
 export class Simulation {
   readonly counts: SimulationCounts = {
@@ -198,7 +197,7 @@ export class Simulation {
     const { confState } = host.applied;
     if (confState.voters.length === 0 || membersOf(confState).includes(host.id)) return;
     const isTold = [...this.#hosts.values()].some(
-      ({ id, applied }) => isVoter(applied.confState, id) && !membersOf(applied.confState).includes(host.id),
+      ({ id, applied }) => applied.confState.voters.includes(id) && !membersOf(applied.confState).includes(host.id),
     );
     if (isTold && host.node.status().role !== "leader" && this.#chance(this.#faults, 0.05)) this.#retired.add(host);
   }
@@ -377,23 +376,14 @@ export class Simulation {
   #changeMembers(host: Host): void {
     const random = this.#workload;
     const { voters, learners } = this.#oracle.confState;
-    const steps: ConfChangeStep[] = [];
-    for (let i = one(random, [1, 1, 1, 2, 3]); i > 0; i--) {
-      const known = [...voters, ...learners];
-      // Member IDs are never reused.
-      if (this.#wasMember(BigInt(this.#idNext))) this.#idNext++;
-      const id =
-        known.length < 6 && this.#idNext < 20 && random.below(2) === 0 ? BigInt(this.#idNext) : one(random, known);
-      if (!this.#hosts.has(id)) this.#join(id);
-      steps.push({ kind: one(random, ["add-voter", "add-voter", "add-learner", "remove"] as const), id });
-    }
-    const leave = this.#oracle.joint && random.below(2) === 0;
-    const change: ConfChange = {
-      transition: leave ? "auto" : one(random, ["auto", "auto", "joint-implicit", "joint-explicit"] as const),
-      steps: leave ? [] : steps,
-      context: noBytes,
-    };
-    const outcome = host.node.proposeConfChange(change);
+    const known = [...voters, ...learners];
+    // Member IDs are never reused.
+    if (this.#wasMember(BigInt(this.#idNext))) this.#idNext++;
+    const id =
+      known.length < 6 && this.#idNext < 20 && random.below(2) === 0 ? BigInt(this.#idNext) : one(random, known);
+    if (!this.#hosts.has(id)) this.#join(id);
+    const kind = one(random, ["add-voter", "add-voter", "add-learner", "remove"] as const);
+    const outcome = host.node.proposeConfChange({ kind, id, context: noBytes });
     if (outcome.kind !== "rejected") this.counts.confChanges++;
     if (outcome.kind === "forwarded")
       this.#forwarded.set(`${host.id}/${host.life}/${outcome.sequence}`, `change ${this.#now}`);
@@ -419,7 +409,6 @@ export class Simulation {
       this.#step();
       const members = [...this.#hosts.values()].filter(({ id, isUp }) => isUp && this.#oracle.isMember(id));
       const leaders = members.filter((host) => host.node.status().role === "leader");
-      if (this.#oracle.joint) leaders[0]?.node.proposeConfChange(leaveJoint);
       const target = one(this.#workload, members);
       if (marker === undefined || this.#now % 40 === 0) marker = this.#propose(target, 0);
       const last = this.#oracle.committedIndex;

@@ -226,9 +226,6 @@ export const snapshotRules: readonly Rule[] = [
     });
     group.settle();
     assert.deepEqual(group.host(2n).rejections, [{ sequence: 4, count: 1, reason: "uncommitted-full" }]);
-    const strict = new Group({ voters, raft: { forwardProposals: false } });
-    strict.elect(1n);
-    assert.deepEqual(strict.host(2n).node.propose(encode("a")), { kind: "rejected", reason: "not-leader" });
   }),
 
   rule("a forwarded proposal enters the log once, however often and late its message comes", () => {

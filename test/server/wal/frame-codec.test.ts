@@ -153,10 +153,7 @@ test("records round-trip through the encoding", (t) => {
           term: big(),
           confState: {
             voters: [1n, 0xffff_ffff_ffff_ffffn],
-            votersOutgoing: [2n],
-            learners: [],
-            learnersNext: [3n],
-            autoLeave: random.below(2) === 0,
+            learners: [3n],
           },
         };
         encoder.addReset(snapshot);

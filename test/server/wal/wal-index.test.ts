@@ -33,7 +33,7 @@ test("the index returns the term and frame of every entry after truncations and 
         entries.clear();
         index.addReset({
           ...first,
-          confState: { voters: [1n], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false },
+          confState: { voters: [1n], learners: [] },
         });
       } else {
         if (random.below(4) === 0) term++;

@@ -117,7 +117,7 @@ class WalModelTest {
 
   #resetSave(last: number, term: number): Save {
     const index = last + 1 + this.#random.below(5);
-    const confState = { voters: [1n], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+    const confState = { voters: [1n], learners: [] };
     this.#released = index;
     const snapshot = { index, term: Math.max(1, term), confState };
     return saveOf(this.#saveId + 1, [], { term: Math.max(1, term), commit: index }, snapshot);
@@ -467,7 +467,7 @@ test("a frame larger than a segment gets a segment of its size", async () => {
 test("the snapshot of the last reset is recovered after a restart", async () => {
   const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk);
-  const confState = { voters: [1n, 2n], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+  const confState = { voters: [1n, 2n], learners: [] };
   await saveNow(opened, saveOf(1, [entryOf(1, 1), entryOf(2, 1)]));
   await saveNow(opened, saveOf(2, [], { term: 4, commit: 2 }, { index: 50, term: 4, confState }));
   await saveNow(opened, saveOf(3, [entryOf(51, 4)]));
