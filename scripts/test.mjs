@@ -33,6 +33,10 @@ const { values: flags, positionals } = parseArgs({
 });
 const clientSide = ["test/sdk/", "test/recipes/", "test/server/discovery/", "test/server/diagnostics/"];
 const words = flags.etcd !== undefined && positionals.length === 0 ? clientSide : positionals;
+// More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
+// the files of a suite start, the fewer of them run at once.
+const isHeavy = flags.stress || flags.long || flags.browser || flags.etcd !== undefined;
+const concurrency = isHeavy ? 3 : flags.slow || words.length > 0 ? 4 : 5;
 
 function fail(message) {
   process.stderr.write(`${message}\n`);
@@ -95,8 +99,7 @@ function runTests(files, node, series) {
     // Source maps slow down the start of every test file, so whole suites report positions in dist/.
     ...(words.length > 0 ? ["--enable-source-maps"] : []),
     "--test",
-    // More files than the two cores of a small CI machine, because many tests wait for timers.
-    `--test-concurrency=${flags.stress || flags.long || flags.browser || series !== undefined ? 3 : 4}`,
+    `--test-concurrency=${concurrency}`,
     `--test-timeout=${flags.long ? 14_400_000 : 600_000}`,
     "--test-reporter=spec",
     ...files.map((file) => join("dist", "test", file.replace(/ts$/, "js"))),

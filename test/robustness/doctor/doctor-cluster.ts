@@ -186,6 +186,24 @@ export class DoctorCluster implements AsyncDisposable {
     return [leader, second!, third!];
   }
 
+  /** Like `diagnose`, but keeps `leader` in office. On a busy machine, an election can change the members' roles. */
+  async diagnoseUnder(leader: DoctorMember, codes: readonly Finding["code"][]): Promise<Diagnosis> {
+    const restoreLeader = async (): Promise<void> => {
+      await using client = await this.connect([leader]);
+      const { header, leaderId } = await client.maintenance.status();
+      const current = (await client.cluster.list()).members.find(({ id }) => id === leaderId);
+      if (current === undefined || leaderId === header.memberId) return;
+      await using atCurrent = await this.connect([this.member(current.name)]);
+      // Another election makes the transfer fail. The next attempt repeats it.
+      await atCurrent.maintenance.moveLeader(header.memberId).catch((error) => console.log(`# ${error}`));
+    };
+    return diagnose(codes, this.loginFlags(), () => this.#logs(), restoreLeader);
+  }
+
+  #logs(): string {
+    return this.members.map(({ process }) => process?.stderr.slice(-2500)).join("\n\n");
+  }
+
   /** The endpoint and TLS flags. The common name of `certificate` is the user, unless `--user` is given. */
   flags(certificate: string, members: readonly DoctorMember[] = this.members): readonly string[] {
     const { certFile, keyFile } = this.#files(certificate);
@@ -200,7 +218,7 @@ export class DoctorCluster implements AsyncDisposable {
 
   /** Runs the doctor until it reports exactly `codes`, apart from good findings. */
   async diagnose(codes: readonly Finding["code"][], flags = this.loginFlags()): Promise<Diagnosis> {
-    return diagnose(codes, flags, () => this.members.map(({ process }) => process?.stderr.slice(-2500)).join("\n\n"));
+    return diagnose(codes, flags, () => this.#logs());
   }
 
   run(finding: Finding): Promise<string> {
@@ -248,15 +266,18 @@ export type Diagnosis = (code: Finding["code"]) => Finding;
  * Runs the doctor until it reports exactly `codes`, apart from good findings. Members need time to notice a fault.
  *
  * @param logs Returns the members' logs, for the error message.
+ * @param prepare Runs before each attempt.
  */
 export async function diagnose(
   codes: readonly Finding["code"][],
   flags: readonly string[],
   logs: () => string,
+  prepare?: () => Promise<void>,
 ): Promise<Diagnosis> {
   let findings: readonly Finding[] = [];
   let dialTimeoutMs = 2000;
   const isExpected = async (): Promise<boolean> => {
+    await prepare?.();
     const env = { QUORATECTL_DIAL_TIMEOUT: `${dialTimeoutMs}ms` };
     // A short timeout reports an outage sooner, but a busy machine needs a longer one.
     dialTimeoutMs = Math.min(20_000, Math.round(dialTimeoutMs * 1.5));

@@ -136,10 +136,10 @@ export const memberScenarios: readonly Scenario[] = [
     title: "two followers are partitioned",
     isInCi: true,
     async run(cluster) {
-      const [, first, second] = await cluster.byRole();
+      const [leader, first, second] = await cluster.byRole();
       cluster.network.block(first.name, second.name);
       cluster.network.block(second.name, first.name);
-      const { text } = (await cluster.diagnose(["peer.partitioned"]))("peer.partitioned");
+      const { text } = (await cluster.diagnoseUnder(leader, ["peer.partitioned"]))("peer.partitioned");
       assert.match(text, new RegExp(`^${first.name} and ${second.name} .* Repair the network between them`));
       cluster.network.heal();
     },
@@ -147,9 +147,9 @@ export const memberScenarios: readonly Scenario[] = [
   {
     title: "a firewall blocks one direction between two followers",
     async run(cluster) {
-      const [, first, second] = await cluster.byRole();
+      const [leader, first, second] = await cluster.byRole();
       cluster.network.block(second.name, first.name);
-      const { text } = (await cluster.diagnose(["peer.oneWay"]))("peer.oneWay");
+      const { text } = (await cluster.diagnoseUnder(leader, ["peer.oneWay"]))("peer.oneWay");
       assert.match(text, new RegExp(`^${second.name} cannot connect to ${first.name} at ${first.peerUrl}.* Allow`));
       cluster.network.heal();
     },

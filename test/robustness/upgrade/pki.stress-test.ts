@@ -9,14 +9,15 @@ import { cleanEnvironment } from "../../e2e/cli/run-program.ts";
 import { asRoot, mustRunCli } from "../../server/pki/managed-cluster.ts";
 import { enrollWith, requestKeys } from "../../server/pki/outsider.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { isLongRun } from "../../support/iterations.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { buildCommit, release03Commit } from "./old-build.ts";
+import { buildCommit, release03Commit, transpileCommit } from "./old-build.ts";
 
 test("join tokens, removal and rotation during and after an upgrade from 0.3", async (t) => {
-  const oldProgram = buildCommit(release03Commit);
+  const oldProgram = isLongRun ? buildCommit(release03Commit) : transpileCommit(release03Commit, tempDir(t));
   const dir = tempDir(t);
   const env = { ...cleanEnvironment(), HOME: dir, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };
   const define = async (name: string, ...first: string[]) => {

@@ -10,7 +10,7 @@ import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, budgetBytes, clientOf, enableAuth, startLimited } from "./limited-member.ts";
 import { linuxOnly } from "./process-usage.ts";
-import { field, frame, RawGrpc } from "./raw-grpc.ts";
+import { field, frame, RawGrpc, type RawResponse, responseOf } from "./raw-grpc.ts";
 
 const watchPath = "/etcdserverpb.Watch/Watch";
 const rangePath = "/etcdserverpb.KV/Range";
@@ -113,9 +113,20 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
     return await raw.call(path, frame(request));
   };
 
+  // While other lists wait, the member drops a response that has been read at less than 10 MB/s for two seconds. On a busy
+  // machine this client can be that slow, and then it asks again once the others are done. Any earlier drop is a failure.
+  const listAll = async (): Promise<RawResponse | undefined> => {
+    using raw = new RawGrpc(member.endpoint);
+    let startMs = Number.POSITIVE_INFINITY;
+    const stream = raw.open(rangePath).once("response", () => (startMs = performance.now()));
+    const response = await responseOf(stream.end(frame(range)));
+    return response.status === -1 && performance.now() - startMs > 1500 ? undefined : response;
+  };
+
   await t.test("four concurrent lists of 100 MB are all served", (subtest) =>
     assertWithinBudget(subtest, [member], client, async () => {
-      for (const { status, message, sizeBytes } of await Promise.all([1, 2, 3, 4].map(() => call(rangePath, range)))) {
+      for (const response of await Promise.all([1, 2, 3, 4].map(listAll))) {
+        const { status, message, sizeBytes } = response ?? (await call(rangePath, range));
         assert.equal(status, 0, message);
         assert(sizeBytes > 100_000_000);
       }
