@@ -63,7 +63,8 @@ test("timeouts fire for the clients while the server is paused", async (t) => {
 test("a nightly job runs once per night on two instances, with auth enabled", async (t) => {
   const { server, client, open } = await start(t);
   // Time stands still while the password is hashed on another thread.
-  await Promise.all([client.auth.users.add("root", "secret", { timeout: "200ms" }), server.advance("1s")]);
+  const adding = client.auth.users.add("root", "secret", { timeout: "1m" }).then(() => "added");
+  assert.equal(await Promise.race([adding, server.advance("200ms")]), "added");
   await client.auth.users.grantRole("root", "root");
   await client.auth.enable();
   server.setTime("2030-01-01T02:59:30Z");
