@@ -10,7 +10,7 @@ import { ConfigError, clusterSource, defaultsSource, envSource, fileSource, load
 import { op } from "../../sdk/index.ts";
 import { eachTarget as eachServer, rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, lenientLiveness } from "./support.ts";
+import { connectThroughProxy } from "./support.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "quorate-config-sources-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
@@ -76,7 +76,7 @@ eachServer(
     });
 
     test("digits are accepted for a string, also from the lastGood file", async () => {
-      await using proxied = await connectThroughProxy(world, lenientLiveness);
+      await using proxied = await connectThroughProxy(world);
       const prefix = world.prefix();
       await proxied.client.kv.put(`${prefix}db/password`, "483920");
       const options = {

@@ -8,7 +8,7 @@ import { InvalidArgumentError, SchemaError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const ids = (list: readonly { readonly id: string }[]): string => list.map(({ id }) => id).join(" ");
 
@@ -89,7 +89,7 @@ eachTarget((world) => {
   });
 
   test("leave() returns during an outage and completes later", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using cut = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}g`;
     const session = await openSession(cut.client, { ttl: "60s" });

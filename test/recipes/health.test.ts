@@ -1,9 +1,11 @@
 // Tests of how the registry shows unhealthy processes and the registrations of go-zero.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, Registry } from "../../recipes/index.ts";
 import { connect } from "../../sdk/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { otherResolvers, startHttpTarget, unrouted, untilInstance } from "./health-support.ts";
 import { eachTarget, keysBelow } from "./support.ts";
@@ -18,46 +20,6 @@ function switchableCheck() {
 }
 
 eachTarget((world) => {
-  test("a process that fails its check is shown as unhealthy with the reason, and no resolver routes to it", async () => {
-    const client = await world.connect();
-    const prefix = world.prefix();
-    const service = `${prefix}s`;
-    const registry = new Registry(client);
-    const { state, check } = switchableCheck();
-    const registration = await registry.register({ service, address: "a:1", zone: "eu-1", weight: 2, check });
-    await using resolver = await registry.resolve(service, { nested: true });
-    await using catalog = await registry.catalog({ prefix });
-    await using list = await registry.services({ prefix });
-    const problems: string[] = [];
-    resolver.on("invalid", (key) => problems.push(`invalid ${key}`));
-    // The removal of the endpoint key waits only 500 ms for the status key. Recovery has no such limit.
-    const overlapUntilMs = performance.now() + 500;
-    catalog.on("change", () => {
-      const isOverdue = state.failure !== undefined && performance.now() >= overlapUntilMs;
-      if (catalog.instances(service).length === 0 && !isOverdue) problems.push("the instance disappeared");
-    });
-
-    state.failure = "database is down";
-    const { instanceId, key } = await untilInstance(registry, service, { state: "unhealthy", reason: state.failure });
-    assert.deepEqual([instanceId, key], [registration.instanceId, registration.key]);
-    assert.deepEqual(await otherResolvers(client, service), unrouted);
-    await waitFor("the resolver drops it although it was the last", () => resolver.endpoints.length === 0);
-    await waitFor("the views show it", () => list.services[0]?.unhealthy === 1 && !catalog.endpoints(service).length);
-    const { id, zone, weight, reason, checks } = catalog.instances(service)[0]!;
-    assert.deepEqual([id, zone, weight, reason, checks[0]?.status], ["a:1", "eu-1", 2, state.failure, "critical"]);
-    assert.deepEqual([catalog.services, list.services[0]?.instances], [[service], 0]);
-
-    state.failure = undefined;
-    await waitFor("only the endpoint key is left", async () => (await keysBelow(client, prefix)).join() === key);
-    assert.deepEqual(await otherResolvers(client, service), { go: ["a:1"], earlier: ["a:1"] });
-    assert.deepEqual(problems, []);
-
-    state.failure = "x".repeat(100_000);
-    assert.equal((await untilInstance(registry, service, { state: "unhealthy" })).reason?.length, 501);
-    assert.deepEqual(await registration.close({ timeout: "1m" }), { removed: true });
-    assert.deepEqual(await keysBelow(client, prefix), []);
-  });
-
   test("an unhealthy or drained process is shown again after its session expired", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -159,3 +121,43 @@ test("a role on <service>/ suffices to register, drain, add and check instances"
   assert.equal(await registry.persistent.remove(ref), true);
   await assert.rejects(registry.checker({ allow: [] }), { code: "PERMISSION_DENIED" });
 });
+
+simulate(
+  "a process that fails its check is shown as unhealthy with the reason, and no resolver routes to it",
+  async (world) => {
+    const client = await world.connect();
+    const prefix = "test/";
+    const service = `${prefix}s`;
+    const registry = new Registry(client);
+    const { state, check } = switchableCheck();
+    const registration = await registry.register({ service, address: "a:1", zone: "eu-1", weight: 2, check });
+    await using resolver = await registry.resolve(service, { nested: true });
+    await using catalog = await registry.catalog({ prefix });
+    await using list = await registry.services({ prefix });
+    const problems: string[] = [];
+    resolver.on("invalid", (key) => problems.push(`invalid ${key}`));
+    catalog.on("change", () => {
+      if (catalog.instances(service).length === 0) problems.push("the instance disappeared");
+    });
+
+    state.failure = "database is down";
+    const { instanceId, key } = await untilInstance(registry, service, { state: "unhealthy", reason: state.failure });
+    assert.deepEqual([instanceId, key], [registration.instanceId, registration.key]);
+    assert.deepEqual(await otherResolvers(client, service), unrouted);
+    await waitFor("the resolver drops it although it was the last", () => resolver.endpoints.length === 0);
+    await waitFor("the views show it", () => list.services[0]?.unhealthy === 1 && !catalog.endpoints(service).length);
+    const { id, zone, weight, reason, checks } = catalog.instances(service)[0]!;
+    assert.deepEqual([id, zone, weight, reason, checks[0]?.status], ["a:1", "eu-1", 2, state.failure, "critical"]);
+    assert.deepEqual([catalog.services, list.services[0]?.instances], [[service], 0]);
+
+    state.failure = undefined;
+    await waitFor("only the endpoint key is left", async () => (await keysBelow(client, prefix)).join() === key);
+    assert.deepEqual(await otherResolvers(client, service), { go: ["a:1"], earlier: ["a:1"] });
+    assert.deepEqual(problems, []);
+
+    state.failure = "x".repeat(100_000);
+    assert.equal((await untilInstance(registry, service, { state: "unhealthy" })).reason?.length, 501);
+    assert.deepEqual(await registration.close({ timeout: "1m" }), { removed: true });
+    assert.deepEqual(await keysBelow(client, prefix), []);
+  },
+);

@@ -9,7 +9,7 @@ import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
   test("a delayed join that was retried leaves no second key", async () => {
@@ -41,7 +41,7 @@ eachTarget((world) => {
   });
 
   test("a partitioned holder's signal aborts before the next acquisition, and its late writes fail", async () => {
-    await using cut = await connectThroughProxy(world, lenientLiveness);
+    await using cut = await connectThroughProxy(world);
     const other = await world.connect();
     const prefix = world.prefix();
     const lock = await new Mutex(cut.client, `${prefix}lock`, { session: { ttl: "8s" } }).acquire();
@@ -80,7 +80,7 @@ eachTarget((world) => {
 
 simulate("after a lost response, acquire() adopts its key instead of creating another", async (world) => {
   const direct = await world.connect();
-  const cut = await world.start(lenientLiveness);
+  const cut = await world.start();
   const name = "lock";
   const session = await openSession(cut.client, { ttl: "60s" });
   cut.faults.holdResponse("KV/Txn").drop();
@@ -126,7 +126,7 @@ simulate("a delayed join leaves no key behind after its caller gave up", async (
 });
 
 simulate("an orphan key is deleted as soon as it appears", async (world) => {
-  const cut = await world.start(lenientLiveness);
+  const cut = await world.start();
   const direct = await world.connect();
   const name = "lock";
   const session = await openSession(cut.client, { ttl: "60s" });

@@ -19,7 +19,7 @@ import { formatLeaseId } from "../../sdk/internal.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 /** Queues one waiter per client, in order. */
 async function queueUp(clients: readonly Client[], name: string): Promise<Promise<HeldLock>[]> {
@@ -398,7 +398,7 @@ eachTarget((world) => {
   });
 
   test("a free lock is taken in one round trip and released in another", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const mutex = new Mutex(proxied.client, `${world.prefix()}lock`);
     await (await mutex.acquire()).release();
     assert.equal(await countCalls(proxied.proxy.endpoint, async () => (await mutex.acquire()).release()), 2);

@@ -13,7 +13,7 @@ import {
   Topic,
 } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
-import { connectThroughProxy, countCalls, eachTarget, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, countCalls, eachTarget } from "./support.ts";
 
 eachTarget((world) => {
   test("a queue takes only its own items among unrelated keys", async () => {
@@ -51,7 +51,7 @@ eachTarget((world) => {
 
   test("a queue skips unrelated keys in a few calls", async () => {
     // Use a dedicated endpoint, so that other tests' calls are not counted.
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const { client, proxy } = proxied;
     const name = `${world.prefix()}orders`;
     const foreign = Array.from({ length: 100 }, (_, index) => op.put(`${name}/${1000 + index}`, "an order"));

@@ -6,7 +6,7 @@ import { Election, Mutex, openSession } from "../../recipes/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget } from "./support.ts";
 
 eachTarget((world) => {
   test("data under a lock's prefix does not block it and causes a warning", async () => {
@@ -63,7 +63,7 @@ eachTarget((world) => {
 });
 
 simulate("a locally lost session is revoked on the server", async (world) => {
-  const cut = await world.start(lenientLiveness);
+  const cut = await world.start();
   const direct = await world.connect();
   const name = "lock";
   const session = await openSession(cut.client, { ttl: "4s" });
@@ -81,7 +81,7 @@ simulate("a locally lost session is revoked on the server", async (world) => {
 });
 
 simulate("a session opened after an outage has its full TTL", async (world) => {
-  const cut = await world.start(lenientLiveness);
+  const cut = await world.start();
   cut.proxy.refuse();
   await waitFor("it is noticed", () => cut.client.status !== "connected");
   const opening = openSession(cut.client, { ttl: "3s", timeout: "60s" });

@@ -8,7 +8,7 @@ import type { Client } from "../../sdk/index.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
-import { connectThroughProxy, eachTarget, isSettled, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
 
 /** A handler whose calls run until the test finishes them. */
 class Handlers {
@@ -79,7 +79,7 @@ eachTarget((world) => {
   });
 
   test("close waits for the release of an item that was being claimed", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const name = `${world.prefix()}mails`;
     await using direct = new Queue(await world.connect(), name);
     const stop = new AbortController();

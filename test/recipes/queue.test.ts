@@ -18,7 +18,7 @@ import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
-import { connectThroughProxy, eachTarget, isSettled, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 eachTarget((world) => {
   test("done() is unconfirmed if its request is lost and the lease is then revoked", async () => {
@@ -91,7 +91,7 @@ eachTarget((world) => {
   });
 
   test("calls that time out during an outage report their outcome and can be repeated", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const { client, proxy } = proxied;
     await using queue = new Queue(client, `${world.prefix()}mails`, { session: { ttl: "120s" } });
     await queue.add("a");

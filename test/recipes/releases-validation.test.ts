@@ -18,7 +18,7 @@ import {
 import { eachTarget as eachServer } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
-import { connectThroughProxy, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, keysBelow } from "./support.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "quorate-releases-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
@@ -191,7 +191,7 @@ eachServer(
     test("secrets appear in plain text only in `current`", async () => {
       const keys = generateConfigKey();
       const { client, name, shop } = await setUp(keys);
-      await using proxied = await connectThroughProxy(world, lenientLiveness);
+      await using proxied = await connectThroughProxy(world);
       const lastGood = join(dir, `${world.target.name}.json`);
       const shown: unknown[] = [];
       const log = (...line: unknown[]): void => void shown.push(line);

@@ -20,7 +20,7 @@ import type { ClientOptions } from "../../sdk/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";
-import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "quorate-releases-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
@@ -312,7 +312,7 @@ eachTarget((world) => {
 
   test("a canary that does not report is neither promoted nor kept after the timeout", async () => {
     const { client, name, shop } = await setUp();
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     await using _a = await startInstance(client, name, "a");
     await using _b = await startInstance(proxied.client, name, "b", { session: { ttl: "5m" } });
     proxied.proxy.blackhole();
@@ -359,7 +359,7 @@ eachTarget((world) => {
 
   test("the lastGood file holds the stable release, not a canary", async () => {
     const { name, shop } = await setUp();
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const lastGood = join(dir, `${world.target.name}.json`);
     await shop.publish({ n: 1 });
     const first = await startWith(schemaFor("a"), proxied.client, name, { instance: "a" }, { lastGood });

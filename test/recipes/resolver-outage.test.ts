@@ -9,7 +9,7 @@ import { rejection } from "../sdk/harness.ts";
 import { outage } from "../support/outage.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const whenEmpty = { keepLast: "1h" } as const;
 const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address }) => address).join(" ");
@@ -25,7 +25,7 @@ eachTarget((world) => {
   async function setUp(...all: readonly string[]) {
     const namespace = world.prefix();
     const client = await world.connect({ namespace });
-    const cut = await connectThroughProxy(world, { namespace, ...lenientLiveness });
+    const cut = await connectThroughProxy(world, { namespace });
     return { ...cut, writer: client, direct: new Registry(client), expire: await registerMortals(client, ...all) };
   }
 
@@ -104,7 +104,7 @@ eachTarget((world) => {
       await setUp.auth.users.grantRole(user, user);
     }
     await setUp.auth.enable();
-    const login = (username: string) => ({ credentials: { username, password: "secret" }, ...lenientLiveness });
+    const login = (username: string) => ({ credentials: { username, password: "secret" } });
     const expire = await registerMortals(await world.connect(login("root")), "a:1");
     await using cut = await connectThroughProxy(world, login("caller"));
     await using resolver = await new Registry(cut.client).resolve("billing", { whenEmpty });

@@ -8,7 +8,7 @@ import { InvalidArgumentError, LeaseLostError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { eachTarget, lenientLiveness } from "./support.ts";
+import { eachTarget } from "./support.ts";
 
 eachTarget((world) => {
   test("the recipes of a client share one session; a lost one is replaced by the next use, never revived", async () => {
@@ -116,7 +116,7 @@ simulate("the deadline counts from when a keepalive was sent, not from its respo
 });
 
 simulate("the deadline of a slow grant counts from when it was sent", async (world) => {
-  const cut = await world.start(lenientLiveness);
+  const cut = await world.start();
   const direct = await world.connect();
   const key = "here";
   // The delay exceeds the margin, so counting from the response would overestimate the validity.

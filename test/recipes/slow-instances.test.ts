@@ -25,7 +25,7 @@ import {
   startHttp,
   tally,
 } from "./backends.ts";
-import { eachTarget, lenientLiveness } from "./support.ts";
+import { eachTarget } from "./support.ts";
 
 const forever = { initialMs: 1e7, maxMs: 1e7 };
 /** With these, only a parallel connection lets a call get past a stalled one. */
@@ -162,7 +162,7 @@ eachTarget((world) => {
       using frozenGrpc = await startGrpc(() => void arrived++);
       using other = await startHttp((_, response) => response.end("other"));
       using otherGrpc = await startGrpc((_, reply) => reply(null, "other"));
-      const [client, service] = [await world.connect(lenientLiveness), `${world.prefix()}billing`];
+      const [client, service] = [await world.connect(), `${world.prefix()}billing`];
       const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
       const record = (http: Backend, { port }: Backend) =>
         JSON.stringify({ Op: 0, Addr: http.address, Metadata: { ports: { grpc: port } } });

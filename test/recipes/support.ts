@@ -21,20 +21,9 @@ export interface ProxiedClient extends AsyncDisposable {
   readonly proxy: TcpProxy;
 }
 
-export { lenientLiveness } from "../sdk/harness.ts";
-
-/** Connects through a proxy, with short liveness timeouts so that partitions are detected quickly. */
 export async function connectThroughProxy(world: World, options: Partial<ClientOptions> = {}): Promise<ProxiedClient> {
   const proxy = await TcpProxy.start(world.server.endpoint);
-  const client = await world.connect({
-    endpoints: proxy.endpoint,
-    liveness: { probeAfter: 200, deadAfter: 400 },
-    connectTimeout: "10s",
-    // Under load, the first connection may exceed the short connect timeout.
-    lazy: true,
-    ...options,
-  });
-  await client.waitForReady({ timeout: "60s" });
+  const client = await world.connect({ endpoints: proxy.endpoint, ...options });
   return {
     client,
     proxy,

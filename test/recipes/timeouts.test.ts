@@ -26,7 +26,7 @@ import { type Client, connect } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
-import { eachTarget, isSettled, lenientLiveness } from "./support.ts";
+import { eachTarget, isSettled } from "./support.ts";
 
 type Calls = { readonly [name: string]: (client: Client, options: WaitOptions) => Promise<unknown> };
 
@@ -144,7 +144,7 @@ test("a call with an aborted signal leaves no timer that keeps the process alive
 simulate(
   "an addition that times out in a batch neither affects the others nor misreports its outcome",
   async (world) => {
-    const proxied = await world.start(lenientLiveness);
+    const proxied = await world.start();
     const counter = new Counter(proxied.client, "counter");
     const direct = new Counter(await world.connect(), counter.name);
     await counter.add(1);

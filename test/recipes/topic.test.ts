@@ -8,7 +8,7 @@ import { jsonCodec } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { Faults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
-import { connectThroughProxy, eachTarget, keysBelow, lenientLiveness } from "./support.ts";
+import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 
 async function take<T>(reader: TopicReader<T>, count: number): Promise<readonly T[]> {
   const values: T[] = [];
@@ -67,7 +67,7 @@ eachTarget((world) => {
 
   test("broken connections neither drop nor duplicate messages", async () => {
     using faults = new Faults();
-    await using cut = await connectThroughProxy(world, { ...lenientLiveness, dial: faults.dial });
+    await using cut = await connectThroughProxy(world, { dial: faults.dial });
     const direct = await world.connect();
     const name = `${world.prefix()}prices`;
     const reader = new Topic(cut.client, name).read({ from: "oldest" });
@@ -135,7 +135,7 @@ eachTarget((world) => {
   });
 
   test("a position is saved after an outage, and close is bounded", async () => {
-    await using proxied = await connectThroughProxy(world, lenientLiveness);
+    await using proxied = await connectThroughProxy(world);
     const direct = await world.connect();
     const name = `${world.prefix()}prices`;
     const positions = [await new Topic(direct, name).publish("a"), await new Topic(direct, name).publish("b")];

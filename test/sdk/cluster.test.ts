@@ -89,17 +89,22 @@ for (const target of targets()) {
           }
         }),
       );
+      const moreWrites = (): Promise<void> => {
+        const applied = (): number => [...outcomes.values()].filter((outcome) => outcome === "applied").length;
+        const before = applied();
+        return waitFor("more writes are acknowledged", () => applied() > before + 20, 120_000);
+      };
       try {
-        await sleep(300);
+        await moreWrites();
         const first = await leader();
         await first.kill();
-        await sleep(1500);
+        await moreWrites();
         await first.start();
         const second = await leader();
         await second.pause();
-        await sleep(1500);
+        await moreWrites();
         second.resume();
-        await sleep(500);
+        await moreWrites();
       } finally {
         isOver = true;
         await writing;

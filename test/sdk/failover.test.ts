@@ -17,8 +17,10 @@ import {
   DeadlineError,
   UnavailableError,
 } from "../../sdk/index.ts";
+import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { Faults } from "../support/faults.ts";
 import { freePorts } from "../support/free-ports.ts";
+import { type SimulatedClient, type Simulation, simulate } from "../support/simulation.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, rejection, type World } from "./harness.ts";
@@ -42,10 +44,11 @@ async function connectToFirst(
   return client;
 }
 
-/** Drops traffic before waiting, because a late response to an earlier health check would reset the idle time. */
-async function dropAndLetFallSilent(proxy: TcpProxy): Promise<void> {
-  proxy.blackhole();
-  await sleep(150);
+/** Starts a client that uses its `proxy`, and has a second endpoint. */
+async function startWithFallback(world: Simulation): Promise<SimulatedClient> {
+  const started = await world.start({ loadBalancingPolicy: "pickFirst" });
+  started.client.setEndpoints([started.proxy.endpoint, world.route().endpoint]);
+  return started;
 }
 
 eachTarget(
@@ -69,57 +72,6 @@ eachTarget(
       t.diagnostic(`an idle watch resumed after ${Math.round(performance.now() - startMs)} ms`);
       assert.equal(client.inspect().watchEndpoint, second.endpoint);
       assert.equal((await client.kv.get(key))?.value, "1");
-    });
-
-    test("a read on a half-open connection is retried, and a write is not", async (t) => {
-      await using first = await TcpProxy.start(world.server.endpoint);
-      await using second = await TcpProxy.start(world.server.endpoint);
-      const client = await connectToFirst(world, first, second, attentive);
-      const key = `${world.prefix()}k`;
-      await client.kv.put(key, "1");
-      const startMs = performance.now();
-      first.blackhole();
-      const [read, write] = await Promise.all([
-        client.kv.get(key, { timeout: "30s" }),
-        rejection(client.kv.put(key, "2", { timeout: "30s" })),
-      ]);
-      t.diagnostic(`answered after ${Math.round(performance.now() - startMs)} ms`);
-      assert.equal(read?.value, "1");
-      assert.equal((write as { outcome?: string }).outcome, "unknown");
-      assert.equal((await client.kv.get(key))?.value, "1");
-      assert.equal((await client.kv.get(key))?.version, 1n);
-    });
-
-    test("the first write on an idle connection is not lost if that connection is half-open", async () => {
-      await using first = await TcpProxy.start(world.server.endpoint);
-      await using second = await TcpProxy.start(world.server.endpoint);
-      const client = await connectToFirst(world, first, second, { liveness: { probeAfter: "100ms", deadAfter: "3s" } });
-      const prefix = world.prefix();
-      await client.kv.put(`${prefix}before`, "1");
-      await dropAndLetFallSilent(first);
-      const writes = ["a", "b", "c"].map((name) => client.kv.put(prefix + name, "1", { timeout: "60s" }));
-      await Promise.all(writes);
-      assert.deepEqual(
-        (await client.kv.list({ prefix })).items.map(({ key, version }) => [key, version]),
-        ["a", "b", "before", "c"].map((name) => [prefix + name, 1n]),
-      );
-      assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
-    });
-
-    test("a write that is aborted while it waits for a health check is notApplied", async () => {
-      await using proxy = await TcpProxy.start(world.server.endpoint);
-      const client = await world.connect({
-        endpoints: proxy.endpoint,
-        liveness: { probeAfter: "100ms", deadAfter: "10m" },
-      });
-      await client.kv.get("a");
-      await dropAndLetFallSilent(proxy);
-      const [aborted, late] = await Promise.all([
-        rejection(client.kv.put("a", "1", { signal: AbortSignal.timeout(50) })),
-        rejection(client.kv.put("a", "1", { timeout: "50ms" })),
-      ]);
-      assert(aborted instanceof AbortError && aborted.outcome === "notApplied", String(aborted));
-      assert(late instanceof DeadlineError && late.outcome === "notApplied", String(late));
     });
 
     test("an endpoint that has failed is not preferred by later calls", async () => {
@@ -397,4 +349,47 @@ test("the client fails over from a learner", async () => {
   assert.equal(await client.kv.get("a"), undefined);
   assert.equal(learner.calls.filter((path) => path === range).length, 1);
   assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
+});
+
+simulate("a read on a half-open connection is retried, and a write is not", async (world) => {
+  const { client, proxy: first } = await startWithFallback(world);
+  const key = "k";
+  await client.kv.put(key, "1");
+  first.blackhole();
+  const [read, write] = await Promise.all([
+    client.kv.get(key, { timeout: "30s" }),
+    rejection(client.kv.put(key, "2", { timeout: "30s" })),
+  ]);
+  assert.equal(read?.value, "1");
+  assert.equal((write as { outcome?: string }).outcome, "unknown");
+  assert.equal((await client.kv.get(key))?.value, "1");
+  assert.equal((await client.kv.get(key))?.version, 1n);
+});
+
+simulate("the first write on an idle connection is not lost if that connection is half-open", async (world) => {
+  const { client, proxy } = await startWithFallback(world);
+  const prefix = "test/";
+  await client.kv.put(`${prefix}before`, "1");
+  proxy.blackhole();
+  await sleep(1500);
+  const writes = ["a", "b", "c"].map((name) => client.kv.put(prefix + name, "1", { timeout: "60s" }));
+  await Promise.all(writes);
+  assert.deepEqual(
+    (await client.kv.list({ prefix })).items.map(({ key, version }) => [key, version]),
+    ["a", "b", "before", "c"].map((name) => [prefix + name, 1n]),
+  );
+  assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
+});
+
+simulate("a write that is aborted while it waits for a health check is notApplied", async (world) => {
+  const { client, proxy } = await world.start();
+  await client.kv.get("a");
+  proxy.blackhole();
+  await sleep(1500);
+  const [aborted, late] = await Promise.all([
+    rejection(client.kv.put("a", "1", { signal: timeoutSignal(client.clock, 50) })),
+    rejection(client.kv.put("a", "1", { timeout: "50ms" })),
+  ]);
+  assert(aborted instanceof AbortError && aborted.outcome === "notApplied", String(aborted));
+  assert(late instanceof DeadlineError && late.outcome === "notApplied", String(late));
 });

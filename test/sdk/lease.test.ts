@@ -6,8 +6,7 @@ import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/e
 import { ClientError, type LeaseHandle, LeaseLostError } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import type { Route, ScriptedStream } from "../robustness/sim/recipes/client-network.ts";
-import type { Simulation } from "../support/simulation.ts";
-import { simulate } from "../support/simulation.ts";
+import { type Simulation, simulate } from "../support/simulation.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, fastArgs, lenientLiveness, rejection, type World } from "./harness.ts";
