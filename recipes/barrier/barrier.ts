@@ -1,9 +1,11 @@
 // A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
 
 import { type Client, compare, op } from "../../sdk/index.ts";
+import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { randomUuid } from "../../sdk/internal/random.ts";
 import { checkedName, lenientText } from "../internal/ownership/contenders.ts";
+import { OrphanKeyCleaner } from "../internal/ownership/orphan-key-cleaner.ts";
 import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
   awaitWatch,
@@ -15,6 +17,9 @@ import {
   waitForOthers,
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
+
+/** How long a request can be delayed. Linux stops retransmitting after about 15 minutes. */
+const maxRequestDelayMs = 20 * 60_000;
 
 /** Options of {@link Barrier.hold}. */
 export interface HoldOptions extends WaitOptions {
@@ -73,7 +78,21 @@ export class Barrier {
         .if(compare(this.name).missing())
         .then(op.put(this.name, mark, { leaseId }))
         .else(op.get(this.name, { codec: lenientText }));
-      const result = await retry(deadline, (signal) => closing.commit({ signal }));
+      let attempts = 0;
+      const result = await retry(deadline, (signal) => {
+        attempts += 1;
+        return closing.commit({ signal });
+      });
+      if (attempts > 1) {
+        // An earlier attempt may still arrive. After a release it would hold the barrier again, with no one to release it.
+        const signal = timeoutSignal(this.#client.clock, maxRequestDelayMs);
+        new OrphanKeyCleaner(
+          this.#client,
+          this.name,
+          signal,
+          (kv) => kv.createRevision > result.revision && kv.value === mark,
+        );
+      }
       return result.succeeded || result.responses[0]?.value === mark;
     });
   }

@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
-import { type Client, type Duration, op } from "../../sdk/index.ts";
+import { type Client, compare, type Duration, op } from "../../sdk/index.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
@@ -89,6 +89,8 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
   /** Settles when the run in progress has been recorded. */
   #running: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
+  /** The mod revision of the record when this instance last wrote it or found it changed. */
+  #revision = 0n;
 
   /** @internal Use {@link startSchedule}. */
   constructor(
@@ -265,12 +267,23 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
       this.#reportFailure(failure.error, slot);
   }
 
-  /** Stores the record, guarded by the leadership. Idempotent. */
+  /**
+   * Stores the record, guarded by the leadership. The write also compares the record's revision: otherwise an attempt
+   * that arrives late would restore an earlier run, and the next leader would repeat the slots since then.
+   */
   async #write(record: ScheduleRecord, leadership: Leadership): Promise<void> {
     const deadline = new WaitDeadline(this.#client, this.name, { signal: leadership.signal });
-    const txn = this.#client.txn().then(op.put(this.name, encodeRecord(record)));
+    const write = this.#client
+      .txn()
+      .then(op.put(this.name, encodeRecord(record)))
+      .else(op.keys(this.name));
     try {
-      await retry(deadline, (signal) => leadership.commit(txn, { signal }));
+      for (let isWritten = false; !isWritten; ) {
+        const txn = write.if(compare(this.name).modRevision("==", this.#revision));
+        const result = await retry(deadline, (signal) => leadership.commit(txn, { signal }));
+        isWritten = result.succeeded;
+        this.#revision = result.succeeded ? result.revision : (result.responses[0][0]?.modRevision ?? 0n);
+      }
     } finally {
       deadline.dispose();
     }

@@ -12,7 +12,7 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { rejection } from "../sdk/harness.ts";
-import { connectWithFaults } from "../support/faults.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget, isSettled, keysBelow } from "./support.ts";
@@ -176,4 +176,15 @@ simulate("a participant that crashes before the round starts is not counted", as
   assert(!(await isSettled(first)));
   const places = await Promise.all([first, second, barrier.enter()]);
   await Promise.all(places.map((place) => place.leave()));
+});
+
+simulate("a delayed request of hold() does not hold the barrier again after its release", async (world) => {
+  const { client, faults } = await world.start();
+  const barrier = new Barrier(client, "import");
+  const late = delayWrite(faults);
+  assert.equal(await barrier.hold(), true);
+  await sleep(1000);
+  assert.equal(await barrier.release(), true);
+  await late.release();
+  await barrier.wait({ timeout: "10s" });
 });

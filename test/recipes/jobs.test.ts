@@ -17,7 +17,7 @@ import {
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
-import { connectWithFaults } from "../support/faults.ts";
+import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -328,7 +328,7 @@ simulate("missed slots are handled according to the missed option", async (world
   const today = Math.floor(client.clock.wallMs() / dayMs) * dayMs;
   const record = (outcome: string): string => {
     const slot = new Date(today - 3 * dayMs);
-    return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1" });
+    return JSON.stringify({ slot, outcome, startedAt: slot, by: "old 1", pattern: "0 0 * * * UTC", since: slot });
   };
   const runsOf = async (name: string, outcome: string, options: ScheduleOptions): Promise<readonly number[]> => {
     await client.kv.put(prefix + name, record(outcome));
@@ -351,4 +351,19 @@ simulate("missed slots are handled according to the missed option", async (world
   assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
   assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
   assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
+});
+
+simulate("a delayed write of a schedule's record does not make the next leader repeat a slot", async (world) => {
+  const { client, faults } = await world.start();
+  const slots: number[] = [];
+  const start = () =>
+    startSchedule(client, "tick", "* * * * * *", ({ slot }) => slots.push(slot.getTime()), { missed: "all" });
+  const job = start();
+  await nextEvent(job, "run");
+  const late = delayWrite(faults);
+  for (let run = 0; run < 3; run++) await nextEvent(job, "run");
+  await late.release();
+  await job.close();
+  await nextEvent(start(), "run");
+  assert.deepEqual(slots, [...new Set(slots)]);
 });

@@ -80,7 +80,8 @@ export class LocalLock {
     }
     line.taken -= 1;
     if (line.taken > 0 || this.#session.lost !== undefined) return;
-    if (line.hasUnknownWrite) line.cleaner = new OrphanKeyCleaner(this.#session, this.#key);
+    const { client, signal, id } = this.#session;
+    if (line.hasUnknownWrite) line.cleaner = new OrphanKeyCleaner(client, this.#key, signal, (kv) => kv.leaseId === id);
     else lines.get(this.#session)?.delete(this.#key);
   }
 }

@@ -1,23 +1,24 @@
-// A write with an unknown outcome can be applied after its caller has given up and cleaned up. The resulting key is
-// attached to a live session, so nothing else would ever delete it.
+// A write with an unknown outcome can be applied after its caller has given up and cleaned up. The resulting key has
+// no lease or that of a live session, so nothing else would ever delete it.
 
-import { compare, op, type Watch } from "../../../sdk/index.ts";
-import type { Session } from "../../session/session.ts";
+import { type Client, compare, type KeyValue, op, type Watch } from "../../../sdk/index.ts";
 import { backoff, isRetryable } from "../waiting.ts";
+import { lenientText } from "./contenders.ts";
 
-/** Watches a key until the session ends and deletes it whenever it appears under this session's lease. */
+/** Watches a key until `signal` aborts, and deletes it whenever it appears in a form that `isOrphan` accepts. */
 export class OrphanKeyCleaner {
-  readonly #session: Session;
+  readonly #client: Client;
+  readonly #signal: AbortSignal;
   readonly #key: string;
-  readonly #watch: Watch<Uint8Array>;
+  readonly #watch: Watch;
   readonly #done: Promise<void>;
 
-  constructor(session: Session, key: string) {
-    this.#session = session;
+  constructor(client: Client, key: string, signal: AbortSignal, isOrphan: (kv: KeyValue) => boolean) {
+    this.#client = client;
+    this.#signal = signal;
     this.#key = key;
-    const anything = { name: "bytes", encode: (value: Uint8Array) => value, decode: (value: Uint8Array) => value };
-    this.#watch = session.client.watch(key, { snapshot: true, signal: session.signal, ref: false, codec: anything });
-    this.#done = this.#run();
+    this.#watch = client.watch(key, { snapshot: true, signal, ref: false, codec: lenientText });
+    this.#done = this.#run(isOrphan);
   }
 
   /** Stops watching and waits for any delete in flight. */
@@ -26,21 +27,20 @@ export class OrphanKeyCleaner {
     await this.#done;
   }
 
-  async #run(): Promise<void> {
+  async #run(isOrphan: (kv: KeyValue) => boolean): Promise<void> {
     try {
       for await (const { events } of this.#watch) {
         for (const event of events) {
-          if (event.type === "put" && event.kv.leaseId === this.#session.id)
-            await this.#remove(event.kv.createRevision);
+          if (event.type === "put" && isOrphan(event.kv)) await this.#remove(event.kv.createRevision);
         }
       }
     } catch {
-      // Either the session is lost, which deletes the key, or the client is closed, which ends the session.
+      // The signal has aborted or the client is closed. A key of a session is then deleted with that session.
     }
   }
 
   async #remove(createRevision: bigint): Promise<void> {
-    const { client, signal } = this.#session;
+    const [client, signal] = [this.#client, this.#signal];
     for (let attempt = 1; !signal.aborted; attempt++) {
       try {
         await client
@@ -52,7 +52,7 @@ export class OrphanKeyCleaner {
       } catch (error) {
         // The delete is conditional on the create revision, so it is safe to retry.
         if (!isRetryable(error)) throw error;
-        await backoff(this.#session.client, attempt, signal, { ref: false });
+        await backoff(client, attempt, signal, { ref: false });
       }
     }
   }

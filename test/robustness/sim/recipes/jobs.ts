@@ -1,7 +1,14 @@
-// Run-once tasks, singletons, schedules and double barriers.
+// Run-once tasks, singletons, schedules and barriers.
 import assert from "node:assert/strict";
-import { DoubleBarrier, RecipeError, runOnce, startSchedule, startSingleton } from "../../../../recipes/index.ts";
-import { op } from "../../../../sdk/index.ts";
+import {
+  Barrier,
+  DoubleBarrier,
+  RecipeError,
+  runOnce,
+  startSchedule,
+  startSingleton,
+} from "../../../../recipes/index.ts";
+import { ClientError, op } from "../../../../sdk/index.ts";
 import { type App, changesOf, isOutage, valuesOf, type Workload } from "./app.ts";
 import { Outcomes } from "./delivery.ts";
 
@@ -88,18 +95,40 @@ export const jobs: Workload = (cluster) => {
   };
 };
 
+async function passDoubleBarrier(app: App): Promise<void> {
+  const barrier = new DoubleBarrier(app.client, "barrier", { ...app.options, count: 2 });
+  const handle = await barrier.enter({ timeout: 2000 }).catch((error: unknown) => {
+    // The round is full.
+    if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
+  });
+  await app.dwell();
+  await handle?.leave({ timeout: 2000 });
+}
+
+/** Holds and releases a barrier that no other process uses. It is attached to the session, in case of a crash. */
+async function holdBarrier(app: App, name: string): Promise<void> {
+  const barrier = new Barrier(app.client, name);
+  const forever = { timeout: Number.POSITIVE_INFINITY };
+  await barrier.hold({ ...app.options, ...forever }).catch((error: unknown) => {
+    if (!(error instanceof ClientError && error.code === "LEASE_NOT_FOUND")) throw error;
+  });
+  await app.dwell();
+  await barrier.release(forever);
+}
+
 export const barrier: Workload = (cluster) => ({
   run: (app) =>
-    app.repeat(1000, async () => {
-      const barrier = new DoubleBarrier(app.client, "barrier", { ...app.options, count: 2 });
-      const handle = await barrier.enter({ timeout: 2000 }).catch((error: unknown) => {
-        // The round is full.
-        if (!(error instanceof RecipeError && error.code === "CONFLICT")) throw error;
-      });
-      await app.dwell();
-      await handle?.leave({ timeout: 2000 });
-    }),
-  async verify() {
+    Promise.all([
+      app.repeat(1000, () => passDoubleBarrier(app)),
+      app.repeat(1000, () => holdBarrier(app, `gate/${app.random.below(2 ** 30)}`)),
+    ]),
+  async verify(app) {
+    await app.eventually(async () =>
+      assert.deepEqual(
+        (await app.client.kv.keys({ prefix: "gate/" })).map(({ key }) => key),
+        [],
+      ),
+    );
     const arrived = new Set<string>();
     for (const { kind, keyValue, revision } of changesOf(cluster, "barrier/")) {
       if (kind === "delete") arrived.delete(keyValue.key);
