@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
-import { type Dial, loadGrpc, type Transport } from "../../sdk/connection/transport.ts";
+import { type Dial, loadGrpc } from "../../sdk/connection/transport.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { World } from "../sdk/harness.ts";
@@ -110,7 +110,9 @@ export class Faults implements Disposable {
       // On a connection of its own, because the client may have closed this one by then.
       const sendLate = async (): Promise<Uint8Array> => {
         const { signal } = new AbortController();
-        const other: Transport = await this.#inner(address, options, signal, () => undefined);
+        const other = await this.#inner(address, options, signal, () => undefined).catch((cause: Error) => {
+          throw new CallFailure(grpcStatus.unavailable, cause.message, "sent");
+        });
         return other.unary(path, message, headers, signal).finally(() => other.destroy(() => other.close()));
       };
       return (this.#armed.splice(at, 1)[0] as Armed).run(

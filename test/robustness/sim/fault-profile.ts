@@ -211,7 +211,7 @@ function forJoinScenario(profile: FaultProfile): FaultProfile {
 export function forRecipes(profile: FaultProfile): FaultProfile {
   return {
     ...forJoinScenario(profile),
-    ...{ voters: 3, heartbeatIntervalMs: 150, electionTimeoutMs: 750, storeWeight: 1 },
+    ...{ voters: 3, heartbeatIntervalMs: 300, electionTimeoutMs: 1000, storeWeight: 1 },
     faultIntervalMs: 2000 + profile.faultIntervalMs * 2,
     faultPhaseMs: profile.faultPhaseMs,
   };

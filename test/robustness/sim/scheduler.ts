@@ -32,6 +32,11 @@ export class Scheduler {
   #order = 0;
   #nowMs = 0;
   #eventCount = 0;
+  /**
+   * Set by an event to end the real event loop turn after it. Node reports a rejection as unhandled only then, so
+   * otherwise one that gets its handler in a later event goes unnoticed, although it would crash a real process.
+   */
+  endsTurn = false;
 
   /** Milliseconds since the start of the simulation. */
   get nowMs(): number {
@@ -74,7 +79,9 @@ export class Scheduler {
           reject(error);
           return;
         }
-        queueMicrotask(next);
+        if (this.endsTurn) setImmediate(step);
+        else queueMicrotask(next);
+        this.endsTurn = false;
       };
       // A tick queued from a microtask runs only after the microtask queue has drained.
       const next = (): void => process.nextTick(step);

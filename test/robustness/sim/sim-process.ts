@@ -13,6 +13,8 @@ export interface SimProcessOptions {
   readonly random: Random;
   /** Called on an uncaught exception, which would terminate a real process. */
   readonly onUncaught: (error: unknown) => void;
+  /** Whether each callback ends the event loop turn; see {@link Scheduler.endsTurn}. This is slower. */
+  readonly endsTurns?: boolean;
 }
 
 /** The source of a callback: a timer or I/O. */
@@ -71,6 +73,7 @@ export class SimProcess {
   }
 
   #run(run: () => void): void {
+    this.#options.scheduler.endsTurn = this.#options.endsTurns === true;
     try {
       run();
     } catch (error) {

@@ -28,7 +28,7 @@ export function startProcess(network: ClientNetwork, random: Random, rate = 1) {
   const { scheduler } = world;
   const onUncaught = (error: unknown): void => fail("uncaught exception in a client", error);
   const startMs = random.below(1_000_000);
-  const process = new SimProcess({ scheduler, rate, startMs, random, onUncaught });
+  const process = new SimProcess({ scheduler, rate, startMs, random, onUncaught, endsTurns: true });
   process.wallOffsetMs = scheduler.nowMs - startMs;
   const faults = new Faults(network.dialFrom(process));
   const own = random.fork("client");
