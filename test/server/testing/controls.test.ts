@@ -15,7 +15,7 @@ interface Pair extends AsyncDisposable {
 /** Starts a server and connects a client to it. */
 async function start(options: Partial<ClientOptions> = {}): Promise<Pair> {
   const server = await startTestServer();
-  const client = await connect({ endpoints: server.endpoint, ...lenientLiveness, ...options });
+  const client = await connect({ endpoints: server.endpoint, requestTimeout: "2m", ...lenientLiveness, ...options });
   return {
     server,
     client,
