@@ -120,16 +120,25 @@ export class TestClock implements Clock {
   /**
    * Advances the clocks together without waiting. Their timers fire in order, and `settle` is awaited after each step,
    * so that what a timer started can finish before more time passes.
+   *
+   * @param getMoving Returns the clocks that take part in the next step. A timer may change that, by pausing the server.
    */
-  static async advance(clocks: readonly TestClock[], byMs: number, settle: () => Promise<void>): Promise<void> {
+  static async advance(
+    clocks: readonly TestClock[],
+    byMs: number,
+    settle: () => Promise<void>,
+    getMoving = () => clocks,
+  ): Promise<void> {
     for (const clock of clocks) clock.#setAdvancing(true);
     try {
       for (let leftMs = byMs, stepMs = 0; ; leftMs -= stepMs) {
-        for (const clock of clocks) clock.#nowMs += stepMs;
-        for (const clock of clocks) clock.#fireDue();
+        for (const clock of getMoving()) clock.#nowMs += stepMs;
+        for (const clock of getMoving()) clock.#fireDue();
         await TestClock.#settleThreads(clocks, settle);
         if (leftMs <= 0) return;
-        const untilNextMs = Math.min(...clocks.map((clock) => (clock.#timers.peek()?.rank ?? Infinity) - clock.#nowMs));
+        const untilNextMs = Math.min(
+          ...getMoving().map((clock) => (clock.#timers.peek()?.rank ?? Infinity) - clock.#nowMs),
+        );
         stepMs = Math.min(leftMs, Math.max(stepMsMin, Math.ceil(untilNextMs)));
       }
     } finally {

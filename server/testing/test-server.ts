@@ -141,8 +141,9 @@ export class TestServer implements AsyncDisposable {
   async #advance(byMs: number): Promise<void> {
     this.#assertOpen();
     const { lessor } = (await this.#member).replica;
-    const clocks = this.#isPaused ? [this.#clientClock] : [this.#clock, this.#clientClock];
-    await TestClock.advance(clocks, byMs, () => this.#settle());
+    const clocks = [this.#clock, this.#clientClock];
+    const getMoving = () => (this.#isPaused ? [this.#clientClock] : clocks);
+    await TestClock.advance(clocks, byMs, () => this.#settle(), getMoving);
     while (lessor.hasEnded && !this.#isPaused) await this.#settle();
   }
 

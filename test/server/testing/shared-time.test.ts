@@ -110,3 +110,16 @@ test("a registration follows its health check", async (t) => {
   await server.advance("11s");
   assert.equal(resolver.endpoints.length, 0);
 });
+
+test("a pause or a resume takes effect in the middle of an advance", async (t) => {
+  const { server, client } = await start(t);
+  const { id } = await client.lease.grant({ ttl: "1m" });
+  client.clock.setTimer(1000, () => server.pause());
+  await server.advance("2m");
+  server.resume();
+  assert.notEqual(await client.lease.timeToLive(id), undefined);
+  server.pause();
+  client.clock.setTimer(1000, () => server.resume());
+  await server.advance("2m");
+  assert.equal(await client.lease.timeToLive(id), undefined);
+});
