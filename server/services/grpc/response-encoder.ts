@@ -110,9 +110,8 @@ function writeOperationResult(writer: WireWriter, result: OperationResult): void
   writer.header(responseOpFields[result.kind], writer.length - before);
 }
 
-/** Encodes a watch message. Events are split into fragments of about `fragmentBytes` if the watcher allows it. */
-export function toWatchResponses(header: Header, message: WatchMessage, fragmentBytes: number): EncodedMessage[] {
-  if (message.kind === "events") return toEventsResponses(header, message, fragmentBytes);
+/** Encodes a watch message that has no events. */
+export function toWatchResponse(header: Header, message: Exclude<WatchMessage, EventsMessage>): EncodedMessage {
   const writer = new WireWriter(headerHintBytes);
   if (message.kind === "canceled") {
     if (message.reason !== "") writer.bytesField(6, Buffer.from(message.reason));
@@ -122,7 +121,7 @@ export function toWatchResponses(header: Header, message: WatchMessage, fragment
   } else if (message.kind === "created") writer.boolField(3, true);
   writer.int64Field(2, message.watchId);
   header.write(writer, message.revision);
-  return [new EncodedMessage([writer.finish()])];
+  return new EncodedMessage([writer.finish()]);
 }
 
 /** Encodes a watch message around its events' `fields`, whose memory the watch stream accounts for. */
@@ -148,21 +147,19 @@ export function toEventsResponse(
   return new EncodedMessage([writer.finish()]);
 }
 
-function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes: number): EncodedMessage[] {
-  const { events } = message;
-  if (!message.allowsFragments || message.bytes < fragmentBytes) return [toEventsResponse(header, message)];
-  const responses: EncodedMessage[] = [];
-  for (let from = 0; from < events.length; ) {
-    let to = from + 1;
-    let bytes = headerHintBytes + (events[from] as Uint8Array).length;
-    while (to < events.length && bytes + (events[to] as Uint8Array).length < fragmentBytes) {
-      bytes += (events[to] as Uint8Array).length;
-      to++;
+/** Splits events into fragments of about `fragmentBytes`, without copying them. */
+export function fragmentsOf(events: readonly Uint8Array[], fragmentBytes: number): Uint8Array[][] {
+  const fragments: Uint8Array[][] = [];
+  let bytes = fragmentBytes;
+  for (const event of events) {
+    if (bytes + event.length >= fragmentBytes) {
+      fragments.push([]);
+      bytes = headerHintBytes;
     }
-    responses.push(toEventsResponse(header, message, events.slice(from, to), to < events.length));
-    from = to;
+    fragments.at(-1)!.push(event);
+    bytes += event.length;
   }
-  return responses;
+  return fragments;
 }
 
 /** Encodes a LeaseKeepAliveResponse. `revision` is the store's revision when the request arrived. */

@@ -3,13 +3,15 @@
 // Events are normally copied into the connection's output, which is fastest. Large responses, and all responses while
 // slow clients hold much memory, reference the queued events instead. Those stay charged to the watch pool, once for all
 // streams, so a watcher neither waits for the response pools nor fills them.
+
+import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { ClientSendQuota } from "../../transport/send-quota.ts";
 import type { EventsMessage, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
-import { toEventsResponse, toSharedEventsResponse, toWatchResponses } from "./response-encoder.ts";
+import { fragmentsOf, toEventsResponse, toSharedEventsResponse, toWatchResponse } from "./response-encoder.ts";
 import type { WatchAuthorizer } from "./watch-authorizer.ts";
 import type { WatchSendMetrics } from "./watch-send-metrics.ts";
 
@@ -32,8 +34,8 @@ export class WatchSender {
   readonly #canShare: boolean;
   readonly #endDelay: () => void;
   #isDelayed = false;
-  /** Unsent fragments of the current message. */
-  #fragments: EncodedMessage[] = [];
+  /** Unsent fragments of the current message. Each is encoded only when it is sent, because encoding copies it. */
+  #fragments: { readonly message: EventsMessage; readonly events: Uint8Array[] }[] = [];
   /** The message that is being sent. */
   #sending: WatchMessage | undefined;
   #sendStartMs: number | undefined;
@@ -62,7 +64,9 @@ export class WatchSender {
   next(): EncodedMessage | undefined {
     const fragment = this.#fragments[0];
     if (fragment !== undefined) {
-      return this.#mustWait(fragment.sizeBytes, true) ? undefined : this.#fragments.shift();
+      if (this.#mustWait(sizeBytesOf(fragment.events), true)) return undefined;
+      this.#fragments.shift();
+      return toEventsResponse(this.#options.header, fragment.message, fragment.events, this.#fragments.length > 0);
     }
     this.#stream.releaseRetained();
     if (this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
@@ -71,10 +75,10 @@ export class WatchSender {
     const { header, sendMetrics, fragmentBytes } = this.#options;
     this.#sending = message;
     this.#sendStartMs = sendMetrics.begin(message);
-    if (message.kind !== "events") return toWatchResponses(header, message, fragmentBytes)[0];
+    if (message.kind !== "events") return toWatchResponse(header, message);
     if (!message.allowsFragments || message.bytes < fragmentBytes) return this.#encode(message);
     this.#stream.retain(message);
-    this.#fragments = toWatchResponses(header, message, fragmentBytes);
+    this.#fragments = fragmentsOf(message.events, fragmentBytes).map((events) => ({ message, events }));
     return this.next();
   }
 

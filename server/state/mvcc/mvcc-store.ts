@@ -51,7 +51,6 @@ export class MvccStore implements ScanSource {
   readonly #maxEventsKept: number;
   readonly keySpace: KeySpace;
   readonly revisionLog: RevisionLog;
-  /** Cached range results, valid at {@link tableRevision}. */
   readonly pageCounts = new PageCounts();
   #currentRevision: number;
   #compactRevision: number;

@@ -46,7 +46,6 @@ class WrittenEvent implements Event {
 export interface WriteTxnHost {
   readonly backend: Backend;
   readonly keySpace: KeySpace;
-  /** Updated on every write. */
   /** If a transaction has more events than this, none of them are kept in memory. */
   readonly maxEventsKept: number;
   /** Called once when the transaction ends. `batch` is undefined if nothing was written. */

@@ -12,6 +12,7 @@ import { Header } from "../../../server/services/grpc/header.ts";
 import { Interceptor } from "../../../server/services/grpc/interceptor.ts";
 import { createKeepAliveService } from "../../../server/services/grpc/lease-service.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
+import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { createWatchService } from "../../../server/services/grpc/watch-service.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
@@ -232,3 +233,14 @@ for (const [stream, open] of Object.entries(streams)) {
     }
   }
 }
+
+test("a watch stream copies one fragment at a time, so a stalled client does not hold a copy of the revision", () => {
+  const events = new Array(64).fill(Buffer.alloc(2 ** 20));
+  const message = { kind: "events", events, bytes: 2 ** 26, allowsFragments: true, watchId: 1n, revision: 1 };
+  const options = { header, fragmentBytes: 2 ** 21, sendMetrics: { begin: () => 0 } as never };
+  const stream = { retain: () => undefined, releaseRetained: () => undefined } as never;
+  const sender = new WatchSender(options, stream, { take: () => message } as never, {} as never, assert.fail);
+  const before = process.memoryUsage().arrayBuffers;
+  assert(sender.next()!.sizeBytes > 2 ** 20);
+  assert(process.memoryUsage().arrayBuffers - before < 2 ** 23);
+});
