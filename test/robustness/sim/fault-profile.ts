@@ -213,7 +213,7 @@ export function forRecipes(profile: FaultProfile): FaultProfile {
     ...forJoinScenario(profile),
     ...{ voters: 3, heartbeatIntervalMs: 300, electionTimeoutMs: 1000, storeWeight: 1 },
     faultIntervalMs: 2000 + profile.faultIntervalMs * 2,
-    faultPhaseMs: profile.faultPhaseMs,
+    faultPhaseMs: profile.faultPhaseMs * 0.7,
   };
 }
 

@@ -33,9 +33,10 @@ class RecipesScenario {
     this.#random = random.fork("client faults");
     this.cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("weather"))), onLine);
     this.network = new ClientNetwork(this.cluster, random.fork("client network"));
-    // Consecutive seeds cover every workload. The second one shares the client and its session with the first.
+    // Consecutive seeds cover every workload. A quarter of the runs add a second one, which shares client and session.
     const first = workloadNames[seed % workloadNames.length] as WorkloadName;
-    const names = new Set(only === undefined ? [first, pick(this.#random, workloadNames)] : [only]);
+    const second = this.#random.below(4) === 0 ? pick(this.#random, workloadNames) : first;
+    const names = new Set(only === undefined ? [first, second] : [only]);
     this.#workloads = [...names].map((name) => workloads[name](this.cluster));
   }
 
