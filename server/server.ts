@@ -24,7 +24,6 @@ import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
-import { prepareForTransfers } from "./lib/system-thread.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
@@ -271,10 +270,7 @@ async function openStorage({ env, config, logger, metrics, parts }: MemberContex
   parts.add(() => store.close());
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
-  if (env.hasOwnProcess) {
-    prepareForTransfers();
-    parts.add(limitGarbage(memory.total.maxBytes / 2));
-  }
+  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.maxBytes / 2));
   return { dirs, store, memory };
 }
 

@@ -77,13 +77,6 @@ export class PeerTransport implements Transport {
   }
 
   send(messages: readonly Message[]): void {
-    if (messages.length === 0) return;
-    const first = messages[0] as Message;
-    // Fast path: all messages go to the same member.
-    if (messages.every(({ to }) => to === first.to)) {
-      this.#links.get(first.to)?.send(messages);
-      return;
-    }
     const byMember = new Map<bigint, Message[]>();
     for (const message of messages) {
       const list = byMember.get(message.to);

@@ -31,27 +31,11 @@ class PlainCounter implements Counter {
   }
 }
 
-class PlainGauge implements Gauge {
-  #value: number | undefined;
-  readonly #publish: (value: number) => void;
-
-  constructor(publish: (value: number) => void) {
-    this.#publish = publish;
-  }
-
-  set(value: number): void {
-    this.#value = value;
-  }
-
-  publish(): void {
-    if (this.#value !== undefined) this.#publish(this.#value);
-  }
-}
 
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
 
-type PlainMetric = PlainCounter | PlainGauge;
+type Series = PlainCounter | Gauge;
 type AnyMetric = prometheus.Counter | prometheus.Gauge;
 
 export interface PrometheusMetricsOptions {
@@ -63,7 +47,7 @@ export class PrometheusMetrics implements Metrics {
   readonly #registry = new prometheus.Registry();
   readonly #metrics = new Map<string, AnyMetric>();
   readonly #histograms = new Map<string, BucketHistogram>();
-  readonly #numbers = new Map<string, PlainMetric>();
+  readonly #numbers = new Map<string, Series>();
   /** Number of series of each metric. */
   readonly #series = new Map<string, number>();
   readonly #described: typeof descriptions;
@@ -108,13 +92,10 @@ export class PrometheusMetrics implements Metrics {
   }
 
   gauge(name: string, labels?: MetricLabels): Gauge {
-    return this.#plain(name, labels, (metric: prometheus.Gauge, shown) => {
-      const child = shown === undefined ? metric : metric.labels(shown);
-      return new PlainGauge((value) => child.set(value));
-    });
+    return this.#plain(name, labels, (metric: prometheus.Gauge, shown) => shown === undefined ? metric : metric.labels(shown));
   }
 
-  #plain<Metric extends AnyMetric, Plain extends PlainMetric>(
+  #plain<Metric extends AnyMetric, Plain extends Series>(
     name: string,
     labels: MetricLabels | undefined,
     create: (metric: Metric, labels: MetricLabels | undefined) => Plain,
@@ -170,7 +151,7 @@ export class PrometheusMetrics implements Metrics {
 
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
-    for (const number of this.#numbers.values()) number.publish();
+    for (const number of this.#numbers.values()) if (number instanceof PlainCounter) number.publish();
     return this.#registry.metrics();
   }
 

@@ -235,29 +235,7 @@ export function stampBytesOf(data: Uint8Array): number {
 export function stampOf(data: Uint8Array): ProposalStamp | undefined {
   const end = headerBytes + stampBytesOf(data);
   if (end === headerBytes) return undefined;
-  return { timeMs: readUint48(data, headerBytes), address: addressIn(data, addressLengthAt + 1, end) };
-}
-
-/** The address that was decoded last. Consecutive entries often come from one connection. */
-let lastAddress = "";
-/** Recently decoded addresses, by hash. Reusing a string avoids allocating and hashing one for every entry. */
-const recentAddresses: string[] = Array(2048).fill("");
-
-function addressIn(data: Uint8Array, start: number, end: number): string {
-  if (isSameText(lastAddress, data, start, end)) return lastAddress;
-  let hash = 0;
-  for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (data[at] as number)) | 0;
-  const slot = hash & (recentAddresses.length - 1);
-  if (!isSameText(recentAddresses[slot] as string, data, start, end))
-    recentAddresses[slot] = byteStringFrom(data, start, end);
-  lastAddress = recentAddresses[slot] as string;
-  return lastAddress;
-}
-
-function isSameText(text: string, data: Uint8Array, start: number, end: number): boolean {
-  if (text.length !== end - start) return false;
-  for (let at = start; at < end; at++) if (text.charCodeAt(at - start) !== data[at]) return false;
-  return true;
+  return { timeMs: readUint48(data, headerBytes), address: byteStringFrom(data, addressLengthAt + 1, end) };
 }
 
 /** Whether a command can create a revision, and therefore gets a stamp. */

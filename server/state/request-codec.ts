@@ -109,9 +109,9 @@ export function decodeRange(reader: WireReader): RangeOperation {
 
 export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
   if (depth > maxTxnDepth) throw new WireError(`txn is nested more than ${maxTxnDepth} levels deep`);
-  let compares = none as readonly Compare[];
-  let success = none as readonly Operation[];
-  let failure = none as readonly Operation[];
+  const compares: Compare[] = [];
+  const success: Operation[] = [];
+  const failure: Operation[] = [];
   while (reader.hasMore) {
     const tag = reader.readTag();
     if (tag !== 10 && tag !== 18 && tag !== 26) {
@@ -119,21 +119,12 @@ export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
       continue;
     }
     const outerEnd = reader.enter();
-    if (tag === 10) compares = appended(compares, decodeCompare(reader));
-    else if (tag === 18) success = appended(success, decodeOperation(reader, depth));
-    else failure = appended(failure, decodeOperation(reader, depth));
+    if (tag === 10) compares.push(decodeCompare(reader));
+    else if (tag === 18) success.push(decodeOperation(reader, depth));
+    else failure.push(decodeOperation(reader, depth));
     reader.leave(outerEnd);
   }
   return { kind: "txn", compares, success, failure };
-}
-
-const none: readonly never[] = [];
-
-/** Most lists have one element. An array literal avoids the spare capacity that `push` allocates. */
-function appended<T>(list: readonly T[], member: T): readonly T[] {
-  if (list.length === 0) return [member];
-  (list as T[]).push(member);
-  return list;
 }
 
 const emptyOperation: Operation = { kind: "empty" };

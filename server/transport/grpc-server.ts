@@ -11,7 +11,6 @@ import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImpleme
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
 import { encodeGrpcMessage, statusCode } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
-import { RequestMetadataCache } from "./grpc/metadata.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
 import type { RequestHead } from "./hpack/request-head.ts";
@@ -159,7 +158,6 @@ export class GrpcServer {
       limits: this.limits,
       clock: this.#clock,
       output: h2.session.sender.output,
-      requestMetadata: new RequestMetadataCache(),
       receiveBudget: new MemoryBudget(
         this.limits.maxReceiveBufferBytes,
         this.#pools.receive,

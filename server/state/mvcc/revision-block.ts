@@ -33,19 +33,11 @@ export interface RevisionBlock {
 /** A block of this size is full. With its last record it usually still fits in one 4 KiB page. */
 const fullBytes = 3960;
 const maxFixedRecordBytes = 5 * maxVarintBytes + 3;
-const maxSplitAddresses = 4096;
-/** Caches {@link splitAddress}, since a connection usually writes many revisions. */
-const splitAddresses = new Map<string, { readonly host: string; readonly port: number }>();
 
 /** An address without a valid port is returned whole, with port 0. */
 function splitAddress(address: string): { readonly host: string; readonly port: number } {
-  let parts = splitAddresses.get(address);
-  if (parts !== undefined) return parts;
   const [, host = address, port = "0"] = /^(.*):([1-9]\d{0,4})$/.exec(address) ?? [];
-  parts = Number(port) <= 0xffff ? { host, port: Number(port) } : { host: address, port: 0 };
-  if (splitAddresses.size === maxSplitAddresses) splitAddresses.clear();
-  splitAddresses.set(address, parts);
-  return parts;
+  return Number(port) <= 0xffff ? { host, port: Number(port) } : { host: address, port: 0 };
 }
 
 export class RevisionBlockWriter {

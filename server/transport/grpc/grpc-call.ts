@@ -33,7 +33,7 @@ import {
 } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
 import type { CompressionQueue } from "./message-compression.ts";
-import type { RequestMetadataCache } from "./metadata.ts";
+import { metadataOf } from "./metadata.ts";
 import { noReceiveMemory } from "./request-errors.ts";
 import { ResponsePump } from "./response-pump.ts";
 
@@ -44,7 +44,6 @@ export interface CallEnvironment {
   readonly limits: TransportLimits;
   readonly clock: Clock;
   readonly output: OutputBuffer;
-  readonly requestMetadata: RequestMetadataCache;
   readonly receiveBudget: MemoryBudget;
   /** Accounts for requests whose handlers are running. */
   readonly requestBudget: MemoryBudget;
@@ -76,6 +75,7 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
   deadlineMs: number | undefined = undefined;
   holdsContendedMemory: (() => boolean) | undefined = undefined;
   readonly #head: RequestHead;
+  #metadata: RequestMetadata | undefined = undefined;
   readonly #startedAtMs: number;
   #deadlineTimer: Timer | undefined = undefined;
   #hasSentHeaders = false;
@@ -96,7 +96,7 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
   // ---- Call context
 
   get metadata(): RequestMetadata {
-    return (grpcRequestOf(this.#head).metadata ??= this.environment.requestMetadata.of(this.#head.fields));
+    return (this.#metadata ??= metadataOf(this.#head.fields));
   }
 
   get peer(): string {

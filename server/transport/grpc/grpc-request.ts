@@ -1,6 +1,4 @@
-// Parses the gRPC request headers defined in gRPC's PROTOCOL-HTTP2 specification. The result is cached on the
-// RequestHead.
-import type { RequestMetadata } from "../call-context.ts";
+// Parses the gRPC request headers defined in gRPC's PROTOCOL-HTTP2 specification.
 import { headerToken } from "../hpack/header-field.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 
@@ -13,8 +11,6 @@ export interface GrpcRequest {
   readonly encoding: string;
   /** The `client-api-version` header that etcd's clients send. */
   readonly clientApiVersion: string | undefined;
-  /** The remaining headers as call metadata, created on first access. */
-  metadata: RequestMetadata | undefined;
 }
 
 /** Matches `application/grpc`, optionally followed by `+format` or `;parameter`. */
@@ -25,10 +21,6 @@ export function isGrpcContentType(contentType: string): boolean {
 }
 
 export function grpcRequestOf(head: RequestHead): GrpcRequest {
-  return (head.derived ??= derive(head)) as GrpcRequest;
-}
-
-function derive(head: RequestHead): GrpcRequest {
   let timeoutMs: number | undefined;
   let invalidTimeout: string | undefined;
   let encoding = "identity";
@@ -40,7 +32,7 @@ function derive(head: RequestHead): GrpcRequest {
     } else if (token === headerToken.grpcEncoding) encoding = value;
     else if (token === headerToken.other && name === "client-api-version") clientApiVersion = value;
   }
-  return { timeoutMs, invalidTimeout, encoding, clientApiVersion, metadata: undefined };
+  return { timeoutMs, invalidTimeout, encoding, clientApiVersion };
 }
 
 const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

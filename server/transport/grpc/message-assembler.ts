@@ -44,15 +44,6 @@ export class MessageAssembler {
   push(bytes: Buffer, start: number, end: number, sink: MessageSink): AssemblyFailure | undefined {
     let at = start;
     for (;;) {
-      // Fast path: the prefix and the whole message are in this payload.
-      while (this.#prefixBytes === 0 && end - at >= messagePrefixBytes) {
-        const from = at + messagePrefixBytes;
-        const length = readUint32(bytes, at + 1);
-        if (length > this.#maxMessageBytes || length > end - from || bytes[at]! > 1) break;
-        const isCompressed = bytes[at] === 1;
-        at = from + length;
-        if (!sink.onMessage(isCompressed, bytes, from, at)) return undefined;
-      }
       while (this.#prefixBytes < messagePrefixBytes) {
         if (at === end) return undefined;
         this.#prefix[this.#prefixBytes++] = bytes[at++]!;

@@ -24,15 +24,8 @@ const sizeOf = ([name, value]: readonly [string, string]): number =>
 /** The dynamic table size needed to hold both indexed fields. */
 const requiredTableBytes = sizeOf(grpcContentType) + sizeOf(grpcStatusOk);
 
-const statusIndex = new Map([
-  [200, 8],
-  [204, 9],
-  [206, 10],
-  [304, 11],
-  [400, 12],
-  [404, 13],
-  [500, 14],
-]);
+/** The index of `:status: 200` in the static table. */
+const statusOkIndex = 8;
 
 /** Upper bound for a block of `:status`, the two indexed fields and pending table size updates. */
 const maxSmallBlockBytes = 64;
@@ -135,8 +128,7 @@ export class HpackEncoder {
   }
 
   #putStatus(status: number): void {
-    const index = statusIndex.get(status);
-    if (index !== undefined) this.#put(0x80 | index);
+    if (status === 200) this.#put(0x80 | statusOkIndex);
     else this.#putLiteral([":status", String(status)], 0x00, 4);
   }
 

@@ -1,10 +1,8 @@
-// A request's header list, validated against RFC 9113 section 8. Requests with identical header blocks share one
-// instance, so it must not be modified.
+// A request's header list, validated against RFC 9113 section 8.
 import { type HeaderField, headerToken } from "./header-field.ts";
 
 export class RequestHead {
   readonly method: string;
-  readonly scheme: string;
   readonly path: string;
   /** The `:authority` pseudo-header, falling back to `host` and then to the empty string. */
   readonly authority: string;
@@ -16,12 +14,9 @@ export class RequestHead {
   readonly fields: readonly HeaderField[];
   /** Size of the header list, as defined by HPACK. */
   readonly sizeBytes: number;
-  /** Cache slot in which the gRPC layer stores the parsed headers. */
-  derived: unknown = undefined;
 
   private constructor(parts: HeadParts) {
     this.method = parts.method ?? "";
-    this.scheme = parts.scheme ?? "";
     this.path = parts.path ?? "";
     this.authority = parts.authority ?? parts.host ?? "";
     this.contentType = parts.contentType ?? "";
