@@ -16,9 +16,9 @@ import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, sleep, type Timer } from "../internal/clock.ts";
+import { Heap } from "../internal/heap.ts";
 import type { Logger } from "../logger.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
-import { TimerQueue } from "./timer-queue.ts";
 
 interface LeaseEntry {
   readonly lease: LeaseHandle;
@@ -62,7 +62,7 @@ export class KeepAlive {
   readonly #closing = new AbortController();
   readonly #entries = new Map<bigint, LeaseEntry>();
   /** The next event of each lease: a keepalive is due, a response is overdue, or the deadline passes. */
-  readonly #timers = new TimerQueue<LeaseEntry>();
+  readonly #timers = new Heap<LeaseEntry>();
   #stream: OpenStream | undefined;
   /** At most one stream drains at a time. A newer one replaces it. */
   #draining: DrainingStream | undefined;
@@ -98,7 +98,7 @@ export class KeepAlive {
       sentMs: undefined,
     };
     const before = this.#entries.get(lease.id);
-    if (before !== undefined) this.#timers.remove(before);
+    if (before !== undefined) this.#timers.delete(before);
     this.#entries.set(lease.id, entry);
     this.#schedule(entry);
     this.#arm();
@@ -108,7 +108,7 @@ export class KeepAlive {
     const entry = this.#entries.get(lease.id);
     if (entry?.lease !== lease) return;
     this.#entries.delete(lease.id);
-    this.#timers.remove(entry);
+    this.#timers.delete(entry);
     if (this.#entries.size === 0) this.#endStream();
   }
 
@@ -146,7 +146,7 @@ export class KeepAlive {
   #schedule(entry: LeaseEntry): void {
     const { lease, sentMs, nextMs } = entry;
     const dueMs = sentMs === undefined ? (this.#isOpening ? Infinity : nextMs) : this.#overdueMs(entry, sentMs);
-    this.#timers.schedule(entry, Math.min(dueMs, lease.deadlineMs));
+    this.#timers.set(entry, Math.min(dueMs, lease.deadlineMs));
   }
 
   #scheduleAll(): void {
@@ -162,7 +162,7 @@ export class KeepAlive {
 
   /** Sets the timer to the earliest scheduled event, if that has changed. */
   #arm(): void {
-    const { nextMs } = this.#timers;
+    const nextMs = this.#timers.peek()?.rank ?? Infinity;
     if (this.#plannedMs === nextMs || this.#closing.signal.aborted) return;
     this.#timer?.cancel();
     this.#plannedMs = nextMs;
@@ -179,7 +179,7 @@ export class KeepAlive {
     this.#plannedMs = Infinity;
     this.#expectedMs = Infinity;
     this.#detectClockJump(now);
-    const due = this.#timers.take(now);
+    const due = this.#timers.takeUpTo(now);
     // Check the deadlines before anything else.
     for (const { lease } of due) lease.check(now);
     const left = due.filter((entry) => this.#isTracked(entry));

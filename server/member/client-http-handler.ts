@@ -1,6 +1,8 @@
 // Assembles the HTTP handler of the client URLs: health and metrics endpoints, the JSON gateway, the v2 API and access
 // control.
+
 import { hostname } from "node:os";
+import { Status } from "nice-grpc-common";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
@@ -19,7 +21,6 @@ import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
 import { createV2 } from "../services/v2/v2.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
-import { statusCode } from "../transport/grpc/grpc-status.ts";
 import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
 import { completeLimits } from "../transport/limits.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -47,7 +48,7 @@ export interface ClientHttpHandlerOptions {
 const unavailable: HttpResponse = {
   status: 503,
   headers: { "content-type": "application/json" },
-  body: errorJson({ code: statusCode.unavailable, details: "etcdserver: no leader" }),
+  body: errorJson({ code: Status.UNAVAILABLE, details: "etcdserver: no leader" }),
 };
 
 export function createClientHttpHandler(options: ClientHttpHandlerOptions): HttpHandler {

@@ -23,7 +23,7 @@ export interface LeafProfile {
 
 export const dayMs = 24 * 3600_000;
 const caTtlMs = 3650 * dayMs;
-const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+export const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 
 export const generateKeys = (): { privateKey: KeyObject; publicKey: KeyObject } =>
   generateKeyPairSync("ec", { namedCurve: "P-256" });
@@ -31,12 +31,12 @@ export const generateKeys = (): { privateKey: KeyObject; publicKey: KeyObject } 
 export const keyPem = (key: KeyObject): string => key.export({ format: "pem", type: "pkcs8" }) as string;
 export const spkiOf = (publicKey: KeyObject): Buffer => publicKey.export({ format: "der", type: "spki" });
 
-async function library() {
+export async function library() {
   await import("reflect-metadata");
   return import("@peculiar/x509");
 }
 
-const signingKeyOf = (key: KeyObject) =>
+export const signingKeyOf = (key: KeyObject) =>
   webcrypto.subtle.importKey("pkcs8", key.export({ format: "der", type: "pkcs8" }), algorithm, false, ["sign"]);
 
 /** A positive 128-bit number without leading zeros. */

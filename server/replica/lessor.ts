@@ -4,8 +4,9 @@
 //
 // Lease time is the process's monotonic time minus the periods in which the process was paused. Keepalives sent during
 // a pause are still unread in the sockets, and a lease must not expire because of that.
+
+import { Heap } from "../../sdk/internal/heap.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { Heap } from "../lib/heap.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Counter, Metrics } from "../lib/metrics.ts";
 import type { RoleState } from "../raft/types.ts";

@@ -10,8 +10,8 @@ import type { ProposalId } from "../state/command-codec.ts";
 import {
   canCreateRevision,
   createStamp,
+  encodeEnvelope,
   encodeInternalCommand,
-  encodeWireCommand,
   stampBytesOf,
 } from "../state/command-codec.ts";
 import { stampFeatureVersion } from "../state/feature-version.ts";
@@ -533,7 +533,7 @@ export class Replica {
     }
     const id = this.#proposals.nextId();
     const stamp = this.#stamp(command, address);
-    const data = encodeWireCommand(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
+    const data = encodeEnvelope(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
     this.#propose(id, command, data, waiter);
   }
 

@@ -1,12 +1,12 @@
 // In-process calls to this member's gRPC services. They carry the original client's metadata and certificate, and pass
 // through the same interceptor and authorization as remote calls.
 
-import { ServerError } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import type { Clock } from "../lib/clock.ts";
 import type { CallContext, ConnectionInfo, RequestMetadata } from "../transport/call-context.ts";
 import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
-import { abortKindOf, CallAborted, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
+import { abortKindOf, CallAborted, type GrpcStatus, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
@@ -142,8 +142,8 @@ export class LocalCalls {
 }
 
 const cancelledByCaller = new CallAborted("cancelled");
-const succeeded: GrpcStatus = { code: statusCode.ok, details: "" };
-const failed: GrpcStatus = { code: statusCode.unknown, details: "" };
+const succeeded: GrpcStatus = { code: Status.OK, details: "" };
+const failed: GrpcStatus = { code: Status.UNKNOWN, details: "" };
 
 type LocalContext = CallContext & { -readonly [K in keyof ObservedCall]: ObservedCall[K] };
 

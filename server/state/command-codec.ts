@@ -106,17 +106,6 @@ export const createStamp = (timeMs: number, address: string): ProposalStamp => (
   address: address.slice(0, maxAddressBytes),
 });
 
-/** Encodes a log entry for a KV request, whose wire bytes are used unchanged. */
-export function encodeWireCommand(
-  id: ProposalId,
-  principal: Principal,
-  kind: WireCommandKind,
-  request: Uint8Array,
-  stamp?: ProposalStamp,
-): Buffer {
-  return encodeEnvelope(id, principal, kind, request, stamp);
-}
-
 /** Encodes a log entry for any command other than a KV request. */
 export function encodeInternalCommand(
   id: ProposalId,
@@ -127,7 +116,8 @@ export function encodeInternalCommand(
   return encodeEnvelope(id, principal, command.kind, encodeInternalBody(command), stamp);
 }
 
-function encodeEnvelope(
+/** Encodes a log entry. The body of a KV request is its wire bytes, unchanged. */
+export function encodeEnvelope(
   id: ProposalId,
   principal: Principal,
   kind: Command["kind"],

@@ -178,7 +178,7 @@ export interface StagedRows {
 }
 
 /** A storage engine that writes batches atomically and durably. */
-export interface TableStore extends TableReader {
+export interface TableStore extends Omit<TableReader, "first"> {
   /** Zero-copy variant of {@link TableReader.get}. */
   locate(table: TableName, key: ByteString): RowSpan | undefined;
   /**

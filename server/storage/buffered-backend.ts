@@ -6,7 +6,7 @@
 // flushed. A layer is dropped only once its rows are visible in the store.
 
 import { assert, InvariantError } from "../lib/assert.ts";
-import { type ByteString, byteStringFrom, compareKeys } from "../lib/byte-string.ts";
+import { type ByteString, compareKeys } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
 import { putBytes } from "../lib/wire-put.ts";
@@ -22,7 +22,7 @@ import {
   type TableStore,
   type WaitForCommandBoundary,
 } from "./backend.ts";
-import { BatchEncoder, decodeBatch, isWellFormedDump } from "./batch-codec.ts";
+import { BatchEncoder, decodeChanges, isWellFormedDump } from "./batch-codec.ts";
 import { MergeCursor, SkippingCursor, scanRows } from "./cursors.ts";
 import { DeletedRanges } from "./deleted-ranges.ts";
 import { type MemoryMeter, Memtable } from "./memtable.ts";
@@ -412,11 +412,5 @@ function overlayDump(base: TableDump, tables: readonly TableName[], changes: rea
 }
 
 function* changesIn(chunks: readonly Uint8Array[]): Generator<TableChange, undefined> {
-  for (const chunk of chunks) {
-    const changes: TableChange[] = [];
-    decodeBatch(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length), (tableNumber, key, value) => {
-      changes.push({ table: tableNames[tableNumber] as TableName, key: byteStringFrom(key), value });
-    });
-    yield* changes;
-  }
+  for (const chunk of chunks) yield* decodeChanges(chunk);
 }

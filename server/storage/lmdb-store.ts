@@ -121,12 +121,6 @@ export class LmdbStore implements TableStore {
     return new LmdbCursor(this.#environment.tables[table], this.#rangeOf(from, to));
   }
 
-  first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined {
-    const range = { ...this.#rangeOf(from, to), limit: 1 };
-    for (const row of this.#environment.tables[table].getRange(range)) return row;
-    return undefined;
-  }
-
   count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
     const database = this.#environment.tables[table];
     const range = this.#rangeOf(from, to);

@@ -95,13 +95,6 @@ export class MemoryStore implements TableStore {
     return new MemoryCursor(this.image[table], from, to);
   }
 
-  first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined {
-    const rows = this.image[table];
-    const key = rows.ceiling(from);
-    if (key === undefined || (to !== undefined && key >= to)) return undefined;
-    return { key, value: rows.get(key) as Uint8Array };
-  }
-
   count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
     let rows = 0;
     for (const key of this.image[table].keys(from, to)) {

@@ -1,3 +1,4 @@
+import { Status } from "nice-grpc-common";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
@@ -9,7 +10,7 @@ import type { CallObserver } from "./grpc/call-observer.ts";
 import type { CallEnvironment } from "./grpc/grpc-call.ts";
 import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImplementation } from "./grpc/grpc-method.ts";
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
-import { encodeGrpcMessage, statusCode } from "./grpc/grpc-status.ts";
+import { encodeGrpcMessage } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
@@ -252,7 +253,7 @@ export class GrpcServer {
     else if (this.#services.has(service)) details = `unknown method ${name} for service ${service}`;
     const fields = [
       ["content-type", "application/grpc"],
-      ["grpc-status", String(statusCode.unimplemented)],
+      ["grpc-status", String(Status.UNIMPLEMENTED)],
       ["grpc-message", encodeGrpcMessage(details)],
     ] as const;
     stream.sendHeaders(200, fields, true);

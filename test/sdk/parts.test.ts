@@ -1,4 +1,5 @@
 // Unit tests of the SDK's helpers.
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,10 +11,10 @@ import { CallFailure, grpcStatus, type Progress } from "../../sdk/connection/grp
 import { toMs } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { Heap } from "../../sdk/internal/heap.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../sdk/lease/keep-alive.ts";
 import { ttlSeconds } from "../../sdk/lease/lease.ts";
-import { TimerQueue } from "../../sdk/lease/timer-queue.ts";
 import { RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
@@ -71,25 +72,17 @@ test("endpoints are parsed and normalized, and invalid ones are rejected", () =>
   }
 });
 
-test("a timer queue gives each item once, at its newest time", () => {
-  const queue = new TimerQueue<string>();
-  assert.equal(queue.nextMs, Number.POSITIVE_INFINITY);
-  for (const [item, atMs] of [
-    ["a", 5],
-    ["b", 3],
-    ["c", 5],
-    ["d", 9],
-    ["a", 7],
-    ["e", 1],
-  ] as const)
-    queue.schedule(item, atMs);
-  queue.remove("e");
-  assert.equal(queue.nextMs, 1);
-  assert.deepEqual(queue.take(5), ["b", "c"]);
-  queue.schedule("b", 7);
-  assert.deepEqual([queue.take(6), queue.nextMs], [[], 7]);
-  assert.deepEqual(queue.take(100), ["a", "b", "d"]);
-  assert.deepEqual([queue.take(100), queue.nextMs], [[], Number.POSITIVE_INFINITY]);
+test("a heap returns its items by their latest rank", () => {
+  const heap = new Heap<string>();
+  assert.equal(heap.peek(), undefined);
+  for (const [index, item] of [..."abcdae"].entries()) heap.set(item, [5, 3, 5, 9, 7, 1][index]!);
+  heap.delete("e");
+  assert.equal(heap.peek()?.rank, 3);
+  assert.deepEqual(heap.takeUpTo(5), ["b", "c"]);
+  heap.set("b", 8);
+  assert.deepEqual([heap.takeUpTo(6), heap.peek()?.rank], [[], 7]);
+  assert.deepEqual(heap.takeUpTo(100), ["a", "b", "d"]);
+  assert.deepEqual([heap.takeUpTo(100), heap.peek()], [[], undefined]);
 });
 
 test("ranges on the wire", () => {

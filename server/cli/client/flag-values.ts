@@ -1,5 +1,6 @@
 // Typed access to the flags of a client command. Precedence: command line, environment variable, default.
-import { parseBoolean, parseDurationMs } from "../serve/flag-value.ts";
+import { parseDurationMs } from "../../lib/go-text.ts";
+import { parseBoolean } from "../serve/flag-value.ts";
 import type { ClientFlag, ClientFlagType } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { variablesOf } from "./global-flags.ts";

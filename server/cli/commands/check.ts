@@ -2,6 +2,7 @@
 
 import type { TlsOptions } from "../../../sdk/index.ts";
 import { type Client, rpcMethods } from "../../../sdk/index.ts";
+import { goQuote } from "../../lib/go-text.ts";
 import { httpGetText } from "../../lib/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -11,7 +12,6 @@ import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { runLoad } from "../load/load-run.ts";
-import { goQuote } from "../printers/go-text.ts";
 
 type Size = "s" | "m" | "l" | "xl";
 

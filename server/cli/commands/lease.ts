@@ -2,12 +2,12 @@
 
 import { rpcMethods } from "../../../sdk/index.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { leaseId } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { integerFault } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
-import { leaseId } from "../printers/go-text.ts";
 
 const badId = "bad lease ID arg";
 

@@ -11,6 +11,7 @@ import {
   type WatchEvent,
   type wireKv,
 } from "../../../sdk/index.ts";
+import { goQuote } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -20,7 +21,6 @@ import { toRange } from "../client/key-range.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { parseCommandArguments } from "../client/parse-command.ts";
 import { splitWords } from "../client/txn-grammar.ts";
-import { goQuote } from "../printers/go-text.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { Program, type ProgramOptions } from "../process/program.ts";
 import { SignalForwarder } from "../process/signals.ts";

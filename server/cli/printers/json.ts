@@ -2,7 +2,7 @@
 
 import type { wire, wireKv } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { type GoJson, goDuration, goJson } from "./go-text.ts";
+import { type GoJson, goDuration, goJson } from "../../lib/go-text.ts";
 import type { Done, Views } from "./printable.ts";
 
 type Fields = { readonly [name: string]: GoJson | undefined };

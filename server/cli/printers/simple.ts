@@ -2,7 +2,7 @@
 
 import type { wire, wireKv } from "../../../sdk/index.ts";
 import { prefixEnd } from "../../../sdk/internal.ts";
-import { goDuration, goSize, hexBytes, leaseId } from "./go-text.ts";
+import { goDuration, goSize, hexBytes, leaseId } from "../../lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 
 const lineEnd = Buffer.from("\n");

@@ -1,7 +1,7 @@
 // `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
 
 import stringWidth from "string-width";
-import { goDuration } from "./go-text.ts";
+import { goDuration } from "../../lib/go-text.ts";
 import type { Views } from "./printable.ts";
 import { memberCells, snapshotCells, statusCells } from "./simple.ts";
 

@@ -1,4 +1,5 @@
 // Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
+import { parseDurationMs } from "../../lib/go-text.ts";
 import type { Flag, FlagType } from "./flag.ts";
 
 const trueTexts = ["1", "t", "T", "TRUE", "true", "True"];
@@ -14,30 +15,6 @@ export function parseInteger(text: string): number | undefined {
   const sign = text.startsWith("-") ? -1 : 1;
   const value = sign * Number(text.replace(/^[+-]/, ""));
   return Number.isSafeInteger(value) ? value : undefined;
-}
-
-const unitMs: { readonly [unit: string]: number } = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  μs: 1e-3,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-};
-
-/** Parses a Go duration such as `1h30m`, `1.5s`, `100ms` or `0` into milliseconds. */
-export function parseDurationMs(text: string): number | undefined {
-  const sign = text.startsWith("-") ? -1 : 1;
-  const body = text.replace(/^[+-]/, "");
-  if (body === "0") return 0;
-  if (!/^((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h))+$/.test(body)) return undefined;
-  let totalMs = 0;
-  for (const [, amount, unit] of body.matchAll(/([\d.]+)(ns|us|µs|μs|ms|s|m|h)/g)) {
-    totalMs += Number(amount) * unitMs[unit!]!;
-  }
-  return sign * totalMs;
 }
 
 export const parseList = (text: string): readonly string[] =>

@@ -2,9 +2,10 @@
 // line, QUORATE_ variables, ETCD_ variables, configuration file, image defaults, built-in defaults. In etcd, by
 // contrast, a configuration file disables all other sources.
 
+import { parseDurationMs } from "../../lib/go-text.ts";
 import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";
-import { faultOf, isDefault, parseBoolean, parseDurationMs, parseInteger, parseList } from "./flag-value.ts";
+import { faultOf, isDefault, parseBoolean, parseInteger, parseList } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
 import { type Problem, type Setting, sources } from "./setting.ts";
 

@@ -1,11 +1,12 @@
 // Resolves the `--to` flag of `undo` to a revision.
+
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { ClientError } from "../../../sdk/index.ts";
+import { parseDurationMs } from "../../lib/go-text.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { parseDurationMs } from "../serve/flag-value.ts";
 
 const revisionAt = method(HistoryDefinition, HistoryDefinition.methods.revisionAt, "read");
 

@@ -31,27 +31,25 @@ export const remoteName = ({ host, port }: Pick<Remote, "host" | "port">): strin
 
 export class RemoteList {
   readonly #options: RemoteListOptions;
-  #remotes: readonly Remote[] = [];
+  readonly #remotes: readonly Remote[];
   #next = 0;
   #timer: Timer | undefined;
   #isClosed = false;
 
   constructor(addresses: readonly Pick<Remote, "host" | "port">[], options: RemoteListOptions) {
     this.#options = options;
-    this.set(addresses);
+    const distinct = new Map(addresses.map((address) => [remoteName(address), address])).values();
+    this.#remotes = [...distinct].map(({ host, port }) => ({
+      host,
+      port,
+      connections: 0,
+      isLost: false,
+      penaltyEndMs: 0,
+    }));
   }
 
   get all(): readonly Remote[] {
     return this.#remotes;
-  }
-
-  /** Replaces the list, keeping the state of the members that remain. */
-  set(addresses: readonly Pick<Remote, "host" | "port">[]): void {
-    const known = new Map(this.#remotes.map((remote) => [remoteName(remote), remote]));
-    const names = new Map(addresses.map((address) => [remoteName(address), address]));
-    this.#remotes = [...names].map(
-      ([name, { host, port }]) => known.get(name) ?? { host, port, connections: 0, isLost: false, penaltyEndMs: 0 },
-    );
   }
 
   /**

@@ -83,11 +83,6 @@ export class TcpGateway implements AsyncDisposable {
     return this.#links.size;
   }
 
-  /** Replaces the members. Existing connections to removed members stay open. */
-  setEndpoints(endpoints: readonly Pick<Remote, "host" | "port">[]): void {
-    this.#remotes.set(endpoints);
-  }
-
   /** Stops accepting connections, closes each open one when it is idle, and destroys the rest after `timeoutMs`. */
   async close(timeoutMs = 0): Promise<void> {
     const { clock } = this.#options;

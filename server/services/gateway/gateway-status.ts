@@ -1,5 +1,6 @@
 // Maps gRPC statuses to HTTP responses as grpc-gateway does.
-import { abortKindOf, type GrpcStatus, statusCode, statusOfError } from "../../transport/grpc/grpc-status.ts";
+import { Status } from "nice-grpc-common";
+import { abortKindOf, type GrpcStatus, statusOfError } from "../../transport/grpc/grpc-status.ts";
 
 /** HTTP statuses, indexed by gRPC status code. */
 const httpStatuses = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
@@ -16,4 +17,4 @@ export function clientStatusOf(error: unknown, signal: AbortSignal): GrpcStatus 
 }
 
 export const notFound: GrpcStatus = { code: 5, details: "Not Found" };
-export const wrongMethod: GrpcStatus = { code: statusCode.unimplemented, details: "Method Not Allowed" };
+export const wrongMethod: GrpcStatus = { code: Status.UNIMPLEMENTED, details: "Method Not Allowed" };

@@ -1,12 +1,13 @@
 // The JSON gateway, compatible with etcd's grpc-gateway. It only translates: requests go through the same services as
 // gRPC calls.
 
+import { Status } from "nice-grpc-common";
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { nextTurn } from "../../lib/sleep.ts";
-import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts";
+import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
@@ -65,7 +66,7 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       body.release();
       // Drain the body so that the connection can be reused. A streaming body may never end, so skip it.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
-      if (error instanceof JsonError) return failure({ code: statusCode.invalidArgument, details: error.message });
+      if (error instanceof JsonError) return failure({ code: Status.INVALID_ARGUMENT, details: error.message });
       if (error instanceof RequestTooLargeError) return failure(error.status);
       return failure(clientStatusOf(error, request.signal));
     }
@@ -209,7 +210,7 @@ class RequestTooLargeError extends Error {
 
   constructor(details: string) {
     super(details);
-    this.status = { code: statusCode.resourceExhausted, details };
+    this.status = { code: Status.RESOURCE_EXHAUSTED, details };
   }
 }
 

@@ -1,5 +1,6 @@
 // An incremental JSON scanner that splits a request body into top-level values and validates their syntax. Error
 // messages match Go's encoding/json, as etcd returns them. Input is Latin-1: one character per byte.
+import { goQuote } from "../../lib/go-text.ts";
 
 /** Malformed JSON, or JSON that does not match the message type. The message is sent to the client. */
 export class JsonError extends Error {
@@ -291,27 +292,8 @@ function skip(pattern: RegExp, text: string, at: number): number {
 const invalid = (character: string, where: string): JsonError =>
   new JsonError(`invalid character ${quote(character)} ${where}`);
 
-const controls: { readonly [character: string]: string } = {
-  "'": "\\'",
-  "\\": "\\\\",
-  "\x07": "\\a",
-  "\b": "\\b",
-  "\f": "\\f",
-  "\n": "\\n",
-  "\r": "\\r",
-  "\t": "\\t",
-  "\v": "\\v",
-};
-
 /** Quotes a character like Go's %q. */
 function quote(character: string): string {
-  const code = character.charCodeAt(0);
-  const hexadecimal = code.toString(16);
-  const isPrintable = (code >= 0x20 && code < 0x7f) || (code > 0xa0 && code !== 0xad);
-  const plain = isPrintable
-    ? character
-    : code < 0x80
-      ? `\\x${hexadecimal.padStart(2, "0")}`
-      : `\\u${hexadecimal.padStart(4, "0")}`;
-  return `'${controls[character] ?? plain}'`;
+  if (character === "'") return `'\\''`;
+  return `'${character === '"' ? character : goQuote(character).slice(1, -1)}'`;
 }

@@ -8,9 +8,10 @@
 // Compaction is treated as in etcd, including its edge cases. Of the events up to the compact revision C, only the
 // versions that are live at the hashed revision R are included. If no key exists at R, the versions that were live at C
 // are included instead. Deletes up to C are never included.
+
 import type { ByteString } from "../../lib/byte-string.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { putUint32, putUint48 } from "../../lib/wire-put.ts";
+import { putUint32, putUint48, varintLength } from "../../lib/wire-put.ts";
 import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
@@ -87,8 +88,11 @@ function hashRow(hash: number, { main, sub }: Revision, isPut: boolean, { bytes,
   putUint48(rowKey, 2, main);
   putUint32(rowKey, 13, sub);
   const withKey = crc32c(rowKey, 0, isPut ? rowKey.length - 1 : rowKey.length, hash);
-  return crc32c(bytes, at, at + (isPut ? length : keyFieldBytes(bytes, at)), withKey);
+  return crc32c(bytes, at, isPut ? at + length : at + keyFieldBytes(keyOfKeyValue(bytes, at)), withKey);
 }
+
+/** Returns the encoded size of the first field of a KeyValue, which is the key. */
+const keyFieldBytes = ({ length }: ByteString): number => 1 + varintLength(length) + length;
 
 /** Returns the revision that determines which compacted versions are included in the hash. */
 function* revisionThatKeeps(store: MvccStore, point: HashPoint, budget: WorkBudget): Steps<number> {
@@ -103,15 +107,4 @@ function* revisionThatKeeps(store: MvccStore, point: HashPoint, budget: WorkBudg
 function checkNext(last: number, next: number): void {
   const due = Math.max(last, 1) + 1;
   if (next > due) throw new CorruptRecordError("events", eventKeyOf(due, 0));
-}
-
-/** Returns the encoded size of the first field of a KeyValue, which is the key. */
-function keyFieldBytes(bytes: Uint8Array, start: number): number {
-  let at = start + 1;
-  let length = 0;
-  for (let shift = 0; ; shift += 7) {
-    const byte = bytes[at++] as number;
-    length |= (byte & 0x7f) << shift;
-    if (byte < 0x80) return at + length - start;
-  }
 }

@@ -2,6 +2,7 @@
 // sends headers, messages and trailers, and handles deadlines and cancellation. Subclasses receive the request
 // messages.
 
+import { Status } from "nice-grpc-common";
 import { InvariantError } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -23,14 +24,7 @@ import type { CallObserver, ObservedCall } from "./call-observer.ts";
 import type { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { grpcRequestOf } from "./grpc-request.ts";
-import {
-  CallAborted,
-  type CallAbortKind,
-  encodeGrpcMessage,
-  type GrpcStatus,
-  statusCode,
-  statusOfError,
-} from "./grpc-status.ts";
+import { CallAborted, type CallAbortKind, encodeGrpcMessage, type GrpcStatus, statusOfError } from "./grpc-status.ts";
 import { messagePrefixBytes } from "./message-assembler.ts";
 import type { CompressionQueue } from "./message-compression.ts";
 import { metadataOf } from "./metadata.ts";
@@ -56,10 +50,10 @@ export interface CallEnvironment {
 /** Smaller requests are not charged to the budget, because the stream limit already bounds their memory. */
 const minCountedRequestBytes = 1024;
 
-const ok: GrpcStatus = { code: statusCode.ok, details: "" };
-const cancelled: GrpcStatus = { code: statusCode.cancelled, details: "" };
-const unknownError: GrpcStatus = { code: statusCode.unknown, details: "Unknown server error occurred" };
-const deadlineExceeded: GrpcStatus = { code: statusCode.deadlineExceeded, details: "context deadline exceeded" };
+const ok: GrpcStatus = { code: Status.OK, details: "" };
+const cancelled: GrpcStatus = { code: Status.CANCELLED, details: "" };
+const unknownError: GrpcStatus = { code: Status.UNKNOWN, details: "Unknown server error occurred" };
+const deadlineExceeded: GrpcStatus = { code: Status.DEADLINE_EXCEEDED, details: "context deadline exceeded" };
 const contentType = ["content-type", "application/grpc"] as const;
 
 export abstract class GrpcCall implements StreamOwner, TransportCallContext, ObservedCall {
@@ -155,7 +149,7 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
     const { timeoutMs, invalidTimeout, clientApiVersion } = grpcRequestOf(this.#head);
     this.environment.observer?.onStart?.(this.method, clientApiVersion);
     if (invalidTimeout !== undefined) {
-      this.reject({ code: statusCode.internal, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
+      this.reject({ code: Status.INTERNAL, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;
     }
     if (timeoutMs === undefined) return true;
@@ -267,14 +261,14 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
       encoded = method.serialize(response);
     } catch (error) {
       environment.onError(error, method.path);
-      this.reject({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
+      this.reject({ code: Status.INTERNAL, details: "grpc: error while marshaling the response" });
       return false;
     }
     const { chunks, sizeBytes } = encoded;
     const { maxSendMessageBytes } = environment.limits;
     if (sizeBytes > maxSendMessageBytes) {
       const details = `grpc: trying to send message larger than max (${sizeBytes} vs. ${maxSendMessageBytes})`;
-      this.reject({ code: statusCode.resourceExhausted, details });
+      this.reject({ code: Status.RESOURCE_EXHAUSTED, details });
       return false;
     }
     if (!this.#hasSentHeaders) stream.sendGrpcHeaders();
@@ -285,7 +279,7 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
       putPrefix(prefix, 0, sizeBytes);
       if (!stream.send([prefix, ...chunks], encoded.isCharged)) {
         this.reject({
-          code: statusCode.resourceExhausted,
+          code: Status.RESOURCE_EXHAUSTED,
           details: "too many responses waiting to be sent to this client",
         });
         return false;

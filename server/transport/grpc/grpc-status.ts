@@ -1,5 +1,5 @@
 // gRPC status codes, the encoding of `grpc-message`, and the mapping from handler errors to statuses.
-import { ServerError } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 
 /** Status code names, indexed by code and spelled as in grpc-go's metrics. */
 export const statusNames = [
@@ -21,18 +21,6 @@ export const statusNames = [
   "DataLoss",
   "Unauthenticated",
 ] as const;
-
-export const statusCode = {
-  ok: 0,
-  cancelled: 1,
-  unknown: 2,
-  invalidArgument: 3,
-  deadlineExceeded: 4,
-  resourceExhausted: 8,
-  unimplemented: 12,
-  internal: 13,
-  unavailable: 14,
-} as const;
 
 /** The final status of a call. */
 export interface GrpcStatus {
@@ -83,8 +71,8 @@ export function statusOfError(error: unknown, abortKind: CallAbortKind | undefin
   if (error instanceof ServerError) return { code: error.code, details: error.details };
   if ((error as { name?: unknown }).name !== "AbortError") return undefined;
   return abortKind === "shutdown"
-    ? { code: statusCode.unavailable, details: "the server is shutting down" }
-    : { code: statusCode.cancelled, details: "The operation was cancelled" };
+    ? { code: Status.UNAVAILABLE, details: "the server is shutting down" }
+    : { code: Status.CANCELLED, details: "The operation was cancelled" };
 }
 
 const plainText = /^[ -$&-~]*$/;

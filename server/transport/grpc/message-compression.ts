@@ -1,16 +1,18 @@
 // gzip decompression of gRPC messages on the libuv thread pool. Decompression stops at the message size limit, which
 // defends against decompression bombs.
+
 import { gunzip } from "node:zlib";
-import { type GrpcStatus, statusCode } from "./grpc-status.ts";
+import { Status } from "nice-grpc-common";
+import type { GrpcStatus } from "./grpc-status.ts";
 
 /** Returns the error status for a compressed message in an unsupported encoding. The messages match grpc-go's. */
 export function encodingFailure(encoding: string): GrpcStatus | undefined {
   if (encoding === "gzip") return undefined;
   if (encoding === "" || encoding === "identity") {
-    return { code: statusCode.internal, details: "grpc: compressed flag set with identity or empty encoding" };
+    return { code: Status.INTERNAL, details: "grpc: compressed flag set with identity or empty encoding" };
   }
   const details = `grpc: Decompressor is not installed for grpc-encoding ${JSON.stringify(encoding)}`;
-  return { code: statusCode.unimplemented, details };
+  return { code: Status.UNIMPLEMENTED, details };
 }
 
 /**
@@ -56,7 +58,7 @@ export class CompressionQueue {
 function decompressionFailure(error: Error, maxMessageBytes: number): GrpcStatus {
   if ((error as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
     const details = `grpc: received message after decompression larger than max ${maxMessageBytes}`;
-    return { code: statusCode.resourceExhausted, details };
+    return { code: Status.RESOURCE_EXHAUSTED, details };
   }
-  return { code: statusCode.internal, details: `grpc: failed to decompress the received message: ${error.message}` };
+  return { code: Status.INTERNAL, details: `grpc: failed to decompress the received message: ${error.message}` };
 }

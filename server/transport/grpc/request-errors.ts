@@ -1,22 +1,22 @@
 // Statuses for requests that the transport rejects. The messages match grpc-go's where it has an equivalent.
-import { ServerError } from "nice-grpc-common";
-import { type GrpcStatus, statusCode } from "./grpc-status.ts";
+import { ServerError, Status } from "nice-grpc-common";
+import type { GrpcStatus } from "./grpc-status.ts";
 import type { AssemblyFailure } from "./message-assembler.ts";
 
 export const missingRequest: GrpcStatus = {
-  code: statusCode.internal,
+  code: Status.INTERNAL,
   details: "cardinality violation: received no request message from non-client-streaming RPC",
 };
 
 export const secondRequest: GrpcStatus = {
-  code: statusCode.internal,
+  code: Status.INTERNAL,
   details: "cardinality violation: received multiple request messages for non-client-streaming RPC",
 };
 
-export const truncatedRequest: GrpcStatus = { code: statusCode.internal, details: "unexpected EOF" };
+export const truncatedRequest: GrpcStatus = { code: Status.INTERNAL, details: "unexpected EOF" };
 
 export const noReceiveMemory: GrpcStatus = {
-  code: statusCode.resourceExhausted,
+  code: Status.RESOURCE_EXHAUSTED,
   details: "too many request bytes waiting to be processed",
 };
 
@@ -24,11 +24,11 @@ export function assemblyFailureStatus(fault: AssemblyFailure, maxMessageBytes: n
   switch (fault.kind) {
     case "too-large":
       return {
-        code: statusCode.resourceExhausted,
+        code: Status.RESOURCE_EXHAUSTED,
         details: `grpc: received message larger than max (${fault.sizeBytes} vs. ${maxMessageBytes})`,
       };
     case "bad-flag":
-      return { code: statusCode.internal, details: `grpc: received unexpected payload format ${fault.flag}` };
+      return { code: Status.INTERNAL, details: `grpc: received unexpected payload format ${fault.flag}` };
     case "no-memory":
       return noReceiveMemory;
   }
@@ -37,5 +37,5 @@ export function assemblyFailureStatus(fault: AssemblyFailure, maxMessageBytes: n
 export function undecodableRequest(error: unknown): GrpcStatus {
   if (error instanceof ServerError) return { code: error.code, details: error.details };
   const text = error instanceof Error ? error.message : String(error);
-  return { code: statusCode.internal, details: `grpc: error unmarshalling request: ${text}` };
+  return { code: Status.INTERNAL, details: `grpc: error unmarshalling request: ${text}` };
 }

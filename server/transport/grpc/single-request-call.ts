@@ -1,8 +1,9 @@
 // Unary and server-streaming calls, which take exactly one request message. The handler starts when the client
 // half-closes the stream. Usually the message and END_STREAM arrive in one DATA frame, and nothing is copied.
+import { Status } from "nice-grpc-common";
 import { readUint32 } from "../../lib/wire-get.ts";
 import { GrpcCall } from "./grpc-call.ts";
-import { type GrpcStatus, statusCode } from "./grpc-status.ts";
+import type { GrpcStatus } from "./grpc-status.ts";
 import { MessageAssembler, type MessageSink, messagePrefixBytes } from "./message-assembler.ts";
 import { encodingFailure } from "./message-compression.ts";
 import {
@@ -83,7 +84,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     const { requestTimeoutMs } = this.environment.limits;
     if (nowMs - this.#waitingSinceMs < requestTimeoutMs) return;
     const status: GrpcStatus = {
-      code: statusCode.deadlineExceeded,
+      code: Status.DEADLINE_EXCEEDED,
       details: `timed out after ${requestTimeoutMs} ms waiting for the request message`,
     };
     this.reject(status);

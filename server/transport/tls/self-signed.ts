@@ -1,16 +1,11 @@
 // Self-signed certificates for --auto-tls. They provide encryption without a CA, and are stored so that they survive restarts.
-import {
-  createPrivateKey,
-  createPublicKey,
-  generateKeyPairSync,
-  type KeyObject,
-  webcrypto,
-  X509Certificate,
-} from "node:crypto";
+
+import { createPrivateKey, createPublicKey, type KeyObject, webcrypto, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
+import { algorithm, dayMs, generateKeys, keyPem, library, signingKeyOf, spkiOf } from "../../pki/x509.ts";
 import { certificateNames, normalizeAddress } from "./certificate.ts";
 
 export interface SelfSignedOptions {
@@ -26,24 +21,15 @@ export interface KeyAndCertificate {
   readonly certificatePem: string;
 }
 
-const dayMs = 24 * 3600_000;
-const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-
 /** Generates a self-signed certificate for server and client authentication, by default with a new P-256 key. */
 export async function createSelfSigned(
   { hosts, validYears, nowMs }: SelfSignedOptions,
-  key: KeyObject = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
+  key: KeyObject = generateKeys().privateKey,
 ): Promise<KeyAndCertificate> {
-  // Loaded lazily, because importing the library takes several hundred milliseconds. It requires the polyfill.
-  await import("reflect-metadata");
-  const x509 = await import("@peculiar/x509");
-  const [pkcs8, spki] = [
-    key.export({ format: "der", type: "pkcs8" }),
-    createPublicKey(key).export({ format: "der", type: "spki" }),
-  ];
+  const x509 = await library();
   const keys = {
-    privateKey: await webcrypto.subtle.importKey("pkcs8", pkcs8, algorithm, false, ["sign"]),
-    publicKey: await webcrypto.subtle.importKey("spki", spki, algorithm, true, ["verify"]),
+    privateKey: await signingKeyOf(key),
+    publicKey: await webcrypto.subtle.importKey("spki", spkiOf(createPublicKey(key)), algorithm, true, ["verify"]),
   };
   // The library misreads IPv4-mapped addresses, so normalize them first.
   const names = hosts.map((host) =>
@@ -66,7 +52,7 @@ export async function createSelfSigned(
     ],
   });
   return {
-    keyPem: key.export({ format: "pem", type: "pkcs8" }) as string,
+    keyPem: keyPem(key),
     certificatePem: `${certificate.toString("pem")}\n`,
   };
 }

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { Environment } from "../../../server/cli/client/flag-values.ts";
 import { parseConfig } from "../../../server/cli/serve/config-file.ts";
-import { faultOf, parseBoolean, parseDurationMs, parseInteger } from "../../../server/cli/serve/flag-value.ts";
+import { faultOf, parseBoolean, parseInteger } from "../../../server/cli/serve/flag-value.ts";
 import {
   featureGates,
   flagGroups,
@@ -18,6 +18,7 @@ import {
 import { serveHelp } from "../../../server/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../../server/cli/serve/setting.ts";
+import { parseDurationMs } from "../../../server/lib/go-text.ts";
 import { defaultMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 

@@ -17,8 +17,8 @@ import { promptPassword } from "../../../server/cli/client/prompt.ts";
 import { toBytes } from "../../../server/cli/client/raw-text.ts";
 import { isOpen, parseCompare, parseOperation, splitWords } from "../../../server/cli/client/txn-grammar.ts";
 import { completions } from "../../../server/cli/commands/completion.ts";
-import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/cli/printers/go-text.ts";
 import { createPrinter } from "../../../server/cli/printers/printer.ts";
+import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 

@@ -5,7 +5,7 @@ import { DeleteRangeRequest, PutRequest, TxnRequest } from "../../../proto/gen/e
 import { endOfPrefix } from "../../../server/lib/byte-string.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { ClusterClock } from "../../../server/replica/cluster-clock.ts";
-import { decodeEnvelope, encodeInternalCommand, encodeWireCommand } from "../../../server/state/command-codec.ts";
+import { decodeEnvelope, encodeEnvelope, encodeInternalCommand } from "../../../server/state/command-codec.ts";
 import { CorruptRecordError } from "../../../server/state/errors.ts";
 import { type ProposalStamp, revisionLogPrefix } from "../../../server/state/mvcc/revision-log.ts";
 import { scrub } from "../../../server/state/scrub.ts";
@@ -34,7 +34,7 @@ class Store {
     { key = "k", user = undefined as string | undefined, lease = 0n } = {},
   ): number {
     const request = PutRequest.encode(PutRequest.create({ key: Buffer.from(key), lease })).finish();
-    return this.apply(encodeWireCommand(id, user, "put", request, stamp));
+    return this.apply(encodeEnvelope(id, user, "put", request, stamp));
   }
 
   async restart(): Promise<void> {
@@ -109,8 +109,8 @@ test("incremental commands and lease deletions are recorded with their cause, an
     ["txn", TxnRequest.encode(txn).finish()],
   ] as const) {
     for (let i = 0; i < 600; i++) store.put(at(0), { key: `k${i}` });
-    const revision = store.apply(encodeWireCommand(id, "eve", kind, request, at(0, "10.0.0.2:1")));
-    assert.equal(store.apply(encodeWireCommand(id, "late", kind, request, at(0))), revision);
+    const revision = store.apply(encodeEnvelope(id, "eve", kind, request, at(0, "10.0.0.2:1")));
+    assert.equal(store.apply(encodeEnvelope(id, "late", kind, request, at(0))), revision);
     assert.deepEqual(revisionLog.get(revision), { ...at(0, "10.0.0.2:1"), user: "eve", cause: "request" });
   }
 });

@@ -1,16 +1,6 @@
 // Parses the `index` and `wait` parameters of Consul's blocking queries.
+import { parseDurationMs } from "../../../lib/go-text.ts";
 import { HttpError } from "../response.ts";
-
-const unitMs: { readonly [unit: string]: number } = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-};
-const duration = /^(?:\d+(?:\.\d*)?(?:ns|us|µs|ms|s|m|h))+$/;
 
 const waitMsDefault = 300_000;
 const maxWaitMs = 600_000;
@@ -24,23 +14,21 @@ export function parseIndex(text: string | null): bigint {
   return BigInt(text);
 }
 
-/** Parses a duration in Go's syntax, such as `1m30s`. An empty string is 0, and an invalid one `undefined`. */
-export function parseDurationMs(text: string): number | undefined {
-  if (text !== "" && text !== "0" && !duration.test(text)) return undefined;
-  const parts = [...text.matchAll(/([\d.]+)([^\d.]+)/g)];
-  return parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs[unit!]!, 0);
+/** Parses a duration in Go's syntax, such as `1m30s`. An empty string is 0, and a negative or invalid one `undefined`. */
+export function parseConsulDurationMs(text: string): number | undefined {
+  return text.startsWith("-") ? undefined : parseDurationMs(text || "0");
 }
 
 /** Returns how old the data of a response may be: 0 with `consistent`, and no limit by default. */
 export function parseMaxStaleMs(query: URLSearchParams): number {
-  const maxStaleMs = parseDurationMs(query.get("max_stale") ?? "");
+  const maxStaleMs = parseConsulDurationMs(query.get("max_stale") ?? "");
   if (maxStaleMs === undefined) throw new HttpError(400, 'Invalid max_stale: expected a duration, such as "30s"');
   return query.has("consistent") ? 0 : maxStaleMs || Number.POSITIVE_INFINITY;
 }
 
 /** Returns the wait time with jitter. `random` is in [0, 1]. */
 export function parseWaitMs(text: string | null, random: number): number {
-  const waitMs = parseDurationMs(text ?? "");
+  const waitMs = parseConsulDurationMs(text ?? "");
   if (waitMs === undefined) {
     throw new HttpError(400, 'Invalid wait time: expected a number with its unit, such as "30s" or "5m"');
   }

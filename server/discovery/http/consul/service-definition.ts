@@ -5,7 +5,7 @@ import type { CheckOptions, CheckStatus } from "../../../../recipes/index.ts";
 import { maxProbeTimeoutMs } from "../../../../recipes/registry/records/check-options.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
-import { parseDurationMs } from "./blocking.ts";
+import { parseConsulDurationMs } from "./blocking.ts";
 
 export interface ServiceDefinition {
   readonly id: string;
@@ -79,7 +79,7 @@ export class Fields {
   /** Accepts Go's syntax, or a number of nanoseconds. Returns `undefined` for an empty or zero duration. */
   durationMs(name: string): number | undefined {
     const value = this.take(name) ?? "";
-    const ms = typeof value === "number" ? value / 1e6 : isString(value) ? parseDurationMs(value) : undefined;
+    const ms = typeof value === "number" ? value / 1e6 : isString(value) ? parseConsulDurationMs(value) : undefined;
     if (ms === undefined || ms < 0) throw invalid(`${name} must be a duration with a unit, such as "30s"`);
     return Math.ceil(ms) || undefined;
   }

@@ -14,10 +14,6 @@ export class Heap<T> {
     return this.#slots[0];
   }
 
-  has(item: T): boolean {
-    return this.#positions.has(item);
-  }
-
   /** Inserts an item, or updates its rank if it is already present. */
   set(item: T, rank: number): void {
     const position = this.#positions.get(item);
@@ -42,6 +38,16 @@ export class Heap<T> {
     this.#siftUp(position);
     this.#siftDown(this.#positions.get(last.item) as number);
     return true;
+  }
+
+  /** Removes and returns the items whose rank is at most `maxRank`, lowest first. */
+  takeUpTo(maxRank: number): T[] {
+    const taken: T[] = [];
+    for (let next = this.peek(); next !== undefined && next.rank <= maxRank; next = this.peek()) {
+      this.delete(next.item);
+      taken.push(next.item);
+    }
+    return taken;
   }
 
   clear(): void {
