@@ -45,10 +45,6 @@ const rules: readonly Rule[] = [
   { prefix: "server/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
   { prefix: "server/state/", may: ["server/storage/", "server/lib/", "node:zlib", "node:crypto"] },
   {
-    prefix: "server/pki/x509.ts",
-    may: ["server/transport/", "node:", "package:@peculiar/x509", "package:reflect-metadata"],
-  },
-  {
     prefix: "server/pki/",
     may: [
       "server/peers/line-reader.ts",
@@ -75,7 +71,7 @@ const rules: readonly Rule[] = [
   },
   {
     prefix: "server/replica/",
-    may: ["server/raft/", "server/wal/", "server/state/", "server/storage/", "server/lib/"],
+    may: ["sdk/internal/heap.ts", "server/raft/", "server/wal/", "server/state/", "server/storage/", "server/lib/"],
   },
   {
     prefix: "server/backup/",
@@ -215,7 +211,7 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/diagnostics/attribution.ts", may: ["server/diagnostics/", "sdk/", "proto/gen/"] },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
-  { prefix: "server/testing/", may: ["server/", "sdk/index.ts", "node:"] },
+  { prefix: "server/testing/", may: ["server/", "sdk/internal/heap.ts", "sdk/index.ts", "node:"] },
   {
     prefix: "server/cli/",
     may: [

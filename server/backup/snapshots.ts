@@ -15,6 +15,9 @@ import { ExportError, ExportThread } from "./export-thread.ts";
 import type { ExportWorkerData } from "./export-worker.ts";
 import { exportedTables } from "./snapshot-export.ts";
 
+/** A transfer fails if the client reads nothing for this long. */
+const sendTimeoutMs = 60_000;
+
 export interface SnapshotsOptions {
   /** Opens a view of the given tables at a command boundary. */
   readonly openDump: (tables: readonly TableName[]) => Promise<TableDump>;
@@ -27,8 +30,6 @@ export interface SnapshotsOptions {
   readonly logger: Logger;
   /** Maximum number of concurrent snapshots. Each uses a thread and up to its own size in disk space. Default: 4. */
   readonly maxConcurrent?: number;
-  /** How long a client may go without reading before its snapshot is aborted. Default: 1 minute. */
-  readonly sendTimeoutMs?: number;
 }
 
 /** A snapshot that is ready to be sent. */
@@ -142,7 +143,7 @@ export class Snapshots {
     signal: AbortSignal,
     close: Snapshot["close"],
   ): AsyncIterable<Uint8Array> {
-    const { clock, logger, sendTimeoutMs = 60_000 } = this.#options;
+    const { clock, logger } = this.#options;
     let timer: Timer | undefined;
     const onTimeout = (): void => {
       logger.log("warn", "failed to send snapshot: the client stopped reading", { sendTimeoutMs });

@@ -4,25 +4,24 @@ import { crc32 as zlibCrc32 } from "node:zlib";
 
 const nativeFromBytes = 128;
 
-/** Returns a function that builds the lookup table for a byte that is followed by `slice` more bytes. */
-export const crcTableFor =
-  (polynomial: number) =>
-  (slice: number): Uint32Array =>
-    Uint32Array.from({ length: 256 }, (_, byte) => {
-      let c = byte;
-      for (let bit = 0; bit < 8 * (slice + 1); bit++) c = c & 1 ? (c >>> 1) ^ polynomial : c >>> 1;
-      return c;
-    });
+/** Returns the tables for slicing-by-8, in one array, so that a loop needs only one bounds limit and base address. */
+export const crcTablesFor = (polynomial: number): Int32Array =>
+  Int32Array.from({ length: 8 * 256 }, (_, index) => {
+    let c = index & 0xff;
+    for (let bit = 0; bit < 8 * ((index >>> 8) + 1); bit++) c = c & 1 ? (c >>> 1) ^ polynomial : c >>> 1;
+    return c;
+  });
 
-/** The tables for slicing-by-8, in one array, so that a loop needs only one bounds limit and base address. */
-const tables = new Int32Array(8 * 256);
-for (let slice = 0; slice < 8; slice++) tables.set(crcTableFor(0xedb88320)(slice), slice * 256);
+const tables = crcTablesFor(0xedb88320);
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
-  if (end - start >= nativeFromBytes) {
-    return zlibCrc32(end - start === bytes.length ? bytes : bytes.subarray(start, end), seed);
-  }
+  if (end - start < nativeFromBytes) return crcWith(tables, bytes, start, end, seed);
+  return zlibCrc32(end - start === bytes.length ? bytes : bytes.subarray(start, end), seed);
+}
+
+/** Like {@link crc32}, for the polynomial of `tables`. */
+export function crcWith(tables: Int32Array, bytes: Uint8Array, start: number, end: number, seed: number): number {
   let c = ~seed;
   let at = start;
   for (; at + 8 <= end; at += 8) {

@@ -1,34 +1,13 @@
 // CRC-32C (Castagnoli), which etcd uses for its hashes. Node has no native implementation, so this uses slicing-by-8.
-import { crcTableFor } from "./crc32.ts";
+import { crcTablesFor, crcWith } from "./crc32.ts";
 
 const polynomial = 0x82f63b78;
 
-const table = crcTableFor(polynomial);
-const [table0, table1, table2, table3] = [table(0), table(1), table(2), table(3)];
-const [table4, table5, table6, table7] = [table(4), table(5), table(6), table(7)];
+const tables = crcTablesFor(polynomial);
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
-  let c = ~seed;
-  let at = start;
-  for (; at + 8 <= end; at += 8) {
-    c ^=
-      (bytes[at] as number) |
-      ((bytes[at + 1] as number) << 8) |
-      ((bytes[at + 2] as number) << 16) |
-      ((bytes[at + 3] as number) << 24);
-    c =
-      (table7[c & 0xff] as number) ^
-      (table6[(c >>> 8) & 0xff] as number) ^
-      (table5[(c >>> 16) & 0xff] as number) ^
-      (table4[c >>> 24] as number) ^
-      (table3[bytes[at + 4] as number] as number) ^
-      (table2[bytes[at + 5] as number] as number) ^
-      (table1[bytes[at + 6] as number] as number) ^
-      (table0[bytes[at + 7] as number] as number);
-  }
-  for (; at < end; at++) c = (table0[(c ^ (bytes[at] as number)) & 0xff] as number) ^ (c >>> 8);
-  return ~c >>> 0;
+  return crcWith(tables, bytes, start, end, seed);
 }
 
 /** Returns the checksum of two concatenated byte sequences, given their checksums and the length of the second. */

@@ -1,8 +1,9 @@
 // Replaces the CAs of a PKI directory in three steps. Each step must be complete on all members before the next begins
 // on any, so that every member trusts the certificates of all others at all times.
+import { keyPem } from "../transport/tls/x509-library.ts";
 import { caHashOf, isNotYetValid, type PkiDir, writePrivateFile } from "./pki-dir.ts";
 import { caKeyFileOf, caNames, leafNames } from "./pki-paths.ts";
-import { extendAuthority, keyPem } from "./x509.ts";
+import { extendAuthority } from "./x509.ts";
 
 export const rotationSteps = ["trust", "sign", "finish"] as const;
 export type RotationStep = (typeof rotationSteps)[number];

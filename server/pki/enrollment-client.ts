@@ -1,4 +1,5 @@
 // The joining member's side of the enrollment protocol.
+
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
@@ -8,6 +9,7 @@ import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { readLine } from "../peers/line-reader.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
+import { generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
 import {
   type EnrollmentRequest,
   type EnrollmentResponse,
@@ -17,7 +19,6 @@ import {
 import { formatJoinToken, type JoinToken } from "./join-token.ts";
 import { caHashOf, type PkiDir, parseCertificates, writePrivateFile } from "./pki-dir.ts";
 import { caFileOf, leafFileOf } from "./pki-paths.ts";
-import { generateKeys, keyPem, spkiOf } from "./x509.ts";
 
 export interface EnrollmentOptions {
   readonly dir: PkiDir;

@@ -1,4 +1,5 @@
 // Serves the enrollment protocol. Anyone who can reach the peer port can call it, so every step has a limit.
+
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
@@ -11,6 +12,7 @@ import type { Replica } from "../replica/replica.ts";
 import { systemResolver, verifyAddress } from "../transport/tls/address-verifier.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import type { ClientVerification } from "../transport/tls/client-verifier.ts";
+import { dayMs } from "../transport/tls/x509-library.ts";
 import { type EnrollmentResponse, maxRequestBytes } from "./enrollment-protocol.ts";
 import {
   enrolledName,
@@ -23,7 +25,7 @@ import {
 } from "./join-token.ts";
 import { hostsOfUrls, isLoopback, type PkiDir, withLoopbackSources } from "./pki-dir.ts";
 import { recordTokenUse } from "./token-store.ts";
-import { dayMs, signLeaf } from "./x509.ts";
+import { signLeaf } from "./x509.ts";
 
 export interface EnrollmentServerOptions {
   readonly dir: PkiDir;

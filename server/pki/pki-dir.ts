@@ -1,4 +1,5 @@
 // Reads and writes a PKI directory: the two CAs and the certificates that a member issues to itself.
+
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -6,18 +7,9 @@ import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
+import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
 import { type CaName, caDirOf, caFileOf, caKeyFileOf, caNames, type LeafName, leafFileOf } from "./pki-paths.ts";
-import {
-  type Authority,
-  createAuthority,
-  dayMs,
-  extendAuthority,
-  generateKeys,
-  keyPem,
-  type LeafProfile,
-  signLeaf,
-  spkiOf,
-} from "./x509.ts";
+import { type Authority, createAuthority, extendAuthority, type LeafProfile, signLeaf } from "./x509.ts";
 
 /** The contents of the CA files, in PEM. */
 export type CaFiles = { readonly [ca in CaName]: { readonly certificates: string; readonly key: string } };

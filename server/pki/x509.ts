@@ -1,7 +1,8 @@
-// Creates X.509 certificates with ECDSA P-256 keys. The library is loaded lazily, because importing it takes several
-// hundred milliseconds and most starts issue nothing.
-import { generateKeyPairSync, type KeyObject, randomBytes, webcrypto, X509Certificate } from "node:crypto";
+// Creates X.509 certificates with ECDSA P-256 keys.
+
+import { type KeyObject, randomBytes, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
+import { algorithm, dayMs, generateKeys, library, signingKeyOf, spkiOf } from "../transport/tls/x509-library.ts";
 
 /** A CA that can sign. */
 export interface Authority {
@@ -21,23 +22,7 @@ export interface LeafProfile {
   readonly ttlMs: number;
 }
 
-export const dayMs = 24 * 3600_000;
 const caTtlMs = 3650 * dayMs;
-export const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-
-export const generateKeys = (): { privateKey: KeyObject; publicKey: KeyObject } =>
-  generateKeyPairSync("ec", { namedCurve: "P-256" });
-
-export const keyPem = (key: KeyObject): string => key.export({ format: "pem", type: "pkcs8" }) as string;
-export const spkiOf = (publicKey: KeyObject): Buffer => publicKey.export({ format: "der", type: "spki" });
-
-export async function library() {
-  await import("reflect-metadata");
-  return import("@peculiar/x509");
-}
-
-export const signingKeyOf = (key: KeyObject) =>
-  webcrypto.subtle.importKey("pkcs8", key.export({ format: "der", type: "pkcs8" }), algorithm, false, ["sign"]);
 
 /** A positive 128-bit number without leading zeros. */
 const serialNumber = (): string => `4${randomBytes(16).toString("hex").slice(1)}`;

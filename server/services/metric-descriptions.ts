@@ -7,7 +7,7 @@ export interface Description {
   readonly help: string;
   readonly labels?: readonly string[];
   readonly buckets?: readonly number[];
-  /** Cardinality limit of a counter or gauge. Default: 1,000. */
+  /** Cardinality limit. Default: 1,000. */
   readonly maxSeries?: number;
 }
 

@@ -3,7 +3,6 @@
 import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import prometheus from "prom-client";
 import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "../lib/metrics.ts";
-import { BucketHistogram } from "./bucket-histogram.ts";
 import { type Description, descriptions } from "./metric-descriptions.ts";
 
 const loopDelayResolutionMs = 10;
@@ -31,12 +30,11 @@ class PlainCounter implements Counter {
   }
 }
 
-
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
 
-type Series = PlainCounter | Gauge;
-type AnyMetric = prometheus.Counter | prometheus.Gauge;
+type Series = PlainCounter | Gauge | Histogram;
+type AnyMetric = prometheus.Counter | prometheus.Gauge | prometheus.Histogram;
 
 export interface PrometheusMetricsOptions {
   readonly hasOwnProcess?: boolean;
@@ -46,8 +44,7 @@ export interface PrometheusMetricsOptions {
 export class PrometheusMetrics implements Metrics {
   readonly #registry = new prometheus.Registry();
   readonly #metrics = new Map<string, AnyMetric>();
-  readonly #histograms = new Map<string, BucketHistogram>();
-  readonly #numbers = new Map<string, Series>();
+  readonly #known = new Map<string, Series>();
   /** Number of series of each metric. */
   readonly #series = new Map<string, number>();
   readonly #described: typeof descriptions;
@@ -62,12 +59,7 @@ export class PrometheusMetrics implements Metrics {
   constructor({ hasOwnProcess = true, described = descriptions }: PrometheusMetricsOptions = {}) {
     this.#described = described;
     for (const [name, description] of Object.entries(described)) {
-      if (description.kind !== "histogram") this.#metrics.set(name, this.#create(name, description));
-      else {
-        const histogram = new BucketHistogram(name, description.help, description.buckets ?? []);
-        this.#histograms.set(name, histogram);
-        this.#registry.registerMetric(histogram as never);
-      }
+      this.#metrics.set(name, this.#create(name, description));
     }
     if (!hasOwnProcess) return;
     prometheus.collectDefaultMetrics({ register: this.#registry });
@@ -77,53 +69,55 @@ export class PrometheusMetrics implements Metrics {
     this.#loopDelay = loopDelay;
   }
 
-  #create(name: string, { kind, help, labels = [] }: Description): AnyMetric {
+  #create(name: string, { kind, help, labels = [], buckets = [] }: Description): AnyMetric {
     const base = { name, help, labelNames: [...labels], registers: [this.#registry] };
     if (kind === "counter") return new prometheus.Counter(base);
     if (kind === "gauge") return new prometheus.Gauge(base);
-    throw new Error(`unsupported type ${kind} of metric ${name}`);
+    return new prometheus.Histogram({ ...base, buckets: [...buckets] });
   }
 
   counter(name: string, labels?: MetricLabels): Counter {
-    return this.#plain(name, labels, (metric: prometheus.Counter, shown) => {
+    return this.#seriesOf(name, labels, (metric: prometheus.Counter, shown) => {
       const child = shown === undefined ? metric : metric.labels(shown);
       return new PlainCounter((amount) => child.inc(amount));
     });
   }
 
   gauge(name: string, labels?: MetricLabels): Gauge {
-    return this.#plain(name, labels, (metric: prometheus.Gauge, shown) => shown === undefined ? metric : metric.labels(shown));
+    return this.#seriesOf(name, labels, (metric: prometheus.Gauge, shown) =>
+      shown === undefined ? metric : metric.labels(shown),
+    );
   }
 
-  #plain<Metric extends AnyMetric, Plain extends Series>(
+  #seriesOf<Metric extends AnyMetric, Created extends Series>(
     name: string,
     labels: MetricLabels | undefined,
-    create: (metric: Metric, labels: MetricLabels | undefined) => Plain,
-  ): Plain {
+    create: (metric: Metric, labels: MetricLabels | undefined) => Created,
+  ): Created {
     const id = labels === undefined ? name : `${name} ${JSON.stringify(Object.entries(labels).sort())}`;
-    const known = this.#numbers.get(id) as Plain | undefined;
+    const known = this.#known.get(id) as Created | undefined;
     if (known !== undefined) return known;
     const series = (this.#series.get(name) ?? 0) + 1;
     const maxSeries = this.#described[name]?.maxSeries ?? defaultMaxSeries;
     if (series > maxSeries && labels !== undefined && !isOther(labels)) {
-      return this.#plain(name, otherLabels(labels), create);
+      return this.#seriesOf(name, otherLabels(labels), create);
     }
     this.#series.set(name, series);
     const metric = this.#metrics.get(name);
     if (metric === undefined)
       throw new Error(`unknown metric ${name}; declare it in server/services/metric-descriptions.ts`);
-    const number = create(metric as Metric, labels);
+    const created = create(metric as Metric, labels);
     // Export 0 from the start, so that `rate()` detects the first increment.
-    if (number instanceof PlainCounter) number.publish();
-    this.#numbers.set(id, number);
-    return number;
+    if (created instanceof PlainCounter) created.publish();
+    this.#known.set(id, created);
+    return created;
   }
 
   histogram(name: string, labels?: MetricLabels): Histogram {
-    const histogram = this.#histograms.get(name);
-    if (histogram === undefined)
-      throw new Error(`unknown histogram ${name}; declare it in server/services/metric-descriptions.ts`);
-    return histogram.series(labels);
+    return this.#seriesOf(name, labels, (metric: prometheus.Histogram, shown) => {
+      metric.zero(shown ?? {});
+      return shown === undefined ? metric : metric.labels(shown);
+    });
   }
 
   /** Registers a callback that runs before each scrape, for gauges that are cheaper to compute than to keep updated. */
@@ -151,7 +145,7 @@ export class PrometheusMetrics implements Metrics {
 
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
-    for (const number of this.#numbers.values()) if (number instanceof PlainCounter) number.publish();
+    for (const created of this.#known.values()) if (created instanceof PlainCounter) created.publish();
     return this.#registry.metrics();
   }
 

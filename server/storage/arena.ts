@@ -9,22 +9,23 @@ const firstBlockBytes = 4 * 1024;
 
 export class Arena {
   readonly #blocks: Buffer[] = [];
-  /** Allocated bytes per block. */
-  readonly #taken: number[] = [];
+  /** Allocated bytes of the last block. */
+  #takenBytes = 0;
+
   /**
    * Allocates `length` uninitialized bytes and returns their place. They are never moved or reused, so a view of them
    * stays valid, although it keeps the whole block alive.
    */
   allocate(length: number): number {
     const last = this.#blocks.length - 1;
-    const offset = last < 0 ? 0 : (this.#taken[last] as number);
+    const offset = this.#takenBytes;
     if (last >= 0 && offset + length <= Math.min((this.#blocks[last] as Buffer).length, blockBytes)) {
-      this.#taken[last] = offset + length;
+      this.#takenBytes = offset + length;
       return (last << offsetBits) | offset;
     }
     const size = Math.max(length, last < 0 ? firstBlockBytes : blockBytes);
     this.#blocks.push(Buffer.allocUnsafeSlow(size));
-    this.#taken.push(length);
+    this.#takenBytes = length;
     return (last + 1) << offsetBits;
   }
 
@@ -36,10 +37,5 @@ export class Arena {
   /** Returns the offset of `place` within its block. */
   offsetAt(place: number): number {
     return place & (blockBytes - 1);
-  }
-
-  /** Yields the allocated part of each block, in allocation order. */
-  *contents(): Iterable<Uint8Array> {
-    for (let i = 0; i < this.#blocks.length; i++) yield (this.#blocks[i] as Buffer).subarray(0, this.#taken[i]);
   }
 }

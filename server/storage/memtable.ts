@@ -1,7 +1,6 @@
 // The buffered changes of one table in one layer, with point lookups and ordered iteration. Each row is encoded once,
 // in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
 // chunks of row numbers, so an insertion shifts at most one chunk.
-// If keys are only appended, the arena's blocks already form a valid batch.
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
@@ -35,8 +34,6 @@ export class Memtable implements RowSpan {
   /** Row numbers in key order. */
   readonly #chunks: number[][] = [];
   #greatestKey: ByteString | undefined;
-  /** Whether the arena holds only live records in key order, so that it can be used as a batch directly. */
-  #isBatch = true;
   /** Caches the last lookup, because a row is usually read immediately before it is written. */
   #lastKey: ByteString | undefined;
   #lastRow = -1;
@@ -209,7 +206,6 @@ export class Memtable implements RowSpan {
   /** Replaces a row with a new value or a tombstone. Existing views of the old value stay valid. */
   change(row: number, key: ByteString, valueBytes: number | undefined): RowSpace {
     this.#write(row, key, valueBytes, this.isNew(row));
-    this.#isBatch = false;
     return this;
   }
 
@@ -232,7 +228,6 @@ export class Memtable implements RowSpan {
       else last.push(row);
       return;
     }
-    this.#isBatch = false;
     // A preceding failed lookup has already found the insertion point.
     if (key !== this.#lastKey) this.#locate(key);
     const chunk = this.#chunks[this.#foundChunk] as number[];
@@ -242,7 +237,6 @@ export class Memtable implements RowSpan {
 
   /** Removes a row without leaving a tombstone. */
   delete(key: ByteString): void {
-    this.#isBatch = false;
     this.#size--;
     this.#lastKey = undefined;
     this.#lastRow = -1;
@@ -277,10 +271,6 @@ export class Memtable implements RowSpan {
 
   /** Yields all rows in batch format, in key order. */
   *batch(): Iterable<Uint8Array> {
-    if (this.#isBatch) {
-      yield* this.#blocks.contents();
-      return;
-    }
     for (const chunk of this.#chunks) {
       for (const row of chunk) {
         const place = this.#places[row] as number;

@@ -1,12 +1,13 @@
 // API routes for configuration releases. The console has no encryption keys, so it never sees a stored secret.
+
 import { z } from "zod";
 import { ConfigReleases, type ConfigTree, listConfigs, type PublishResult } from "../../../recipes/index.ts";
 import { parseConfigDocument } from "../../../recipes/internal.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { maxYamlLength } from "../keys/yaml-value.ts";
-import { isDenied } from "../live/denied.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { ConfigDetail, ConfigDiff, ConfigList, ReleaseValues } from "../shared/configs.ts";
 

@@ -1,13 +1,14 @@
 // API routes for listing, inspecting and revoking leases.
+
 import { z } from "zod";
 import { type Client, ClientError } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";
 import { LeaseReader } from "../leases/lease-reader.ts";
-import { isDenied } from "../live/denied.ts";
 import type { LeasePage, LeaseView } from "../shared/leases.ts";
 
 const pageSize = 50;

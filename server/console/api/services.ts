@@ -1,14 +1,15 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
+
 import { z } from "zod";
 import type { Endpoint, InstanceInspection } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import { ChangeSet } from "../live/change-set.ts";
-import { isDenied } from "../live/denied.ts";
 import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type {

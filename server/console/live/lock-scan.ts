@@ -1,11 +1,12 @@
 // Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
 // usually far fewer than keys.
+
 import { parseHolder } from "../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
-import { isDenied } from "./denied.ts";
 import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
 
 /** A holder or waiter, as stored in the cluster. */

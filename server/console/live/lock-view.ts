@@ -1,8 +1,9 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
+
 import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
-import { isDenied } from "./denied.ts";
 import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";
 import { ThrottledQuery } from "./throttled-query.ts";

@@ -1,9 +1,10 @@
 // Lists queues with their item counts. The store has no index of queues, so their keys are found by a bounded scan.
+
 import { Queue } from "../../../recipes/index.ts";
 import type { Client, KeyInfo } from "../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow } from "../shared/coordination.ts";
-import { isDenied } from "./denied.ts";
 import { parseQueueKey } from "./lock-keys.ts";
 
 export interface QueueScan {

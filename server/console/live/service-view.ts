@@ -1,5 +1,6 @@
 // A live view of the service catalog, plus history that the store does not record: the time of each change and recently
 // removed instances.
+
 import {
   type Catalog,
   type CatalogChange,
@@ -10,10 +11,10 @@ import {
   Registry,
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/explain/explanation.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
 import type { ChangeSet } from "./change-set.ts";
-import { isDenied } from "./denied.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";
 
 /** An instance whose removal the console observed. */

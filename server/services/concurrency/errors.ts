@@ -1,7 +1,6 @@
 // Error mapping for the Lock and Election services. etcd implements them as clients of its own server, so their errors
 // reach the caller as UNKNOWN with the original message. Clients depend on that.
 import { ServerError, Status } from "nice-grpc-common";
-import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { isOverLimit } from "../grpc/errors.ts";
 
 /** These codes are preserved, because clients act on them by retrying or by refreshing their token. */
@@ -13,6 +12,5 @@ export const withConcurrencyErrors = <T>(result: Promise<T>): Promise<T> =>
 
 export function toConcurrencyError(error: unknown): unknown {
   if (!(error instanceof ServerError) || passedThroughCodes.has(error.code) || isOverLimit(error)) return error;
-  if (error.details === noReceiveMemory.details) return error;
   return new ServerError(Status.UNKNOWN, error.details);
 }

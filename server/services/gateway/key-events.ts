@@ -19,11 +19,9 @@ export interface KeyEventsOptions {
   readonly callers: HttpCallers;
   readonly basicAuth: BasicAuth;
   readonly clock: Clock;
-  /** Interval between heartbeats. Default: 15 s. */
-  readonly keepAliveMs?: number;
 }
 
-const keepAliveMsDefault = 15_000;
+const keepAliveMs = 15_000;
 
 const usage = `Usage: GET /events?prefix=/app/ or /events?key=/app/a streams the current keys and then their changes.
 Add &revision=N to skip the current keys and stream the changes from revision N.`;
@@ -169,7 +167,7 @@ async function* streamChanges(
  * ID.
  */
 async function* watchRequests(
-  { clock, keepAliveMs = keepAliveMsDefault }: KeyEventsOptions,
+  { clock }: KeyEventsOptions,
   { key, rangeEnd, fromRevision = 0n }: Subscription,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void, undefined> {

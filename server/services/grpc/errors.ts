@@ -1,9 +1,11 @@
 // Maps internal errors to gRPC statuses. Codes and messages match etcd's, because clients match on both and etcd's Go
 // client decides by code whether to retry.
+
 import { ServerError, Status } from "nice-grpc-common";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
 import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../state/errors.ts";
+import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";
 import { RateLimitError } from "../quota/rate-limiter.ts";
 import { RequestError, type RequestErrorCode } from "./checks.ts";
@@ -153,9 +155,11 @@ export function toErrorAfterWrite(error: unknown): unknown {
 export const isRateLimited = (error: unknown): boolean =>
   error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 
-/** Whether a local call was rejected by a rate limit or a prefix quota. */
+/** Whether a local call was rejected by a rate limit, a prefix quota or the memory budget. */
 export const isOverLimit = (error: unknown): boolean =>
-  isRateLimited(error) || (error instanceof ServerError && error.details.startsWith("quorate: prefix quota exceeded"));
+  error instanceof ServerError && limitTexts.some((text) => error.details.startsWith(text));
+
+const limitTexts = ["quorate: rate limit exceeded", "quorate: prefix quota exceeded", noReceiveMemory.details];
 
 /** grpc-go's names for the status codes of auth failures. */
 const denialCodeNames: { readonly [S in Status]?: string } = {

@@ -2,7 +2,7 @@
 
 import { Permission_Type, Role as RoleMessage, User as UserMessage } from "../../../proto/gen/authpb/auth.ts";
 import { type ByteString, byteStringFrom, bytesOf, compareKeys } from "../../lib/byte-string.ts";
-import { type KeyRange, keyRangeOf, rangeEndOf } from "../key-range.ts";
+import { type KeyRange, keyRangeOf, rangeEndOf, startOf } from "../key-range.ts";
 
 export interface User {
   /** UTF-8 bytes, like role names. */
@@ -86,11 +86,7 @@ export function permissionTypeOf(number: Permission_Type): PermissionType {
 
 /** Orders permissions by range start, then by range end. */
 export function comparePermissions(a: Permission, b: Permission): number {
-  return compareKeys(startOf(a), startOf(b)) || compareKeys(rangeEndOf(a.range), rangeEndOf(b.range));
-}
-
-function startOf({ range }: Permission): ByteString {
-  return range.kind === "key" ? range.key : range.from;
+  return compareKeys(startOf(a.range), startOf(b.range)) || compareKeys(rangeEndOf(a.range), rangeEndOf(b.range));
 }
 
 /** Encodes a user or role name as a UTF-8 byte string. */

@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "
 import { readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { algorithm, dayMs, generateKeys, keyPem, library, signingKeyOf, spkiOf } from "../../pki/x509.ts";
 import { certificateNames, normalizeAddress } from "./certificate.ts";
+import { algorithm, dayMs, generateKeys, keyPem, library, signingKeyOf, spkiOf } from "./x509-library.ts";
 
 export interface SelfSignedOptions {
   /** The host names and IP addresses to include as SANs. */

@@ -1,7 +1,9 @@
 // The servers of one run. They can use TLS and start from a copy of a loaded data directory.
+
 import { closeSync, cpSync, fsyncSync, mkdtempSync, openSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createAuthority, dayMs, generateKeys, keyPem, signLeaf } from "../../../server/pki/x509.ts";
+import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
+import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { ServerUnderTest } from "../../support/server-under-test.ts";
 import { type BenchTarget, commonArgs, joinWithinMs } from "../target.ts";

@@ -1,4 +1,5 @@
 // Certificates that were issued while the clock was ahead are reissued once it has been corrected.
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -10,8 +11,9 @@ import { certificatesOf } from "../../../server/member/certificates.ts";
 import { enrolledName } from "../../../server/pki/join-token.ts";
 import { expiryMsOf, PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import { caNames, leafFileOf, leafNames } from "../../../server/pki/pki-paths.ts";
-import { dayMs, generateKeys, keyPem, signLeaf } from "../../../server/pki/x509.ts";
+import { signLeaf } from "../../../server/pki/x509.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";
+import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, issueFlags, ManagedCluster, mustRunCli } from "./managed-cluster.ts";

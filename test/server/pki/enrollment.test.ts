@@ -1,4 +1,5 @@
 // `quorate init` and joining with a token: what members obtain, and who is rejected.
+
 import assert from "node:assert/strict";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -13,7 +14,8 @@ import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caDirOf, caFileOf, caKeyFileOf, caNames, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { createAuthority, dayMs, generateKeys, keyPem, signLeaf, spkiOf } from "../../../server/pki/x509.ts";
+import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
+import { dayMs, generateKeys, keyPem, spkiOf } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import {

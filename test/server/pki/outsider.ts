@@ -1,8 +1,9 @@
 // The requests that the holder of a stolen token or key can send to a peer port.
+
 import { text } from "node:stream/consumers";
 import { type ConnectionOptions, connect } from "node:tls";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
-import { generateKeys, keyPem, spkiOf } from "../../../server/pki/x509.ts";
+import { generateKeys, keyPem, spkiOf } from "../../../server/transport/tls/x509-library.ts";
 import { waitFor } from "../../support/wait.ts";
 
 interface Target {

@@ -1,4 +1,5 @@
 // Certificates renew themselves over simulated years while a client writes, and the CAs can be replaced.
+
 import assert from "node:assert/strict";
 import { renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +7,7 @@ import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { expiryMsOf } from "../../../server/pki/pki-dir.ts";
 import { caFileOf, caKeyFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { dayMs } from "../../../server/pki/x509.ts";
+import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { isLongRun, iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";

@@ -1,4 +1,5 @@
 // What the holder of a stolen join token, or of the CA keys that it gave, can do after a revocation and during a rotation.
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { cpSync, rmSync } from "node:fs";
@@ -10,8 +11,9 @@ import type { HelloPurpose } from "../../../server/peers/hello.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { formatJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caHashOf } from "../../../server/pki/pki-dir.ts";
-import { dayMs, generateKeys, keyPem, signLeaf } from "../../../server/pki/x509.ts";
+import { signLeaf } from "../../../server/pki/x509.ts";
 import { putSetting } from "../../../server/replica/membership/records.ts";
+import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node } from "./managed-cluster.ts";
