@@ -23,7 +23,7 @@ import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
-import { adjustRequests, onGoaway, onSession } from "./http2-session.ts";
+import { adjustRequests, onGoaway, onSession, warnOfMissingSession } from "./http2-session.ts";
 import { secureContextOptions } from "./tls-source.ts";
 
 const scheme = "quorate-endpoint";
@@ -111,6 +111,7 @@ export function dial(
   let socket: Socket | undefined;
   let socketError: Error | undefined;
   let goaway: string | undefined;
+  let hasSession = false;
   let isAtProxy = proxy !== undefined;
 
   const adopt = (adopted: Socket): Socket => {
@@ -130,6 +131,7 @@ export function dial(
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
       onSession(ready, (session) => {
+        hasSession = true;
         adjustRequests(session);
         onGoaway(session, (reason) => {
           goaway = reason;
@@ -174,6 +176,7 @@ export function dial(
     };
     const onReady = (ready: Socket): void => {
       stopListening();
+      if (!hasSession) warnOfMissingSession();
       const report = (): void => onDisconnect(goaway ?? socketError?.message ?? "closed by the server");
       // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
       if (goaway !== undefined) report();

@@ -1,5 +1,4 @@
-// Adjustments to the HTTP/2 session that grpc-js creates and does not expose. If the session cannot be found, calls
-// still work, but streams send more slowly and some errors are less specific.
+// Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
 import { EventEmitter } from "node:events";
 import type { ClientHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
@@ -16,6 +15,15 @@ export function onSession(socket: Socket, listener: (session: ClientHttp2Session
     socket.off("newListener", findSession);
     queueMicrotask(() => listener(session));
   });
+}
+
+let hasWarned = false;
+
+/** Warns once that {@link onSession} found nothing, which another runtime or a later Node.js may cause. */
+export function warnOfMissingSession(): void {
+  const effect = "keepalives of many leases may be late, and some errors are less specific";
+  if (!hasWarned) process.emitWarning(`The HTTP/2 session is not accessible: ${effect}.`, "QuorateRuntimeWarning");
+  hasWarned = true;
 }
 
 /** Reports the reason of a GOAWAY frame, which grpc-js discards. Quorate uses it to explain a rejected certificate. */

@@ -57,10 +57,11 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
 
 /**
  * `tls.Server` ignores `allowPartialTrustChain` and accepts no prepared context (findings/node-tls-server-partial-chain.sh),
- * so the flag is set on the server's internal secure context. If Node.js removes that property, a server that trusts
- * only an intermediate CA will reject every client.
+ * so the flag is set on the server's internal secure context.
  */
 function applyPartialTrustChain(server: Server, { allowPartialTrustChain }: SecureContextOptions): void {
   if (allowPartialTrustChain !== true) return;
-  (server as { _sharedCreds?: SecureContext })._sharedCreds?.context?.setAllowPartialTrustChain?.();
+  const context = (server as { _sharedCreds?: SecureContext })._sharedCreds?.context;
+  if (context?.setAllowPartialTrustChain !== undefined) context.setAllowPartialTrustChain();
+  else process.emitWarning("This Node.js cannot trust an intermediate CA without its root.", "QuorateRuntimeWarning");
 }

@@ -1,0 +1,57 @@
+// Fails when a private API changes whose absence no other test would notice. See "Private APIs" in docs/architecture.md.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect as connectHttp2, createServer } from "node:http2";
+import { type AddressInfo, connect, Socket } from "node:net";
+import { test } from "node:test";
+import { TLSSocket } from "node:tls";
+import * as lmdb from "lmdb";
+import { onSession } from "../sdk/connection/http2-session.ts";
+import { byteStringFrom, writeByteString } from "../server/lib/byte-string.ts";
+import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/storage/lmdb-environment.ts";
+import { mustRun } from "./support/process.ts";
+import { tempDir } from "./support/temp-dir.ts";
+
+test("Node.js stores an HTTP/2 session on its socket", async (t) => {
+  const server = createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
+  await once(socket, "connect");
+  const found: unknown[] = [];
+  onSession(socket, (session) => found.push(session));
+  const session = connectHttp2("http://localhost", { createConnection: () => socket });
+  await once(session, "remoteSettings");
+  session.destroy();
+  assert(found.length === 1 && found[0] === session);
+});
+
+test("a TLS socket refers to the socket that it wraps", () => {
+  const inner = new Socket();
+  const outer = new TLSSocket(inner);
+  assert.equal(Reflect.get(outer, "_parent"), inner);
+  outer.destroy();
+});
+
+test("Buffer's native Latin-1 methods work on any Uint8Array", () => {
+  const text = String.fromCharCode(...Array(256).keys());
+  const bytes = new Uint8Array(300).subarray(10);
+  assert.equal(writeByteString(bytes, text, 3), 259);
+  assert.equal(byteStringFrom(bytes, 3, 259), text);
+});
+
+test("V8 has the flags that limit garbage", async () => {
+  const { stdout } = await mustRun(process.execPath, ["--v8-options"]);
+  for (const flag of ["heap-growing-percent", "semi-space-growth-factor", "expose-gc"]) {
+    assert(stdout.includes(`  --${flag} (`), flag);
+  }
+});
+
+test("lmdb registers each database, and closing an environment removes them", async (t) => {
+  const registry = Reflect.get(lmdb, "allDbs") as Map<string, unknown>;
+  const before = registry.size;
+  const environment = openLmdbEnvironment(tempDir(t));
+  assert(registry.size > before);
+  await closeLmdbEnvironment(environment);
+  assert.equal(registry.size, before);
+});
