@@ -280,6 +280,7 @@ const rules: readonly Rule[] = [
       "server/transport/",
       "server/watch/",
       "server/version.ts",
+      "package:nice-grpc-common",
     ],
   },
   { prefix: "server/", may: ["server/", "node:"] },

@@ -7,33 +7,10 @@ import { type Description, descriptions } from "./metric-descriptions.ts";
 
 const loopDelayResolutionMs = 10;
 
-/**
- * Counts in a plain number and publishes to prom-client only on scrape, because prom-client hashes labels on every
- * update.
- */
-class PlainCounter implements Counter {
-  #value = 0;
-  #published = 0;
-  readonly #publish: (amount: number) => void;
-
-  constructor(publish: (amount: number) => void) {
-    this.#publish = publish;
-  }
-
-  add(amount: number): void {
-    this.#value += amount;
-  }
-
-  publish(): void {
-    this.#publish(this.#value - this.#published);
-    this.#published = this.#value;
-  }
-}
-
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
 
-type Series = PlainCounter | Gauge | Histogram;
+type Series = Counter | Gauge | Histogram;
 type AnyMetric = prometheus.Counter | prometheus.Gauge | prometheus.Histogram;
 
 export interface PrometheusMetricsOptions {
@@ -79,7 +56,9 @@ export class PrometheusMetrics implements Metrics {
   counter(name: string, labels?: MetricLabels): Counter {
     return this.#seriesOf(name, labels, (metric: prometheus.Counter, shown) => {
       const child = shown === undefined ? metric : metric.labels(shown);
-      return new PlainCounter((amount) => child.inc(amount));
+      // Export 0 from the start, so that `rate()` detects the first increment.
+      child.inc(0);
+      return { add: (amount: number) => child.inc(amount) };
     });
   }
 
@@ -107,8 +86,6 @@ export class PrometheusMetrics implements Metrics {
     if (metric === undefined)
       throw new Error(`unknown metric ${name}; declare it in server/services/metric-descriptions.ts`);
     const created = create(metric as Metric, labels);
-    // Export 0 from the start, so that `rate()` detects the first increment.
-    if (created instanceof PlainCounter) created.publish();
     this.#known.set(id, created);
     return created;
   }
@@ -145,7 +122,6 @@ export class PrometheusMetrics implements Metrics {
 
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
-    for (const created of this.#known.values()) if (created instanceof PlainCounter) created.publish();
     return this.#registry.metrics();
   }
 

@@ -38,7 +38,7 @@ export class WatchSender {
   #fragments: { readonly message: EventsMessage; readonly events: Uint8Array[] }[] = [];
   /** The message that is being sent. */
   #sending: WatchMessage | undefined;
-  #sendStartMs: number | undefined;
+  #sendStartMs = 0;
 
   /** @param wake Called when {@link next} may have a response again. */
   constructor(
@@ -74,7 +74,7 @@ export class WatchSender {
     if (message === undefined) return undefined;
     const { header, sendMetrics, fragmentBytes } = this.#options;
     this.#sending = message;
-    this.#sendStartMs = sendMetrics.begin(message);
+    this.#sendStartMs = sendMetrics.begin();
     if (message.kind !== "events") return toWatchResponse(header, message);
     if (!message.allowsFragments || message.bytes < fragmentBytes) return this.#encode(message);
     this.#stream.retain(message);

@@ -1,7 +1,7 @@
 // Handles HEADERS, CONTINUATION, DATA and RST_STREAM frames according to the stream states of RFC 9113 section 5.1.
 // Stream errors send RST_STREAM and are charged to the AbuseGuard. Connection errors are thrown.
 import { readUint32 } from "../../lib/wire-get.ts";
-import { HeaderBlockReader, type HeaderBlockResult } from "../hpack/header-block.ts";
+import { HeaderBlockReader } from "../hpack/header-block.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import { errorCode, frameFlag } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
@@ -35,8 +35,6 @@ export class RequestFrames {
   /** The connection's receive window. `#receivedBytes` counts the bytes received since the last WINDOW_UPDATE. */
   #receiveWindow: number;
   #receivedBytes = 0;
-  /** Consecutive requests with identical headers share this head, so its memory is charged only once. */
-  #latestHead: HeaderBlockResult | undefined;
   /** Number of RST_STREAM frames received for streams that were already closed. */
   #lateResets = 0;
   /** The last stream ID of the final GOAWAY. Requests with a higher ID are ignored. */
@@ -236,7 +234,7 @@ export class RequestFrames {
       this.charge();
       return;
     }
-    const headersBytes = head === "too-large" || head === this.#latestHead ? 0 : head.sizeBytes;
+    const headersBytes = head === "too-large" ? 0 : head.sizeBytes;
     const { initialWindowBytes } = this.#settings;
     const stream = this.#streams.open(id, initialWindowBytes, this.#limits.streamWindowBytes, headersBytes);
     if (stream === undefined) {
@@ -244,7 +242,6 @@ export class RequestFrames {
       this.charge();
       return;
     }
-    this.#latestHead = head;
     if (endsStream) stream.isReceiving = false;
     if (head === "too-large") {
       stream.sendHeaders(431, [], true);
