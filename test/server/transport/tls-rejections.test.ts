@@ -1,5 +1,6 @@
 // Tests that the client, peer and metrics ports reject invalid certificates, and that rotation does not disturb valid
 // clients.
+
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
@@ -7,6 +8,8 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
+import { encodeHello } from "../../../server/peers/hello.ts";
+import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -32,15 +35,16 @@ function exchange(socket: Socket, event: "connect" | "secureConnect", request: s
 }
 
 const page = "GET /health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-const hello = `${JSON.stringify({
-  protocol: "quorate-peer",
-  version: 1,
+const hello = encodeHello({
   purpose: "members",
-  clusterId: "0",
-  from: "0",
-  to: "0",
+  clusterId: 0n,
+  from: 0n,
+  to: 0n,
+  directoryId: 0n,
+  historyId: 0n,
   peerUrls: [],
-})}\n`;
+  versions: unversioned,
+});
 
 test("every port rejects clients without a valid certificate", async (t) => {
   using pki = new TestPki();
