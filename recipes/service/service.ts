@@ -107,6 +107,8 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
   #failure: unknown;
   readonly #reminder: Timer | undefined;
   #hasServer = false;
+  /** Stops the server that was passed to `serve`. A framework stops its own server. */
+  #stopServer: (() => Promise<boolean> | boolean) | undefined;
   #connections: Connections | undefined;
   #registering: Promise<unknown> | undefined;
   #registration: Registration | undefined;
@@ -204,13 +206,17 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
       throw new InvalidArgumentError("invalid server: expected a Node.js server, such as the result of app.listen()");
     }
     this.handleSignals(server);
+    const step = new ShutdownStep(server, "the server");
+    // Closing a server that a signal or the application has already stopped would emit a second `close` event.
+    this.#stopServer ??= () => !server.listening || step.run();
     if (!server.listening) await once(server, "listening");
     await this.#register(server);
   }
 
   /**
-   * Deregisters, stops the workers and closes the resources and the client. It does not stop the server or exit the
-   * process. Idempotent.
+   * Deregisters, stops the workers and the server that was passed to {@link serve}, and closes the resources and the
+   * client. It waits for the server's requests, so a request handler must not await it. It does not stop a framework's
+   * server or exit the process. Idempotent.
    *
    * @throws {RecipeError} `UNCONFIRMED` if a worker or resource failed to stop, after a process warning with the cause.
    *   Everything else is closed nevertheless.
@@ -297,6 +303,7 @@ export class QuorateService<T = unknown> implements AsyncDisposable {
 
   async #close(): Promise<void> {
     const results = [...(await (this.#drained ??= this.#drain()))];
+    if (this.#stopServer !== undefined) results.push(await this.#stopServer());
     for (const resource of this.#resources) results.push(await resource.run());
     await this.fetch.close();
     await this.#config?.close();

@@ -106,7 +106,7 @@ testEachStore("a service that starts during an outage registers afterwards, or c
   assert.deepEqual([kept.quorate.client.status, process.listenerCount("SIGTERM")], ["closed", handlers]);
 });
 
-testEachStore("a service is reachable by name, and a failed worker makes close() reject", async (store, t) => {
+testEachStore("a service is reachable by name, and close() stops it even if a worker fails", async (store, t) => {
   const service = await connectService({ name: "any", connection: { endpoints: store.endpoint }, drainDelay: 0 });
   const server = createServer((_, response) => response.end("ok")).listen(0, "127.0.0.1");
   t.after(() => server.close());
@@ -115,7 +115,7 @@ testEachStore("a service is reachable by name, and a failed worker makes close()
   assert.equal(await (await service.fetch("http://any/")).text(), "ok");
   service.addWorker(() => Promise.reject(new Error("stuck")));
   await assert.rejects(service.close(), /a worker or resource failed to stop/);
-  assert.equal(service.client.status, "closed");
+  assert.deepEqual([service.client.status, server.listening], ["closed", false]);
 });
 
 test("the advertised address is the configured one, the bound one, or one that other machines can reach", async () => {
