@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
+import { isS3Url } from "../../backup/location.ts";
 import { systemDisk } from "../../lib/system-disk.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -31,6 +32,10 @@ export const commands: readonly Command[] = [
  */
 async function run(context: CommandContext): Promise<void> {
   const path = context.onlyArgument("snapshot save expects one argument");
+  if (isS3Url(path)) {
+    const remedy = "For backups to S3, start the members with --backup-location";
+    throw badArguments(`failed to save a snapshot to ${path}: this command writes only local files. ${remedy}`);
+  }
   const endpoints = await context.endpoints();
   if (endpoints.length !== 1) {
     const found = `snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`;
