@@ -1,9 +1,9 @@
 // The options of the client and of its calls.
 import type { ClientMiddleware } from "nice-grpc-common";
-import type { Dial } from "./connection/transport.ts";
 import type { Duration } from "./duration.ts";
 import type { Clock } from "./internal/clock.ts";
 import type { Random } from "./internal/random.ts";
+import type { Dial } from "./internal/transport.ts";
 import type { Logger } from "./logger.ts";
 
 /**

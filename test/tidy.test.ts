@@ -528,7 +528,6 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/internal/atomic-file.ts": "names a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
-  "recipes/session/session.ts": "rate-limits a warning for the whole process",
   "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
 };
 

@@ -2,9 +2,9 @@
 import type { ClientMiddleware } from "nice-grpc-common";
 import type { Clock } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
+import type { Dial } from "../internal/transport.ts";
 import type { ChannelOptions, TlsSource } from "../options.ts";
 import type { HttpProxy } from "./address.ts";
-import type { Dial } from "./transport.ts";
 
 export const userAgent = "quorate-sdk/0.3.0";
 

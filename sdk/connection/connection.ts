@@ -2,11 +2,11 @@
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 import { onAbort } from "../internal/abort.ts";
 import { type Clock, nextTurn, repeat, type Timer } from "../internal/clock.ts";
+import type { Connect, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { CallFailure, grpcStatus, LivenessFailure, LocalFailure } from "./grpc-status.ts";
 import { CallbackStream, type StreamCall, type StreamHandlers } from "./stream-call.ts";
-import { loadGrpc, type Transport } from "./transport.ts";
 
 /** gRPC request metadata. Names are lowercase and values are printable ASCII. */
 export type Metadata = { readonly [name: string]: string };
@@ -25,6 +25,9 @@ interface OpenCall {
 
 const probePath = "/grpc.health.v1.Health/Check";
 const emptyMessage = new Uint8Array(0);
+
+/** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
+export const loadGrpc = () => import("./grpc-client.ts");
 
 export class Connection {
   readonly address: Address;
@@ -74,7 +77,10 @@ export class Connection {
     onClose: (cause: CallFailure) => void,
     signal?: AbortSignal,
   ): Promise<Connection> {
-    const dial = options.dial ?? (await loadGrpc()).connect;
+    // Loading the packages must not count against the timeout.
+    if (options.dial === undefined) await loadGrpc();
+    const grpc: Connect = async (...args) => (await loadGrpc()).connect(address, options, ...args);
+    const connect = options.dial?.(address.url, grpc) ?? grpc;
     const attempt = new AbortController();
     const onTimeout = (): void => attempt.abort(new Error(`no response within ${options.connectTimeoutMs} ms`));
     const timer = options.clock.setTimer(options.connectTimeoutMs, onTimeout);
@@ -82,7 +88,7 @@ export class Connection {
     try {
       let connection: Connection | undefined;
       let earlyReason: string | undefined;
-      const transport = await dial(address, options, attempt.signal, (reason) => {
+      const transport = await connect(attempt.signal, (reason) => {
         if (connection === undefined) earlyReason = reason;
         else connection.#onDisconnect(reason);
       });

@@ -11,16 +11,21 @@ import {
 } from "nice-grpc";
 import { raceSignal } from "../internal/abort.ts";
 import type { Clock } from "../internal/clock.ts";
+import type { Connect, Headers, Transport } from "../internal/transport.ts";
+import type { Address } from "./address.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
 import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
 import { readTls } from "./tls-source.ts";
-import type { Dial, Headers, Transport } from "./transport.ts";
 
-export const connect: Dial = async (address, options, signal, onDisconnect) => {
+export async function connect(
+  address: Address,
+  options: ConnectionOptions,
+  ...[signal, onDisconnect]: Parameters<Connect>
+): Promise<Transport> {
   const tls = address.isTls ? await raceSignal(readTls(options.tls), signal) : undefined;
   return new GrpcClient(await dial(address, options, tls, signal, onDisconnect), address.url, options);
-};
+}
 
 /** What happened to one call below the middleware, which may call `next` any number of times and replace errors. */
 interface CallRecord {

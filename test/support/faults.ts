@@ -9,9 +9,9 @@
 import assert from "node:assert/strict";
 import { TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
-import { type Dial, loadGrpc } from "../../sdk/connection/transport.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
+import type { Dial } from "../../sdk/internal/transport.ts";
 import type { World } from "../sdk/harness.ts";
 
 /** A fault that applies to the next matching unary call. The methods may be called before the call is made. */
@@ -45,7 +45,7 @@ export class Faults implements Disposable {
   readonly #armed: Armed[] = [];
   readonly #inner: Dial;
 
-  constructor(inner: Dial = async (...args) => (await loadGrpc()).connect(...args)) {
+  constructor(inner: Dial = (_url, grpc) => grpc) {
     this.#inner = inner;
   }
 
@@ -96,8 +96,9 @@ export class Faults implements Disposable {
   }
 
   /** The `dial` option of the client. */
-  readonly dial: Dial = async (address, options, signal, onDisconnect) => {
-    const transport = await this.#inner(address, options, signal, onDisconnect);
+  readonly dial: Dial = (url, grpc) => async (signal, onDisconnect) => {
+    const connect = this.#inner(url, grpc);
+    const transport = await connect(signal, onDisconnect);
     const send = transport.unary.bind(transport);
     const drop = (): void => {
       onDisconnect("dropped by the test");
@@ -110,7 +111,7 @@ export class Faults implements Disposable {
       // On a connection of its own, because the client may have closed this one by then.
       const sendLate = async (): Promise<Uint8Array> => {
         const { signal } = new AbortController();
-        const other = await this.#inner(address, options, signal, () => undefined).catch((cause: Error) => {
+        const other = await connect(signal, () => undefined).catch((cause: Error) => {
           throw new CallFailure(grpcStatus.unavailable, cause.message, "sent");
         });
         return other.unary(path, message, headers, signal).finally(() => other.destroy(() => other.close()));

@@ -29,6 +29,11 @@ export interface RunCounts {
   readonly traceHash: number;
 }
 
+export interface RunResult {
+  readonly failure: string | undefined;
+  readonly counts: RunCounts;
+}
+
 class Violation extends Error {
   override readonly name = "Violation";
 }

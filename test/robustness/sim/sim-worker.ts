@@ -1,6 +1,7 @@
 // A worker thread that runs one seed at a time.
 import { parentPort } from "node:worker_threads";
-import { type RunOptions, type RunResult, runSeed } from "./simulation.ts";
+import type { RunResult } from "./sim-cluster.ts";
+import { type RunOptions, runSeed } from "./simulation.ts";
 
 export interface Task extends Pick<RunOptions, "favourite" | "scenario"> {
   readonly seed: number;

@@ -9,14 +9,9 @@ import { JoinScenario } from "./join-scenario.ts";
 import { watchQuorums } from "./quorum-watch.ts";
 import { runRecipes } from "./recipes/scenario.ts";
 import type { WorkloadName } from "./recipes/workloads.ts";
-import { type RunCounts, SimCluster } from "./sim-cluster.ts";
+import { type RunResult, SimCluster } from "./sim-cluster.ts";
 import { checkRun } from "./verdict.ts";
 import { WatchingClient } from "./watchers.ts";
-
-export interface RunResult {
-  readonly failure: string | undefined;
-  readonly counts: RunCounts;
-}
 
 export interface RunOptions {
   /** Receives the trace, line by line, for debugging a seed. */

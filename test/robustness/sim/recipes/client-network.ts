@@ -2,8 +2,8 @@
 // it, and the members answer with their production services.
 import { ServerError } from "nice-grpc-common";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
-import type { Dial, Headers, Transport } from "../../../../sdk/connection/transport.ts";
 import { onAbort } from "../../../../sdk/internal/abort.ts";
+import type { Dial, Headers, Transport } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { beginHistory } from "../../../../server/bootstrap/publish.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
@@ -74,7 +74,7 @@ export class ClientNetwork {
 
   /** Returns the `dial` option for the clients in a process. */
   dialFrom(process: SimProcess): Dial {
-    return ({ url }, _options, signal, onDisconnect) =>
+    return (url) => (signal, onDisconnect) =>
       new SimConnection(this, this.#routes.get(url) as Route, process, onDisconnect).open(signal);
   }
 }

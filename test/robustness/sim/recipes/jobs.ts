@@ -41,7 +41,7 @@ export const jobs: Workload = (cluster) => {
         if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
         slots.add(slot.getTime());
         await app.dwell();
-        await leadership.commit(put(app, "schedule", String(slot.getTime())));
+        await leadership.commit(put(app, "schedule", `${leadership.epoch} ${slot.getTime()}`));
         note("slot run");
       },
       options,
@@ -76,11 +76,13 @@ export const jobs: Workload = (cluster) => {
           );
       });
       tasks.verify(valuesOf(cluster, "data/once"));
-      const times = valuesOf(cluster, "data/schedule").map(Number);
-      assert.deepEqual(
-        times,
-        times.toSorted((a, b) => a - b),
-      );
+      // A leader's own delayed write may land after its later ones, but not after those of its successor.
+      const runs = valuesOf(cluster, "data/schedule").map((run) => run.split(" ").map(Number) as [number, number]);
+      for (const [at, [epoch, slot]] of runs.entries())
+        assert(
+          runs.slice(0, at).every(([e, s]) => e === epoch || (e < epoch && s < slot)),
+          `slot ${slot} ran out of order`,
+        );
       let [lastEpoch, lastNumber] = [0, 0];
       for (const entry of valuesOf(cluster, "data/singleton")) {
         const [epoch = 0, number = 0] = entry.split(" ").map(Number);

@@ -1,7 +1,5 @@
 // What a connection needs from the network. Timeouts, liveness detection and retries are all above this interface, so
 // tests and the simulator can replace it and still run them.
-import type { Address } from "./address.ts";
-import type { ConnectionOptions } from "./connection-options.ts";
 
 export type Headers = { readonly [name: string]: string };
 
@@ -29,12 +27,7 @@ export interface Transport {
  * @param signal Cancels the attempt. It has no effect once the promise has resolved.
  * @param onDisconnect Called with the reason when the transport stops accepting calls.
  */
-export type Dial = (
-  address: Address,
-  options: ConnectionOptions,
-  signal: AbortSignal,
-  onDisconnect: (reason: string) => void,
-) => Promise<Transport>;
+export type Connect = (signal: AbortSignal, onDisconnect: (reason: string) => void) => Promise<Transport>;
 
-/** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
-export const loadGrpc = (): Promise<{ readonly connect: Dial }> => import("./grpc-client.ts");
+/** Returns how to connect to the endpoint `url`: a replacement for `grpc`, or a wrapper around it. */
+export type Dial = (url: string, grpc: Connect) => Connect;
