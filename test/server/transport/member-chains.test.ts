@@ -1,3 +1,5 @@
+// Certificates as real PKIs issue them: intermediate CAs, several common names, legacy string types. Also plaintext and
+// TLS on one port.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
