@@ -59,6 +59,12 @@ export const queue: Workload = (cluster) => {
     else await item.done(app.client.txn().then(op.put("data/queue", item.value)));
   }
 
+  /** Unlike with a consumer, the item stays claimed if the caller does not repeat a call that has failed. */
+  async function take(app: App, queue: Queue): Promise<void> {
+    const item = await queue.take({ timeout: 1000 });
+    await app.retry(async () => item.isSettled || handle(app, item));
+  }
+
   async function produce(app: App, queue: Queue): Promise<void> {
     const options = { ...waitOf(app), priority: app.random.below(3), delay: app.pick([0, 0, 500]) };
     if (app.random.below(3) === 0) {
@@ -81,7 +87,7 @@ export const queue: Workload = (cluster) => {
     async run(app) {
       const queue = open(app);
       const producing = app.repeat(1500, () => produce(app, queue));
-      if (app.host === "c") await app.repeat(500, async () => handle(app, await queue.take({ timeout: 1000 })));
+      if (app.host === "c") await app.repeat(500, () => take(app, queue));
       else queue.consume((item) => handle(app, item), { concurrency: 2 }).on("failure", () => undefined);
       await producing;
     },
