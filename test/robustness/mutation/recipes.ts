@@ -193,7 +193,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/topic/topic-reader.ts",
     line: "this.#returned = cursor;",
     broken: "this.#returned = cursor; this.#read = cursor;",
-    killedBy: "topic",
+    killedBy: ["topic", "a named reader resumes"],
   },
   {
     name: "recipes/singleton-runs-everywhere",
@@ -209,7 +209,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/jobs/schedule.ts",
     line: "let isWritten = false;",
     broken: "let isWritten = true;",
-    killedBy: "jobs",
+    killedBy: ["jobs", "a schedule runs each slot once in the cluster"],
   },
   {
     name: "recipes/late-record-is-stored",
