@@ -116,7 +116,7 @@ export interface OpenMember extends Member {
 const drainMs = { queues: 2_000, calls: 5_000, idle: 700 } as const;
 /** Time limit for cleanup after a failed start. */
 const maxUndoMs = 10_000;
-/** Deadlines and pings are timed on both ends of a connection, and clients always use the system clock. */
+/** Deadlines and pings are timed on both ends of a connection, and only our own clients can share a test clock. */
 const callClock = systemClock;
 
 const removedText = "this member was permanently removed from its cluster and cannot rejoin with the same ID";
