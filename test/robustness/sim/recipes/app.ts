@@ -61,6 +61,7 @@ export async function runIsolated(
 
 /** Whether an outage explains the error. Any other error of a recipe is a violation. */
 export function isOutage(error: unknown): boolean {
+  if (error instanceof AggregateError) return error.errors.every(isOutage);
   if (error instanceof ClientError) return error.retryable || error.outcome === "unknown" || error.code === "NO_SPACE";
   const codes = ["LOCK_LOST", "LEADERSHIP_LOST", "SESSION_LOST", "UNCONFIRMED", "WAIT_TIMEOUT"];
   return error instanceof RecipeError && codes.includes(error.code);
