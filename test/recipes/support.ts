@@ -23,7 +23,9 @@ export interface ProxiedClient extends AsyncDisposable {
 
 export async function connectThroughProxy(world: World, options: Partial<ClientOptions> = {}): Promise<ProxiedClient> {
   const proxy = await TcpProxy.start(world.server.endpoint);
-  const client = await world.connect({ endpoints: proxy.endpoint, ...options });
+  const client = await world.connect({ endpoints: proxy.endpoint, ...options, lazy: true });
+  // A short `connectTimeout` is meant for the outage that the test causes, not for this first connection.
+  if (!options.lazy) await client.waitForReady({ timeout: "30s" });
   return {
     client,
     proxy,

@@ -441,14 +441,14 @@ test("client commands load no server modules, and a member loads no unused modul
   const dir = scratch(t);
   const { flags, url } = await memberFlags(join(dir, "d"));
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
-  // The CLI shares three string helpers with the server. They import nothing else from it.
+  // The CLI shares four string helpers with the server. They import nothing else from it.
   const inServer =
-    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|lossless-utf8)\.js)|\/dist\/recipes\/)/;
+    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|go-text|lossless-utf8)\.js)|\/dist\/recipes\/)/;
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, dir, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/backoff\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/(backoff|heap)\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });

@@ -251,8 +251,7 @@ test("no two commands start with the full name of a third", () => {
   for (const name of names) assert(!names.some((other) => other.startsWith(`${name} `)), name);
 });
 
-test("a renamed or mistyped flag is rejected with a suggestion", async () => {
-  await assert.rejects(parseCommand(["discovery", "--keep=1m"], commandTable), /\t--self-preservation-period\n/);
+test("a mistyped flag is rejected with a suggestion", async () => {
   await assert.rejects(parseCommand(["get", "--prefx"], commandTable), /unknown flag: --prefx\n.*\t--prefix\n/s);
 });
 

@@ -215,7 +215,7 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/"(modifiedIndex|createdIndex|index)":\d+/g, '"$1":N'],
   [/Compact(ing|ed) with revision \d+/g, "Compact$1 with revision N"],
   [/^[0-9a-f]{1,8}, (.*, )\d+ kB$/gm, "HASH, $1SIZE"],
-  [/│[0-9a-f]{1,8} │(.*)SIZE │/g, "│HASH │$1SIZE │"],
+  [/^│[0-9a-f]{1,8} │(.*)SIZE │/gm, "│HASH │$1SIZE │"],
   // Performance figures and verdicts depend on the machine.
   [/(PASS|FAIL): Throughput (is|too low:) \d+/g, "Throughput N"],
   [/(PASS: )?Slowest request took (too long: )?[\d.]+s/g, "Slowest request took N"],
