@@ -127,7 +127,7 @@ test("shutdown runs once, reports failed steps, continues and respects the grace
 });
 
 test("a timeout prints what is pending before the process exits", async () => {
-  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "registry", "graceful-shutdown.js"));
+  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "service", "graceful-shutdown.js"));
   const script = `
     const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
     class Mailer { name = "outbox"; close() { return new Promise(() => {}); } }
@@ -168,7 +168,7 @@ test("a connection that never sent a request does not delay the shutdown, with o
 });
 
 test("with several handlers, the process exits after the last shutdown and reports any failure", async () => {
-  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "registry", "graceful-shutdown.js"));
+  const recipes = pathToFileURL(join(repositoryRoot, "dist", "recipes", "service", "graceful-shutdown.js"));
   const script = `
     const { gracefulShutdown } = await import(${JSON.stringify(recipes)});
     const first = gracefulShutdown({ servers: [() => Promise.reject(new Error("stuck"))] });
