@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { openSession, SessionLostError, SessionSource, type SessionState, sharedSession } from "../../recipes/index.ts";
 import { InvalidArgumentError, LeaseLostError } from "../../sdk/index.ts";
-import { rejection } from "../sdk/harness.ts";
+import { lenientLiveness, rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -116,7 +116,8 @@ simulate("the deadline counts from when a keepalive was sent, not from its respo
 });
 
 simulate("the deadline of a slow grant counts from when it was sent", async (world) => {
-  const cut = await world.start();
+  // With the default liveness timeout, the client would close the slow connection.
+  const cut = await world.start(lenientLiveness);
   const direct = await world.connect();
   const key = "here";
   // The delay exceeds the margin, so counting from the response would overestimate the validity.
