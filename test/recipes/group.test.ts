@@ -116,7 +116,7 @@ simulate("a member rejoins after losing its session in a partition", async (worl
   await using own = await group.members();
   cut.proxy.refuse();
   await waitFor("the others see it go", () => seen.at(-1) === "lost a");
-  assert.equal(ids(own.members), "a", "whoever is cut off keeps the last list");
+  assert.equal(ids(own.members), "a", "a partitioned member keeps its last list");
   assert(own.staleForMs() > 0);
   const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
   assert(waiting instanceof WaitTimeoutError, String(waiting));

@@ -155,7 +155,7 @@ simulate(
     const lock = await new Mutex(cut.client, name, { session }).acquire();
     cut.proxy.blackhole();
     const releasing = lock.release();
-    assert(lock.signal.aborted, "whoever works under it stops first");
+    assert(lock.signal.aborted, "the signal of the lock aborts first");
     assert((await rejection(releasing)) instanceof UnconfirmedError);
     const next = new Mutex(cut.client, name, { session }).acquire();
     next.catch(() => undefined);

@@ -62,7 +62,7 @@ test("timeouts fire for the clients while the server is paused", async (t) => {
 
 test("a nightly job runs once per night on two instances, with auth enabled", async (t) => {
   const { server, client, open } = await start(t);
-  // Time stands still while the password is hashed on another thread.
+  // The clock does not advance while the password is hashed on another thread.
   const adding = client.auth.users.add("root", "secret", { timeout: "1m" }).then(() => "added");
   assert.equal(await Promise.race([adding, server.advance("200ms")]), "added");
   await client.auth.users.grantRole("root", "root");
