@@ -37,7 +37,7 @@ export interface Simulation {
 export function simulate(title: string, body: (simulation: Simulation) => Promise<void>): void {
   test(title, async () => {
     const random = createRandom(1);
-    const cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("weather"))));
+    const cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("faults"))));
     const network = new ClientNetwork(cluster, random.fork("client network"));
     const allFaults: Faults[] = [];
     const warnings: string[] = [];

@@ -15,12 +15,12 @@ export const userOfClient = (index: number): ByteString => users[index % users.l
 
 /** Creates users and roles, enables auth, and then keeps changing permissions. */
 export async function runAdministrator(world: World, random: Random, keys: readonly string[]): Promise<void> {
-  const { scheduler, door, isFaultPhase, note } = world;
+  const { scheduler, connection, isFaultPhase, note } = world;
   /** Returns true if the command is known to have been applied. */
   const tell = async (command: AuthCommand): Promise<boolean> => {
     const member = pick(random, serving(world));
     if (member === undefined) return false;
-    const answer = await door.ask(member, 4000, ({ replica }) => replica.proposeInternal(command, rootName));
+    const answer = await connection.ask(member, 4000, ({ replica }) => replica.proposeInternal(command, rootName));
     return answer.kind === "value";
   };
   const insist = async (command: AuthCommand): Promise<void> => {
@@ -50,6 +50,6 @@ export async function runAdministrator(world: World, random: Random, keys: reado
       { kind: "role-revoke-permission", name: role, range },
       { kind: random.below(3) === 0 ? "auth-disable" : "auth-enable" },
     ];
-    if (await tell(pick(random, changes))) note("accounts changed");
+    if (await tell(pick(random, changes))) note("permissions changed");
   }
 }

@@ -26,7 +26,7 @@ export type Answer<T> =
   | { readonly kind: "unreached" }
   | { readonly kind: "lost" };
 
-export interface ClientDoorOptions {
+export interface ClientConnectionOptions {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly onOperation: (operation: Operation) => void;
@@ -47,7 +47,7 @@ const openErrors: ReadonlySet<ReplicaErrorCode> = new Set([
 const stepRows = 2;
 
 export class ClientConnection {
-  readonly #options: ClientDoorOptions;
+  readonly #options: ClientConnectionOptions;
   #lastId = 0;
   /** Recorded for the serializability check. */
   readonly serializableReads: SerializableRead[] = [];
@@ -57,7 +57,7 @@ export class ClientConnection {
   /** The number of transactions in flight. */
   txnsInFlight = 0;
 
-  constructor(options: ClientDoorOptions) {
+  constructor(options: ClientConnectionOptions) {
     this.#options = options;
   }
 

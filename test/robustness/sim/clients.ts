@@ -62,7 +62,7 @@ export async function runKvClient(
   random: Random,
   common: Common,
 ): Promise<void> {
-  const { scheduler, profile, door } = world;
+  const { scheduler, profile, connection } = world;
   const contact = new Contact(world, random);
   const drawer = new RequestDrawer(random, {
     keys: common.keys,
@@ -94,10 +94,10 @@ export async function runKvClient(
       nextValue: common.nextValue,
       nextLease: common.nextLease,
     });
-    const result = await door.execute(name, member, request, timeoutMs, user);
+    const result = await connection.execute(name, member, request, timeoutMs, user);
     if (result === undefined) contact.leave();
     else if (result.kind !== "refused") revision = Math.max(revision, result.revision ?? 0);
-    const maxThinkMs = door.asked > profile.requestsMax ? 1000 : profile.thinkMs;
+    const maxThinkMs = connection.asked > profile.requestsMax ? 1000 : profile.thinkMs;
     await scheduler.sleep(random.next() * maxThinkMs);
   }
 }
@@ -130,12 +130,12 @@ export class LeaseHolder {
   }
 
   async #holdOne(member: SimMember): Promise<void> {
-    const { scheduler, door, isFaultPhase } = this.#world;
+    const { scheduler, connection, isFaultPhase } = this.#world;
     const random = this.#random;
     const id = this.#common.nextLease();
     const ttlSeconds = 1 + random.below(4);
     const asked = scheduler.nowMs;
-    const granted = await door.execute(this.#name, member, { kind: "lease-grant", id, ttlSeconds }, 3000);
+    const granted = await connection.execute(this.#name, member, { kind: "lease-grant", id, ttlSeconds }, 3000);
     this.#common.leases.push(id);
     if (this.#common.leases.length > 8) this.#common.leases.shift();
     if (granted?.kind !== "lease-grant") {
@@ -147,7 +147,7 @@ export class LeaseHolder {
     for (let i = random.below(3); i > 0; i--) {
       const key = pick(random, this.#common.keys);
       const value = this.#common.nextValue();
-      await door.execute(this.#name, member, { kind: "put", key, value, lease: id }, 3000);
+      await connection.execute(this.#name, member, { kind: "put", key, value, lease: id }, 3000);
     }
     const restlessness = 1 + random.below(4);
     for (let left = random.below(12); left > 0 && isFaultPhase(); left--) {
@@ -156,16 +156,16 @@ export class LeaseHolder {
     }
     const last = this.#contact.next();
     if (random.below(4) === 0 && last !== undefined)
-      await door.execute(this.#name, last, { kind: "lease-revoke", id }, 3000);
+      await connection.execute(this.#name, last, { kind: "lease-revoke", id }, 3000);
   }
 
   /** Returns whether the lease may still exist. */
   async #renew(id: bigint, renewals: LeaseRecord["renewals"][number][]): Promise<boolean> {
-    const { scheduler, door } = this.#world;
+    const { scheduler, connection } = this.#world;
     const member = this.#contact.next();
     if (member === undefined) return true;
     const asked = scheduler.nowMs;
-    const answer = await door.ask(member, 2000, ({ replica }) => replica.leaderForwarder.renewLease(id));
+    const answer = await connection.ask(member, 2000, ({ replica }) => replica.leaderForwarder.renewLease(id));
     if (answer.kind !== "value") this.#contact.leave();
     else if (answer.value > 0 && leaderOf(this.#world) !== member) this.#world.note("lease renewed through a follower");
     renewals.push({

@@ -151,7 +151,7 @@ export class Convergence {
   /** Retries, because a member may still report a full disk shortly after space is freed. */
   async #try(member: SimMember, request: Request): Promise<void> {
     for (let left = 8; left > 0; left--) {
-      if ((await this.#world.door.execute("calm", member, request, 10_000)) !== undefined) return;
+      if ((await this.#world.connection.execute("convergence", member, request, 10_000)) !== undefined) return;
       await this.#world.scheduler.sleep(1000);
     }
     throw new Error(`${request.kind} failed on member ${member.name} without faults`);

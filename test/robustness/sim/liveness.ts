@@ -63,18 +63,18 @@ export async function checkLiveness(world: World, random: Random, members: reado
   await serve(world, leader, { kind: "lease-revoke", id: leaseId });
 }
 
-async function serve({ door }: World, member: SimMember, request: Request): Promise<Result> {
-  const result = await door.execute("liveness", member, request, timeoutMs);
+async function serve({ connection }: World, member: SimMember, request: Request): Promise<Result> {
+  const result = await connection.execute("liveness", member, request, timeoutMs);
   if (result === undefined) throw new Error(`liveness: member ${member.name} did not serve a ${request.kind}`);
   return result;
 }
 
 async function checkMember(world: World, member: SimMember, roundTripMs: number): Promise<void> {
-  const { door, scheduler } = world;
+  const { connection, scheduler } = world;
   const key = `live${member.id}`;
   const stream = await watch(world, member, { kind: "key", key });
   const askedMs = scheduler.nowMs;
-  const renewal = await door.ask(member, timeoutMs, ({ replica }) => replica.leaderForwarder.renewLease(leaseId));
+  const renewal = await connection.ask(member, timeoutMs, ({ replica }) => replica.leaderForwarder.renewLease(leaseId));
   if (renewal.kind !== "value" || renewal.value === 0) throw new Error(`liveness: member ${member.name} did not renew`);
   const tookMs = Math.round(scheduler.nowMs - askedMs);
   if (tookMs > 2 * roundTripMs + renewalSlackMs)
@@ -83,19 +83,19 @@ async function checkMember(world: World, member: SimMember, roundTripMs: number)
   await serve(world, member, { kind: "range", keys: { kind: "key", key } });
   for (const endMs = scheduler.nowMs + 1000; stream.take()?.kind !== "events"; await scheduler.sleep(10))
     if (scheduler.nowMs > endMs) throw new Error(`liveness: member ${member.name} delivered no watch event`);
-  await door.ask(member, timeoutMs, async ({ hub }) => hub.closeStream(stream));
+  await connection.ask(member, timeoutMs, async ({ hub }) => hub.closeStream(stream));
 }
 
 /** The put names a lease that does not exist, so it is replicated in full but is not part of the history. */
-async function writeBulk({ door, scheduler }: World, member: SimMember): Promise<void> {
+async function writeBulk({ connection, scheduler }: World, member: SimMember): Promise<void> {
   const { command, bytes } = toCommand({ kind: "put", key: "bulk", value: "x".repeat(bulkBytes), lease: leaseId + 1n });
-  await door.ask(member, timeoutMs, ({ replica }) => replica.propose(command, bytes, rootName));
+  await connection.ask(member, timeoutMs, ({ replica }) => replica.propose(command, bytes, rootName));
   // Without peers, nothing else slows the writer down.
   await scheduler.sleep(200);
 }
 
-async function watch({ door }: World, member: SimMember, range: Keys): Promise<WatchStream> {
-  const answer = await door.ask(member, timeoutMs, async ({ hub }) => {
+async function watch({ connection }: World, member: SimMember, range: Keys): Promise<WatchStream> {
+  const answer = await connection.ask(member, timeoutMs, async ({ hub }) => {
     const stream = hub.openStream(() => undefined);
     const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: true, wantsProgress: false };
     hub.create(stream, { range, startRevision: 0, watchId: 0n, ...wants, allowsFragments: false });
@@ -108,7 +108,7 @@ async function watch({ door }: World, member: SimMember, range: Keys): Promise<W
 /** Opens watches that are not read, and a range that stops after one row. Returns the function that ends them. */
 async function stallReaders(world: World, member: SimMember): Promise<() => Promise<void>> {
   const streams = await Promise.all([1, 2, 3, 4].map(() => watch(world, member, liveKeys)));
-  const started = await world.door.ask(member, timeoutMs, async ({ replica }) => {
+  const started = await world.connection.ask(member, timeoutMs, async ({ replica }) => {
     const read = replica.machine.readRange(
       toRange({ kind: "range", keys: { kind: "interval", from: "a", to: undefined } }),
     );
@@ -118,7 +118,7 @@ async function stallReaders(world: World, member: SimMember): Promise<() => Prom
   });
   if (started.kind !== "value") throw new Error(`liveness: member ${member.name} did not start a range`);
   return async () => {
-    const ended = await world.door.ask(member, timeoutMs, async ({ hub }) => {
+    const ended = await world.connection.ask(member, timeoutMs, async ({ hub }) => {
       for (const stream of streams) hub.closeStream(stream);
       while (started.value !== undefined && started.value.step(1000) === undefined);
     });

@@ -96,7 +96,7 @@ async function disturb(
 
 /** Checks that a transfer to an unreachable member is aborted and the leader keeps serving. */
 async function transferToNobody(world: World, leader: SimMember, target: bigint): Promise<void> {
-  const { profile, scheduler, network, door } = world;
+  const { profile, scheduler, network, connection } = world;
   for (const [from, to] of [
     [leader.id, target],
     [target, leader.id],
@@ -109,7 +109,7 @@ async function transferToNobody(world: World, leader: SimMember, target: bigint)
   const leads = leader.core?.replica.roleState.role === "leader";
   if (leads || profile.preVote) {
     const put = { kind: "put", key: "drill", value: "works", lease: 0n } as const;
-    const result = await door.execute("drill", leader, put, 5000);
+    const result = await connection.execute("drill", leader, put, 5000);
     if (result?.kind !== "put") throw new Error(`member ${leader.name} takes no writes after a transfer that failed`);
   }
   network.healAll();

@@ -55,11 +55,11 @@ export class SimCluster {
     const truth = new Oracle(
       () => scheduler.nowMs,
       this.fail,
-      () => this.trace.note("write refused by accounts"),
+      () => this.trace.note("write denied by RBAC"),
     );
-    const door = new ClientConnection({
+    const connection = new ClientConnection({
       scheduler,
-      random: random.fork("door"),
+      random: random.fork("clients"),
       onOperation: (operation) => {
         this.history.push(operation);
         this.trace.onOperation(operation);
@@ -78,7 +78,7 @@ export class SimCluster {
       profile,
       network: new Network(scheduler, random.fork("network"), profile.network),
       truth,
-      door,
+      connection,
       members: new Map(),
       isFaultPhase: () => this.phase === "faults",
       hooks: { onVote: undefined, onExit },
@@ -169,14 +169,14 @@ export class SimCluster {
     return watched;
   }
 
-  /** The counters of the run. Those of clients are zero unless they used `world.door`. */
+  /** The counters of the run. Those of clients are zero unless they used `world.connection`. */
   counts(): RunCounts {
-    const { door, truth, network, scheduler } = this.world;
+    const { connection, truth, network, scheduler } = this.world;
     const { lost, doubled, late } = network;
     const faults = { "message lost": lost, "message doubled": doubled, "message late": late };
     return {
-      operations: door.asked,
-      acknowledgedWrites: door.acknowledgedWrites,
+      operations: connection.asked,
+      acknowledgedWrites: connection.acknowledgedWrites,
       applied: truth.appliedCount,
       messages: this.trace.messages,
       watchEvents: 0,

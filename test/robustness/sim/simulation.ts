@@ -31,7 +31,7 @@ class ClusterScenario {
 
   constructor(seed: number, { favourite, onLine }: RunOptions) {
     this.#random = createRandom(seed);
-    const cluster = new SimCluster(this.#random, drawFaultProfile(this.#random.fork("weather"), favourite), onLine);
+    const cluster = new SimCluster(this.#random, drawFaultProfile(this.#random.fork("faults"), favourite), onLine);
     this.#cluster = cluster;
     if (favourite !== "join") return;
     this.#joinScenario = new JoinScenario({
@@ -60,14 +60,21 @@ class ClusterScenario {
     const working = this.#beginFaults();
     await cluster.until(world.profile.faultPhaseMs, () => false);
     cluster.phase = "recovery";
-    const convergence = new Convergence(world, this.#random.fork("calm"), (id, peers) =>
+    const convergence = new Convergence(world, this.#random.fork("convergence"), (id, peers) =>
       cluster.addMember(id, [], peers),
     );
     const bounds = await cluster.finish(convergence.run());
     cluster.phase = "over";
     await cluster.finish(Promise.all(working));
-    const { truth, door } = world;
-    const violations = checkRun({ truth, history, door, holders: this.#holders, watchers: this.#watchers, bounds });
+    const { truth, connection } = world;
+    const violations = checkRun({
+      truth,
+      history,
+      connection,
+      holders: this.#holders,
+      watchers: this.#watchers,
+      bounds,
+    });
     if (violations.length > 0) cluster.fail(violations.join("\n"));
   }
 

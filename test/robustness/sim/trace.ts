@@ -148,7 +148,7 @@ export class Trace implements MemberObserver {
     this.#checkElection(member, state.term);
     if (this.#lastLeader !== undefined && this.#lastLeader !== member.id) {
       this.note("leader changed");
-      if (this.#world.door.txnsInFlight > 0) this.note("leader changed with a txn in flight");
+      if (this.#world.connection.txnsInFlight > 0) this.note("leader changed with a txn in flight");
     }
     this.#lastLeader = member.id;
     const leaders = running(this.#world).filter((other) => other.core?.replica.roleState.role === "leader");

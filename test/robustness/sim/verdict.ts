@@ -14,7 +14,7 @@ import type { WatchingClient } from "./watchers.ts";
 export interface Evidence {
   readonly truth: Oracle;
   readonly history: readonly Operation[];
-  readonly door: ClientConnection;
+  readonly connection: ClientConnection;
   readonly holders: readonly LeaseHolder[];
   readonly watchers: readonly WatchingClient[];
   readonly bounds: LeaseBounds;
@@ -22,7 +22,7 @@ export interface Evidence {
 
 /** Returns the violations, most informative first. */
 export function checkRun(evidence: Evidence): readonly string[] {
-  const { truth, door } = evidence;
+  const { truth, connection } = evidence;
   const violations: string[] = [];
   for (const holder of evidence.holders)
     for (const record of holder.records)
@@ -35,7 +35,7 @@ export function checkRun(evidence: Evidence): readonly string[] {
   const verdict = checkHistory(operations, { changes: truth.changes });
   if (verdict.kind === "illegal") return [formatCounterexample(verdict.counterexample)];
   if (verdict.kind === "undecided") return ["the checker could not decide about the history"];
-  return checkSerializableReads(door.serializableReads, replay(verdict.order)).slice(0, 10);
+  return checkSerializableReads(connection.serializableReads, replay(verdict.order)).slice(0, 10);
 }
 
 /** Converts lease expiries to operations, because they are part of the history too. */

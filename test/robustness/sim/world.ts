@@ -12,7 +12,7 @@ export interface World {
   readonly profile: FaultProfile;
   readonly network: Network;
   readonly truth: Oracle;
-  readonly door: ClientConnection;
+  readonly connection: ClientConnection;
   /** All members by ID, including removed ones. */
   readonly members: Map<bigint, SimMember>;
   /** True during the fault phase, while clients run and faults are injected. */

@@ -17,14 +17,14 @@ function open(): { readonly clock: VirtualClock; readonly logger: Logger; readon
 
 test("ten entries per second are sampled to about one per minute, and dropped ones are counted", async () => {
   const { clock, logger, lines } = open();
-  const door = logger.child("door");
+  const listener = logger.child("listener");
   for (let i = 0; i < 36_000; i++) {
-    door.log("warn", "rejected", { peer: i });
-    if (i % 100 === 0) door.log("info", "listening");
+    listener.log("warn", "rejected", { peer: i });
+    if (i % 100 === 0) listener.log("info", "listening");
     await clock.advance(100);
   }
   await clock.advance(120_000);
-  const rejected = lines.filter(([text]) => text === "door warn rejected");
+  const rejected = lines.filter(([text]) => text === "listener warn rejected");
   assert(rejected.length < 85, `${rejected.length} lines`);
   const counted = rejected.reduce((sum, [, fields]) => sum + Number(fields["times-since-last-line"] ?? 1), 0);
   assert.equal(counted, 36_000);

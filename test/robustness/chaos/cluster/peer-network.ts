@@ -6,7 +6,7 @@ import { freePorts } from "../../../support/free-ports.ts";
 import { Bottleneck, TcpProxy } from "../../../support/tcp-proxy.ts";
 import { sleep } from "../../../support/wait.ts";
 
-interface Door {
+interface Listener {
   readonly server: Server;
   readonly port: number;
   /** The number of faults that keep the port closed. */
@@ -21,7 +21,7 @@ export interface LinkShape {
 const maxHelloBytes = 16 * 1024;
 
 export class PeerNetwork implements AsyncDisposable {
-  readonly #doors = new Map<string, Door>();
+  readonly #listeners = new Map<string, Listener>();
   readonly #links = new Map<string, TcpProxy>();
   /** The members' real peer ports. */
   readonly #ports = new Map<string, number>();
@@ -31,11 +31,11 @@ export class PeerNetwork implements AsyncDisposable {
 
   /** Creates a member's listener and its proxies to and from all others. Returns the peer URL to advertise. */
   async addMember(name: string, listenPort: number): Promise<string> {
-    const others = [...this.#doors.keys()];
+    const others = [...this.#listeners.keys()];
     const server = createServer({ allowHalfOpen: true }, (caller) => this.#greet(name, listenPort, caller));
     const [port] = (await freePorts(1)) as [number];
     await once(server.listen(port, "127.0.0.1"), "listening");
-    this.#doors.set(name, { server, port, refusals: 0 });
+    this.#listeners.set(name, { server, port, refusals: 0 });
     for (const other of others) {
       this.#links.set(linkName(other, name), await TcpProxy.start(listenPort));
       const way = this.#ports.get(other);
@@ -51,7 +51,7 @@ export class PeerNetwork implements AsyncDisposable {
   }
 
   get names(): readonly string[] {
-    return [...this.#doors.keys()];
+    return [...this.#listeners.keys()];
   }
 
   /** Reads the handshake, one line of JSON, and forwards the connection through the caller's proxy. */
@@ -103,11 +103,11 @@ export class PeerNetwork implements AsyncDisposable {
    * front of the port accepts connections even while the member is down.
    */
   async refuse(name: string, durationMs: number): Promise<void> {
-    const door = this.#doors.get(name) as Door;
-    if (door.refusals++ === 0) door.server.close();
+    const listener = this.#listeners.get(name) as Listener;
+    if (listener.refusals++ === 0) listener.server.close();
     for (const other of this.names) this.#links.get(linkName(other, name))?.cut();
     await sleep(durationMs);
-    if (--door.refusals === 0) await once(door.server.listen(door.port, "127.0.0.1"), "listening");
+    if (--listener.refusals === 0) await once(listener.server.listen(listener.port, "127.0.0.1"), "listening");
   }
 
   /** Partitions a member in one or both directions. */
@@ -166,7 +166,9 @@ export class PeerNetwork implements AsyncDisposable {
   async close(): Promise<void> {
     for (const socket of this.#sockets) socket.destroy();
     await Promise.all([...this.#links.values()].map((link) => link.close()));
-    await Promise.all([...this.#doors.values()].map(({ server }) => new Promise((resolve) => server.close(resolve))));
+    await Promise.all(
+      [...this.#listeners.values()].map(({ server }) => new Promise((resolve) => server.close(resolve))),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -30,7 +30,7 @@ class RecipesScenario {
   constructor(seed: number, only: WorkloadName | undefined, onLine: ((line: string) => void) | undefined) {
     const random = createRandom(seed);
     this.#random = random.fork("client faults");
-    this.cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("weather"))), onLine);
+    this.cluster = new SimCluster(random, forRecipes(drawFaultProfile(random.fork("faults"))), onLine);
     this.network = new ClientNetwork(this.cluster, random.fork("client network"));
     // Consecutive seeds cover every workload. A quarter of the runs add a second one, which shares client and session.
     const first = workloadNames[seed % workloadNames.length] as WorkloadName;
