@@ -7,7 +7,6 @@ import { Maintenance } from "./admin/maintenance.ts";
 import { RawApi } from "./admin/raw.ts";
 import { handshake } from "./call/handshake.ts";
 import { methodsByPath } from "./call/methods.ts";
-import { ProcessRef } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
@@ -20,7 +19,14 @@ import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "./errors.ts";
-import { type Clock, systemClock, timeoutSignal } from "./internal/clock.ts";
+import {
+  type Clock,
+  keepAliveDuring,
+  keepProcessAlive,
+  systemClock,
+  type Timer,
+  timeoutSignal,
+} from "./internal/clock.ts";
 import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
 import { type Random, systemRandom } from "./internal/random.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
@@ -93,14 +99,14 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   readonly #pool: EndpointPool;
   readonly #invoker: UnaryInvoker;
   readonly #guard = new StoreGuard();
-  readonly #processRef = new ProcessRef();
   readonly #budget: RetryBudget;
   readonly #mux: WatchMux;
   readonly #watches = new Set<Watch<unknown>>();
   readonly #logger: Logger;
   readonly #connectTimeoutMs: number;
   #status: ClientStatus = "connecting";
-  #isRef = false;
+  /** Set between `ref()` and `unref()`. */
+  #processRef: Timer | undefined;
   #closing: Promise<void> | undefined;
 
   /** Creates a client that connects on first use. {@link connect} also waits for the first connection. */
@@ -131,7 +137,6 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       random: this.random,
       pool: this.#pool,
       guard: this.#guard,
-      processRef: this.#processRef,
       budget: this.#budget,
       backoff: settings.backoff,
       maxAttempts: settings.maxAttempts,
@@ -230,7 +235,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const { signal } = options;
     const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
     try {
-      await this.#processRef.during(this.#pool.acquire(timeoutMs, signal));
+      await keepAliveDuring(this.#pool.acquire(timeoutMs, signal));
     } catch (error) {
       if (signal?.aborted) throw abortError(signal, "notApplied");
       if (this.#status === "closed") throw closedError("the client");
@@ -263,7 +268,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const { members } = await this.cluster.list(options);
     const urls = members.filter((member) => !member.isLearner).flatMap((member) => member.clientUrls);
     const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
-    const isUsed = await this.#processRef.during(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
+    const isUsed = await keepAliveDuring(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
     if (options.signal?.aborted) throw abortError(options.signal, "notApplied");
     if (!isUsed) this.#logger.warn({ urls }, "failed to refresh endpoints: no advertised client URL is reachable");
     return this.#pool.urls;
@@ -271,17 +276,14 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /** Keeps the process alive while the client is open. */
   ref(): this {
-    if (!this.#isRef && this.#closing === undefined) {
-      this.#isRef = true;
-      this.#processRef.acquire();
-    }
+    if (this.#closing === undefined) this.#processRef ??= keepProcessAlive();
     return this;
   }
 
   /** Undoes `ref()`. */
   unref(): this {
-    if (this.#isRef) this.#processRef.release();
-    this.#isRef = false;
+    this.#processRef?.cancel();
+    this.#processRef = undefined;
     return this;
   }
 

@@ -66,10 +66,7 @@ export class Keyspace {
   /** Creates a local cache of a range that a watch keeps up to date. See {@link Collection}. */
   collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
     checkOptions(options, ["codec", "signal"], "collection");
-    return new Collection(
-      this.watch<T>(keys, { ...options, snapshot: true, ref: false }),
-      this.#host.invoker.processRef,
-    );
+    return new Collection(this.watch<T>(keys, { ...options, snapshot: true, ref: false }));
   }
 
   /**

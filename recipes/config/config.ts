@@ -5,18 +5,13 @@
 import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
 import { type Duration, type StandardSchema, StoreMismatchError } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { safeEmit } from "../internal/safe-emit.ts";
-import {
-  isRetryable,
-  keepAliveDuring,
-  raceAbort,
-  systemTiming,
-  WaitDeadline,
-  type WaitOptions,
-} from "../internal/waiting.ts";
+import { isRetryable, systemTiming, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { watchSources } from "./cluster-source.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";

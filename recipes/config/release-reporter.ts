@@ -4,11 +4,11 @@
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
 import { type Client, ClosedError, compare, type Op, op } from "../../sdk/index.ts";
-import { createDeferred } from "../../sdk/internal/abort.ts";
+import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { anySignal, backoff, cleanupTimeoutMs, isRetryable, raceAbort, timeLimit } from "../internal/waiting.ts";
+import { anySignal, backoff, cleanupTimeoutMs, isRetryable, timeLimit } from "../internal/waiting.ts";
 import { type HealthCheck, HealthProbe } from "../registry/registration/health-probe.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";

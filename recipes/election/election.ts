@@ -1,13 +1,14 @@
 // Leader election. The key layout matches `etcdctl elect` and etcd's Go and Java clients, so they can take part.
 
 import { type Client, compare, op } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
 import { type Contender, checkedName, listContenders, waiterSpecOf } from "../internal/ownership/contenders.ts";
 import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { raceAbort, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 

@@ -2,13 +2,12 @@
 
 import { AbortError, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
-import { maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
+import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { WaitTimeoutError } from "../errors.ts";
 import {
   cleanupTimeoutMs,
   connectionError,
-  keepAliveDuring,
   unconfirmedError,
   WaitDeadline,
   type WaitOptions,

@@ -9,7 +9,8 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
-import { backoff, isRetryable, raceAbort, type WaitOptions, waitForCluster } from "./waiting.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { backoff, isRetryable, type WaitOptions, waitForCluster } from "./waiting.ts";
 
 export interface ListWatchOptions<T> {
   readonly range: KeyOrRange;

@@ -1,7 +1,7 @@
 // An observable value: its current state, a promise for the first state, and an iterator of changes.
 import { ClosedError } from "../../sdk/index.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { LatestQueue } from "./latest-queue.ts";
-import { keepAliveDuring } from "./waiting.ts";
 
 export class LiveValue<T> {
   readonly #followers = new Set<LatestQueue<T>>();

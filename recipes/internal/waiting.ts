@@ -1,8 +1,9 @@
 // Deadlines, cancellation and retries shared by the recipes.
 
 import { AbortError, type Client, ClientError, type Duration } from "../../sdk/index.ts";
+import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { type Clock, keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
+import { type Clock, keepAliveDuring, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { type Random, systemRandom } from "../../sdk/internal/random.ts";
 import { toMs } from "../../sdk/internal.ts";
@@ -18,55 +19,12 @@ export interface CombinedSignal {
 /** Like `AbortSignal.any`, but can be detached from its sources. */
 export function anySignal(...sources: readonly (AbortSignal | undefined)[]): CombinedSignal {
   const controller = new AbortController();
-  const stops: (() => void)[] = [];
+  const stops = sources.map((source) => onAbort(source, () => controller.abort(source!.reason)));
   const stop = (): void => {
     for (const undo of stops.splice(0)) undo();
   };
-  for (const source of sources) {
-    if (source === undefined) continue;
-    if (source.aborted) {
-      stop();
-      controller.abort(source.reason);
-      break;
-    }
-    const onAbort = (): void => {
-      stop();
-      controller.abort(source.reason);
-    };
-    source.addEventListener("abort", onAbort, { once: true });
-    stops.push(() => source.removeEventListener("abort", onAbort));
-  }
+  onAbort(controller.signal, stop);
   return { signal: controller.signal, stop };
-}
-
-/** Settles like `promise`, or rejects with the reason of `signal` if that aborts first. */
-export async function raceAbort<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return promise;
-  if (signal.aborted) {
-    promise.catch(() => undefined);
-    throw signal.reason;
-  }
-  let onAbort!: () => void;
-  const aborted = new Promise<never>((_, reject) => {
-    onAbort = () => reject(signal.reason);
-    signal.addEventListener("abort", onAbort, { once: true });
-  });
-  try {
-    return await Promise.race([promise, aborted]);
-  } finally {
-    signal.removeEventListener("abort", onAbort);
-    promise.catch(() => undefined);
-  }
-}
-
-/** Keeps the process alive until `promise` settles. */
-export async function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
-  const timer = keepProcessAlive();
-  try {
-    return await promise;
-  } finally {
-    timer.cancel();
-  }
 }
 
 /** Like `AbortSignal.timeout`, but keeps the process alive until it is disposed of. */

@@ -4,14 +4,14 @@
 import { EventEmitter } from "node:events";
 import type { Client, Duration } from "../../sdk/index.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
+import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
 import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
-import { keepAliveDuring, type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
+import { type WaitOptions, waitForCompletion } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
 

@@ -2,18 +2,13 @@
 
 import { EventEmitter, setMaxListeners } from "node:events";
 import { ClosedError, type Duration } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { emitOrWarn } from "../internal/safe-emit.ts";
-import {
-  backoff,
-  keepAliveDuring,
-  raceAbort,
-  type Timing,
-  WaitDeadline,
-  type WaitOptions,
-} from "../internal/waiting.ts";
+import { backoff, type Timing, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { type QueueItem, whileSessionLives } from "./item.ts";
 
 const maxTakeBackoffMs = 10_000;

@@ -10,20 +10,14 @@ import {
   op,
   stringCodec,
 } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { encodeValue, toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
-import {
-  raceAbort,
-  retryRead,
-  type WaitDeadline,
-  type WaitOptions,
-  waitForCluster,
-  waitForOthers,
-} from "../internal/waiting.ts";
+import { retryRead, type WaitDeadline, type WaitOptions, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";

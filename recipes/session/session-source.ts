@@ -3,10 +3,11 @@
 
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { backoff, isRetryable, raceAbort, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { backoff, isRetryable, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
 type OnError = (error: unknown) => void;

@@ -2,8 +2,9 @@
 // period, across topics, so messages are retained up to 25% longer than requested.
 
 import type { Client, Duration } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { toMs } from "../../sdk/internal.ts";
-import { raceAbort, retryRead, type WaitDeadline } from "../internal/waiting.ts";
+import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
   readonly leaseId: bigint;

@@ -14,14 +14,14 @@ import {
   op,
   type Watch,
 } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { isChildKey, lenientText } from "../internal/ownership/contenders.ts";
 import {
   backoff,
   connectionError,
   isRetryable,
-  keepAliveDuring,
-  raceAbort,
   retry,
   retryRead,
   WaitDeadline,

@@ -3,12 +3,12 @@
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
 
 import { bytesCodec, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
+import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
   backoff,
   connectionError,
   maxConflictBackoffMs,
-  raceAbort,
   retryRead,
   type WaitDeadline,
   type WaitOptions,

@@ -11,6 +11,7 @@ import { abortError, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
+import { keepAliveDuring, keepProcessAlive } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
@@ -238,7 +239,7 @@ async function* streamOf<Request, Response>(
     onEnd: finish,
   });
   const stopListening = onAbort(signal, () => finish(new CallFailure(grpcStatus.canceled, "request aborted", "sent")));
-  invoker.processRef.acquire();
+  const processRef = keepProcessAlive();
   try {
     call.write(method.request.encode(request).finish());
     call.endWriting();
@@ -257,7 +258,7 @@ async function* streamOf<Request, Response>(
       }
     }
   } finally {
-    invoker.processRef.release();
+    processRef.cancel();
     stopListening();
     call.cancel();
   }
@@ -265,7 +266,7 @@ async function* streamOf<Request, Response>(
 
 async function acquire(invoker: UnaryInvoker, timeoutMs: number, signal: AbortSignal | undefined) {
   try {
-    return invoker.pool.ready ?? (await invoker.processRef.during(invoker.pool.acquire(timeoutMs, signal)));
+    return invoker.pool.ready ?? (await keepAliveDuring(invoker.pool.acquire(timeoutMs, signal)));
   } catch (error) {
     if (signal?.aborted) throw abortError(signal, "notApplied");
     throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;

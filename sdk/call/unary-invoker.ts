@@ -11,13 +11,12 @@ import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
 import { ClientError, DeadlineError, InvalidArgumentError, type Outcome, StoreMismatchError } from "../errors.ts";
 import { type Backoff, backoffMs } from "../internal/backoff.ts";
-import { type Clock, sleep } from "../internal/clock.ts";
+import { type Clock, keepAliveDuring, sleep } from "../internal/clock.ts";
 import { callOptionNames, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
 import type { ResponseWithHeader, RpcMethod } from "./methods.ts";
-import type { ProcessRef } from "./process-ref.ts";
 import { permissionsOfRequest } from "./required-permissions.ts";
 import {
   abortError,
@@ -55,7 +54,6 @@ export interface InvokerOptions {
   readonly random: Random;
   readonly pool: EndpointPool;
   readonly guard: StoreGuard;
-  readonly processRef: ProcessRef;
   readonly budget: RetryBudget;
   readonly backoff: Backoff;
   readonly maxAttempts: number;
@@ -100,10 +98,6 @@ export class UnaryInvoker {
 
   get pool(): EndpointPool {
     return this.#options.pool;
-  }
-
-  get processRef(): ProcessRef {
-    return this.#options.processRef;
   }
 
   /** Returns the metadata for opening a stream, with the auth token if there is one. */
@@ -155,7 +149,7 @@ export class UnaryInvoker {
   ): Promise<Response> {
     checkOptions(options, callOptionNames);
     const call = new UnaryCall(this.#options, method, request, options, policy, this.#tokens);
-    return policy.isBackground ? call.run() : this.#options.processRef.during(call.run());
+    return policy.isBackground ? call.run() : keepAliveDuring(call.run());
   }
 }
 

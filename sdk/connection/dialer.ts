@@ -118,7 +118,7 @@ export function dial(
     adopted.on("error", (error) => {
       socketError ??= error;
     });
-    // grpc-js refs the socket while any call is open, so a watch or a lease would keep the process alive. See ProcessRef.
+    // grpc-js refs the socket while any call is open, so a watch or a lease would keep the process alive. See keepAliveDuring.
     adopted.unref().ref = () => adopted;
     socket = adopted;
     return adopted;

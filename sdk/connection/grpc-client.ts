@@ -9,7 +9,7 @@ import {
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
 } from "nice-grpc";
-import { raceSignal } from "../internal/abort.ts";
+import { raceAbort } from "../internal/abort.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { Connect, Headers, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
@@ -23,7 +23,7 @@ export async function connect(
   options: ConnectionOptions,
   ...[signal, onDisconnect]: Parameters<Connect>
 ): Promise<Transport> {
-  const tls = address.isTls ? await raceSignal(readTls(options.tls), signal) : undefined;
+  const tls = address.isTls ? await raceAbort(readTls(options.tls), signal) : undefined;
   return new GrpcClient(await dial(address, options, tls, signal, onDisconnect), address.url, options);
 }
 

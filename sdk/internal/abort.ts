@@ -42,7 +42,8 @@ export function onAbort(signal: AbortSignal | undefined, callback: () => void): 
 }
 
 /** Settles like `promise`, or rejects with the reason of `signal` if that aborts first. */
-export function raceSignal<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
+export function raceAbort<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (signal === undefined) return promise;
   return new Promise((resolve, reject) => {
     const stopListening = onAbort(signal, () => reject(signal.reason));
     void promise.then(resolve, reject).finally(stopListening);

@@ -45,6 +45,12 @@ export const systemClock: Clock = {
 /** Keeps the process alive until the returned timer is canceled. No time is measured, so it needs no client's clock. */
 export const keepProcessAlive = (): Timer => systemClock.setTimer(Infinity, () => undefined, { ref: true });
 
+/** Keeps the process alive until `promise` settles. All other timers and all sockets of the SDK are unreferenced. */
+export function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
+  const timer = keepProcessAlive();
+  return promise.finally(() => timer.cancel());
+}
+
 /**
  * Resolves after `ms`, or as soon as `signal` aborts. It never rejects: check the signal to tell the two apart.
  *

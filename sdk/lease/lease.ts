@@ -7,7 +7,7 @@ import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
+import { keepAliveDuring, sleep } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import { ttlToMs } from "../internal/ttl.ts";
@@ -181,7 +181,7 @@ export class Leases {
         // A failed member rejects at once, so immediate retries would flood it and use up the user's rate limit.
         const delayMs = backoffMs(grantBackoff, attempt, this.#invoker.random);
         if (this.#invoker.clock.nowMs() + delayMs >= endMs) throw error;
-        await this.#invoker.processRef.during(sleep(this.#invoker.clock, delayMs, options.signal, { ref: false }));
+        await keepAliveDuring(sleep(this.#invoker.clock, delayMs, options.signal, { ref: false }));
         if (options.signal?.aborted) throw abortError(options.signal, "unknown");
       }
     }

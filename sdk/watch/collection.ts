@@ -1,8 +1,8 @@
 // A local cache of a key range, kept up to date by a watch.
 import { EventEmitter } from "node:events";
-import type { ProcessRef } from "../call/process-ref.ts";
 import { closedError } from "../call/server-errors.ts";
 import type { ClientError, CodecError } from "../errors.ts";
+import { keepAliveDuring } from "../internal/clock.ts";
 import type { KeyValue } from "../keys/key-value.ts";
 import type { Watch } from "./watch.ts";
 import type { WatchBatch } from "./watch-event.ts";
@@ -43,7 +43,6 @@ export interface CollectionEvents<T> {
  */
 export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> implements AsyncDisposable {
   readonly #ready: Promise<void>;
-  readonly #processRef: ProcessRef;
   readonly #watch: Watch<T>;
   readonly #items = new Map<string, KeyValue<T>>();
   readonly #invalid = new Map<string, CodecError>();
@@ -51,10 +50,9 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
   #failure: ClientError | undefined;
 
   /** @internal Takes a watch that starts with a snapshot. */
-  constructor(watch: Watch<T>, processRef: ProcessRef) {
+  constructor(watch: Watch<T>) {
     super();
     this.#watch = watch;
-    this.#processRef = processRef;
     this.#ready = new Promise((resolve, reject) => {
       void this.#follow(resolve).then(() => reject(this.#failure ?? closedError("the collection")));
     });
@@ -66,7 +64,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
    * keeps the process alive until then.
    */
   get ready(): Promise<void> {
-    return this.#processRef.during(this.#ready);
+    return keepAliveDuring(this.#ready);
   }
 
   /** The revision of the cached state. */

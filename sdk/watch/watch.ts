@@ -12,7 +12,7 @@ import { watchChannel } from "../diagnostics.ts";
 import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
+import { keepAliveDuring, sleep } from "../internal/clock.ts";
 import { type Codec, stringCodec } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
@@ -115,7 +115,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
    * Reading this property keeps the process alive until then.
    */
   get ready(): Promise<void> {
-    return this.#host.invoker.processRef.during(this.#ready.promise);
+    return keepAliveDuring(this.#ready.promise);
   }
 
   /** All events up to and including this revision have been delivered. `0n` before the first batch. */
@@ -170,7 +170,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   next(): Promise<IteratorResult<WatchBatch<T>, undefined>> {
     const read = this.#reads.then(() => this.#read());
     this.#reads = read.catch(() => undefined);
-    return this.#isRef ? this.#host.invoker.processRef.during(read) : read;
+    return this.#isRef ? keepAliveDuring(read) : read;
   }
 
   /** Closes the watch and discards buffered batches. */

@@ -1,11 +1,12 @@
 // The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
 // the queue on the server.
 
+import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import type { OwnershipKind } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
-import { anySignal, keepAliveDuring, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
+import { anySignal, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
 import { explainSelfWait } from "./local-holders.ts";
 import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";

@@ -7,9 +7,10 @@
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
 import { compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { RecipeError, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
-import { anySignal, awaitWatch, backoff, isRetryable, raceAbort, type WaitDeadline } from "../waiting.ts";
+import { anySignal, awaitWatch, backoff, isRetryable, type WaitDeadline } from "../waiting.ts";
 import type { LocalLock } from "./local-queue.ts";
 import { retryInSession } from "./session-retry.ts";
 import { waitDelete } from "./wait-delete.ts";

@@ -1,7 +1,7 @@
 // One call of a balanced gRPC channel. It implements the call interface of grpc-js, and makes each attempt on the
 // ordinary channel of one instance.
 import { AsyncResource } from "node:async_hooks";
-import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { maxTimerMs, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import { requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
@@ -155,7 +155,7 @@ export class BalancedCall implements GrpcCall {
       // A connection that loses the race continues in the background and serves later calls.
       const lost = new Promise<true>((resolve) => gate.connecting(() => resolve(true)));
       try {
-        const isInTime = await raceSignal(Promise.race([instance.connect(startMs + timeoutMs), lost]), signal);
+        const isInTime = await raceAbort(Promise.race([instance.connect(startMs + timeoutMs), lost]), signal);
         if (!isInTime) return fail(`no connection within ${timeoutMs} ms`, "connectTimeout");
       } catch (error) {
         return fail(reasonOf(error));

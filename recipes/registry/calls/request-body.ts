@@ -1,6 +1,6 @@
 // A request body, read ahead so that a small one can be sent again and has a Content-Length. A `Request` exposes every
 // body as a stream, whatever it was made from.
-import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 
 /** The size of gRPC's retry buffer per call. A body that arrives as one chunk is in memory anyway and has no limit. */
@@ -58,7 +58,7 @@ export async function readAhead(
     for (let size = 0; ; ) {
       const next = reader.read();
       const waiting = isStatic ? next : Promise.race([next, ...late]);
-      const read = await (signal === undefined ? waiting : raceSignal(waiting, signal));
+      const read = await raceAbort(waiting, signal);
       if (read?.done) return Buffer.concat(chunks);
       if (read === undefined || size > maxReplayBytes) return new StreamedBody(chunks, next, reader);
       const chunk = typeof read.value === "string" ? Buffer.from(read.value) : read.value;

@@ -1,7 +1,7 @@
 // The retry loop behind `createFetch` and `createGrpcChannel`. It decides whether and where a call is attempted again;
 // the protocol only reports how each attempt ended.
 import { ClosedError, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
-import { raceSignal } from "../../../sdk/internal/abort.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { maxTimerMs } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { systemRandom } from "../../../sdk/internal/random.ts";
@@ -179,7 +179,7 @@ export class ServiceCaller {
    */
   async run<A extends Attempt>(call: Call<A>): Promise<A> {
     const { affinity, signal } = call;
-    const resolver = this.resolver ?? (await (signal === undefined ? this.load() : raceSignal(this.load(), signal)));
+    const resolver = this.resolver ?? (await raceAbort(this.load(), signal));
     const tried: string[] = [];
     let pick = resolver.begin(affinity, tried);
     const pickNext = (): ActivePick | undefined => {

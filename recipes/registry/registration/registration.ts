@@ -2,6 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import type { Client, Duration } from "../../../sdk/index.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { sleep, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
@@ -11,7 +12,7 @@ import { WaitTimeoutError } from "../../errors.ts";
 import type { Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../../internal/leased-key/presence.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import { defaultTimeoutMs, raceAbort, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
+import { defaultTimeoutMs, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { advertisedAddress } from "../records/address.ts";

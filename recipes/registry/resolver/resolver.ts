@@ -11,13 +11,15 @@ import {
   type SchemaOutput,
   type StandardSchema,
 } from "../../../sdk/index.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
+import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import { connectionError, keepAliveDuring, raceAbort, WaitDeadline, type WaitOptions } from "../../internal/waiting.ts";
+import { connectionError, WaitDeadline, type WaitOptions } from "../../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
