@@ -10,6 +10,7 @@ import { type Client, type ClientError, type ClientOptions, connect, type Standa
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
 import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
 import { goValue, startDiscovery } from "../server/discovery/http-support.ts";
+import { Faults } from "../support/faults.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
 import { waitFor } from "../support/wait.ts";
 
@@ -174,6 +175,23 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await waitFor("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
       });
     }
+
+    test("a registration overwrites its restored record if its watch missed the undone write", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      using faults = new Faults();
+      const client = await open({ dial: faults.dial });
+      const registry = new Registry(client, { session: { ttl: "1m" } });
+      const registration = await registry.register({ service: "web", id: "a", address: "10.0.0.1:80" });
+      // From then on, a resync reports only what differs from the last event, which the restored record does not.
+      await waitFor("the watch knows the record", () => client.inspect().watches.some((w) => w.keysKnown === 1));
+      await save();
+      const stalled = faults.stallStream("Watch/Watch");
+      await registration.update({ metadata: { state: "current" } });
+      await stalled;
+      await restore(bump);
+      const reader = await open();
+      await waitFor("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
+    });
 
     test("discovery serves the restored address, and the revision of the service rises", async (t) => {
       const { open, save, restore } = await setUp(t, target);

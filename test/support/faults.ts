@@ -43,6 +43,7 @@ const writes = ({ success, failure }: TxnRequest): boolean =>
  */
 export class Faults implements Disposable {
   readonly #armed: Armed[] = [];
+  readonly #stalls: { readonly method: string; readonly onReached: () => void }[] = [];
   readonly #inner: Dial;
 
   constructor(inner: Dial = (_url, grpc) => grpc) {
@@ -59,9 +60,15 @@ export class Faults implements Disposable {
     return this.#arm(method, false);
   }
 
+  /** Discards the next response of a streaming method, and all later ones of that stream. Resolves at the first. */
+  stallStream(method: string): Promise<void> {
+    return new Promise((onReached) => this.#stalls.push({ method, onReached }));
+  }
+
   /** @throws AssertionError if a fault has never fired, in which case its test has not tested what it claims. */
   [Symbol.dispose](): void {
-    assert(this.#armed.length === 0, `faults never fired: ${this.#armed.map(({ method }) => method).join(", ")}`);
+    const methods = [...this.#armed, ...this.#stalls].map(({ method }) => method);
+    assert(methods.length === 0, `faults never fired: ${methods.join(", ")}`);
   }
 
   #arm(method: string, isRequest: boolean): Held {
@@ -121,6 +128,19 @@ export class Faults implements Disposable {
         sendLate,
         drop,
       );
+    };
+    const open = transport.stream.bind(transport);
+    transport.stream = (path, ...rest) => {
+      const responses = open(path, ...rest);
+      const next = async (): Promise<IteratorResult<Uint8Array>> => {
+        let result = await responses.next();
+        const at = this.#stalls.findIndex(({ method }) => path.endsWith(`.${method}`));
+        if (at < 0) return result;
+        this.#stalls.splice(at, 1)[0]?.onReached();
+        while (!result.done) result = await responses.next();
+        return result;
+      };
+      return { next };
     };
     return transport;
   };

@@ -467,13 +467,19 @@ export class LeasedKeyReconciler<C> {
   async #follow(session: Session, startRevision: bigint): Promise<void> {
     const watch = session.client.watch(this.#options.key, { startRevision, codec: bytesCodec, ref: false });
     this.#watch = watch;
+    // The key's revision according to the watch, which can lag behind the responses to our writes.
+    let seenRevision = startRevision - 1n;
     try {
       for await (const { kind, events, isFullState, revision } of watch) {
-        if (isFullState && events.length === 0) this.#onDeleted(revision);
+        // A resync has no event for a key that is as the watch last saw it.
+        seenRevision = events.at(-1)?.modRevision ?? seenRevision;
+        const isUndoneByRestore = kind === "resync" && seenRevision < this.#key.modRevision;
+        if (isUndoneByRestore || (isFullState && events.length === 0)) {
+          this.#onDeleted(revision);
+          continue;
+        }
         for (const event of events) {
-          // A restore has undone our last write.
-          if (kind === "resync" && event.modRevision < this.#key.modRevision) this.#onDeleted(revision);
-          else if (event.type === "put") this.#onPut(event.kv);
+          if (event.type === "put") this.#onPut(event.kv);
           else this.#onDeleted(event.modRevision);
         }
       }
