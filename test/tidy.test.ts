@@ -194,7 +194,7 @@ const rules: readonly Rule[] = [
       "package:@preact/signals",
     ],
   },
-  { prefix: "server/console/shared/", may: [] },
+  { prefix: "server/console/shared/", may: ["server/diagnostics/history-types.ts"] },
   {
     prefix: "server/console/",
     may: [

@@ -140,6 +140,16 @@ export async function openBackupLocation(url: string): Promise<BackupLocation> {
   return new BackupLocation(url, new S3Store(address));
 }
 
+/** Opens a location for the duration of `work`. */
+export async function withLocation<T>(url: string, work: (location: BackupLocation) => Promise<T>): Promise<T> {
+  const location = await openBackupLocation(url);
+  try {
+    return await work(location);
+  } finally {
+    location.close();
+  }
+}
+
 /** Reading the origin of a valid snapshot takes about five small reads. */
 const originLimits = { reads: 32, bytes: 2 ** 20 };
 

@@ -3,14 +3,7 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describeClusters, groupByCluster } from "./clusters.ts";
-import {
-  type BackupLocation,
-  BackupLocationError,
-  openBackupLocation,
-  parseLocation,
-  type StoredBackup,
-  splitBackupUrl,
-} from "./location.ts";
+import { BackupLocationError, parseLocation, type StoredBackup, splitBackupUrl, withLocation } from "./location.ts";
 
 export interface RestoreSource extends Disposable {
   /** The path or URL of the chosen snapshot. */
@@ -79,15 +72,6 @@ async function choose(url: string, backups: readonly StoredBackup[], signal: Abo
     `the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
       "so it is from a copy of the data directory or from a wrong clock. Name the file to restore",
   );
-}
-
-async function withLocation<T>(url: string, work: (location: BackupLocation) => Promise<T>): Promise<T> {
-  const location = await openBackupLocation(url);
-  try {
-    return await work(location);
-  } finally {
-    location.close();
-  }
 }
 
 function createDownloadDir(): string {

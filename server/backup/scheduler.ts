@@ -1,6 +1,3 @@
-// Saves one verified backup per period and prunes old ones. Every member runs a scheduler, and the leader's is active.
-// See "Scheduled backups" in DESIGN.md.
-import { createHash } from "node:crypto";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
@@ -14,6 +11,7 @@ import {
   type StoredBackup,
 } from "./location.ts";
 import type { Chunks } from "./object-store.ts";
+import { digestBytes, readDigest } from "./snapshot-file.ts";
 import type { Snapshot } from "./snapshots.ts";
 
 export interface BackupSchedulerOptions {
@@ -40,7 +38,6 @@ const minRetryMs = 10_000;
 const maxRetryMs = 10 * 60_000;
 /** An attempt may take one interval, but at least this long. */
 const minTimeoutMs = 60 * 60_000;
-const digestBytes = 32;
 
 class VerificationError extends Error {
   override readonly name = "VerificationError";
@@ -304,14 +301,7 @@ function ignoreMissingDir(error: Error): StoredBackup[] {
 
 /** Checks that a snapshot file ends with the SHA-256 of its contents, and returns that. */
 async function verifyDigest(chunks: Chunks): Promise<Buffer> {
-  const hash = createHash("sha256");
-  let tail = Buffer.alloc(0);
-  for await (const chunk of chunks) {
-    const held = Buffer.concat([tail, chunk]);
-    const split = Math.max(0, held.length - digestBytes);
-    hash.update(held.subarray(0, split));
-    tail = held.subarray(split);
-  }
-  if (!hash.digest().equals(tail)) throw new VerificationError("the stored file does not match its SHA-256 checksum");
-  return tail;
+  const { digest, isValid } = await readDigest(chunks);
+  if (!isValid) throw new VerificationError("the stored file does not match its SHA-256 checksum");
+  return digest;
 }

@@ -133,10 +133,7 @@ export class SnapshotExporter {
     const rows: [name: string, value: Buffer][] = [
       ["consistent_index", encodeNumber(appliedIndex)],
       // If physical compaction is unfinished, the member that restores the file resumes it.
-      ...compactionRows({
-        scheduled: compactRevision > 0 ? compactRevision : undefined,
-        finished: compactRevision > 0 && sweptRevision >= compactRevision ? compactRevision : undefined,
-      }),
+      ...(compactRevision > 0 ? compactionRows(compactRevision, sweptRevision >= compactRevision) : []),
       ["term", encodeNumber(appliedTerm)],
     ];
     for (const [name, value] of rows) this.#file.bucket("meta").add(Buffer.from(name), value);

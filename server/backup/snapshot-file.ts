@@ -5,7 +5,7 @@ import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-
 import type { Clock } from "../lib/clock.ts";
 import { nextTurn } from "../lib/sleep.ts";
 
-const digestBytes = 32;
+export const digestBytes = 32;
 /** The size of a database is a multiple of this, so a remainder of 32 bytes indicates a digest. */
 const blockBytes = 512;
 const readBytes = 1024 * 1024;
@@ -41,6 +41,19 @@ export async function digestOf(file: ReadableFile, { isCompared, clock, signal }
   throw new CorruptFileError(
     `expected sha256 ${expected.toString("hex")}, got ${found.toString("hex")}: ${locateCorruption(file)}`,
   );
+}
+
+/** Reads a stream to its end. Returns its last 32 bytes, and whether they are the SHA-256 of the bytes before them. */
+export async function readDigest(chunks: AsyncIterable<Uint8Array>): Promise<{ digest: Buffer; isValid: boolean }> {
+  const hash = createHash("sha256");
+  let tail = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    const held = Buffer.concat([tail, chunk]);
+    const split = Math.max(0, held.length - digestBytes);
+    hash.update(held.subarray(0, split));
+    tail = held.subarray(split);
+  }
+  return { digest: tail, isValid: hash.digest().equals(tail) };
 }
 
 /** Describes where the file is corrupt, if possible. Most corruption leaves the page structure intact. */

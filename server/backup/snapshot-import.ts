@@ -1,14 +1,7 @@
 // Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
 
 import { type BboltReader, CorruptFileError, type FileRow } from "../bbolt/file-reader.ts";
-import {
-  type ChangeKey,
-  compactRevisionOf,
-  decodeChangeKey,
-  decodeLease,
-  decodeNumber,
-  readCompaction,
-} from "../bbolt/rows.ts";
+import { type ChangeKey, compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber } from "../bbolt/rows.ts";
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -64,7 +57,7 @@ const turnRows = 2000;
 export function revisionOf(file: BboltReader): number {
   let last = initialRevision;
   for (const { key } of file.rows("key")) last = decodeChangeKey(key).main;
-  return Math.max(last, compactRevisionOf(readCompaction(file)) ?? 0);
+  return Math.max(last, compactRevisionOf(file));
 }
 
 /**
@@ -76,7 +69,7 @@ export async function importSnapshot(
   backend: Backend,
   options: ImportOptions,
 ): Promise<ImportResult> {
-  const compaction = readCompaction(file);
+  const compactRevision = compactRevisionOf(file);
   const mvcc = new MvccStore(backend);
   const leases = new LeaseStore(backend, mvcc.keySpace);
   importLeases(file, leases);
@@ -87,7 +80,6 @@ export async function importSnapshot(
   const lastRevision = await importChanges(file, history, pause, ({ key, lease }) => {
     if (lease !== 0n && leases.has(lease) && isLockKey(key, lease)) lockLeases.add(lease);
   });
-  const compactRevision = compactRevisionOf(compaction) ?? -1;
   const revision = Math.max(initialRevision, lastRevision, compactRevision) + options.bumpRevision;
   const { sessionTtlMs } = options;
   const sessions =

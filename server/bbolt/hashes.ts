@@ -3,7 +3,7 @@ import { byteStringFrom } from "../lib/byte-string.ts";
 import { crc32c, joinCrc32c } from "../lib/crc32c.ts";
 import type { BboltReader, FileRow } from "./file-reader.ts";
 import type { BucketsWriter, BucketWriter } from "./file-writer.ts";
-import { compactRevisionOf, decodeChangeKey, keyOfKeyValue, readCompaction } from "./rows.ts";
+import { compactRevisionOf, decodeChangeKey, keyOfKeyValue } from "./rows.ts";
 
 export interface FileStatus {
   /** The CRC-32C of all rows in all buckets. It differs between members of a cluster. */
@@ -57,7 +57,7 @@ export interface KeyValueHash {
  * @throws CorruptFileError
  */
 export function keyValueHashOf(file: BboltReader, atRevision = 0): KeyValueHash {
-  const compactRevision = compactRevisionOf(readCompaction(file)) ?? -1;
+  const compactRevision = compactRevisionOf(file);
   const until = atRevision === 0 ? Number.POSITIVE_INFINITY : atRevision;
   // Maps each live key to the row key of its latest event.
   const newest = new Map<string, string>();

@@ -84,42 +84,22 @@ export function decodeNumber(value: Buffer): number {
   return number;
 }
 
-/** The revisions of the last scheduled and the last finished compaction; undefined if there was none. */
-export interface Compaction {
-  readonly scheduled: number | undefined;
-  readonly finished: number | undefined;
+const [finishedKey, scheduledKey] = ["finishedCompactRev", "scheduledCompactRev"];
+
+/** Encodes a compaction as rows of the `meta` bucket. */
+export function compactionRows(main: number, isFinished: boolean): [name: string, value: Buffer][] {
+  const names = isFinished ? [finishedKey, scheduledKey] : [scheduledKey];
+  return names.map((name) => [name, encodeChangeKey({ main, sub: 0, isDelete: false })]);
 }
 
-const compactionKeys = { scheduled: "scheduledCompactRev", finished: "finishedCompactRev" } as const;
-
-/** Encodes the compaction state as rows of the `meta` bucket. */
-export function compactionRows(compaction: Compaction): [name: string, value: Buffer][] {
-  const rows: [string, Buffer][] = [];
-  for (const name of ["finished", "scheduled"] as const) {
-    const main = compaction[name];
-    if (main !== undefined) rows.push([compactionKeys[name], encodeChangeKey({ main, sub: 0, isDelete: false })]);
-  }
-  return rows;
-}
-
-/** @throws CorruptFileError */
-export function readCompaction(file: BboltReader): Compaction {
-  const revisions = new Map<string, number>();
-  const names: readonly string[] = Object.values(compactionKeys);
+/** Returns the compact revision, or -1 if the store was never compacted. @throws CorruptFileError */
+export function compactRevisionOf(file: BboltReader): number {
+  let revision = -1;
   for (const { key, value } of file.rows("meta")) {
     const name = key.toString("latin1");
-    if (names.includes(name)) revisions.set(name, decodeChangeKey(value).main);
+    if (name === finishedKey || name === scheduledKey) revision = Math.max(revision, decodeChangeKey(value).main);
   }
-  return {
-    scheduled: revisions.get(compactionKeys.scheduled),
-    finished: revisions.get(compactionKeys.finished),
-  };
-}
-
-/** Returns the compact revision, or undefined if the store was never compacted. */
-export function compactRevisionOf({ scheduled, finished }: Compaction): number | undefined {
-  if (scheduled === undefined || finished === undefined) return scheduled ?? finished;
-  return Math.max(scheduled, finished);
+  return revision;
 }
 
 export interface LeaseRow {

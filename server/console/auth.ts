@@ -2,6 +2,7 @@
 // session has its own client with the user's credentials.
 import { setMaxListeners } from "node:events";
 import { type Client, ClientError, type ClientOptions, type Credentials } from "../../sdk/index.ts";
+import { ignoreCodes } from "../diagnostics/client-errors.ts";
 import type { Clock } from "../lib/clock.ts";
 import { sleep } from "../lib/sleep.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
@@ -162,13 +163,10 @@ export class Authenticator {
 
 /** `PERMISSION_DENIED` counts as success: it means that the user authenticated but lacks the root role. */
 async function verifyLogin(client: Client): Promise<void> {
-  try {
-    if ((await client.auth.status({ timeout: loginTimeoutMs })).isEnabled) return;
-    const remedy = `reload the page. If the error persists, note that ${versionRequirement}`;
-    throw new ApiError("LOGIN_FAILED", `failed to log in: authentication is not enabled; ${remedy}`);
-  } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
-  }
+  const status = await client.auth.status({ timeout: loginTimeoutMs }).catch(ignoreCodes("PERMISSION_DENIED"));
+  if (status === undefined || status.isEnabled) return;
+  const remedy = `reload the page. If the error persists, note that ${versionRequirement}`;
+  throw new ApiError("LOGIN_FAILED", `failed to log in: authentication is not enabled; ${remedy}`);
 }
 
 /** Determines whether auth is enabled. A cluster rejects the anonymous request only if it is. */

@@ -13,7 +13,7 @@ import { Authenticator, type Identity } from "./auth.ts";
 import { HealthMonitor } from "./health/health-monitor.ts";
 import { ConsoleApi } from "./http/api.ts";
 import { Assets } from "./http/assets.ts";
-import { disallowedHost, type HostNames } from "./http/request-guard.ts";
+import { disallowedHost } from "./http/request-guard.ts";
 
 export interface ConsoleOptions {
   /** Creates a cluster client with the given identity. */
@@ -26,7 +26,7 @@ export interface ConsoleOptions {
   /** Certificate and key in PEM format. If omitted, the console serves plain HTTP. */
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
   /** Host names allowed in the `Host` header, in addition to IP addresses and `localhost`. */
-  readonly hostNames: HostNames;
+  readonly hostNames: readonly string[];
   /** If false, the console is read-only. */
   readonly canWrite: boolean;
   /** Directory that contains the built UI. */
@@ -123,7 +123,7 @@ export class ConsoleServer {
 const hasCertificate = (tls: TlsSource | undefined): boolean =>
   typeof tls === "function" || (tls?.cert ?? tls?.certFile) !== undefined;
 
-function createApp(hostNames: HostNames, assets: Assets, api: ConsoleApi) {
+function createApp(hostNames: readonly string[], assets: Assets, api: ConsoleApi) {
   // Route on the encoded path. Names may contain any character, and a decoded newline would not match a wildcard.
   const app = new Hono<{ Bindings: HttpBindings }>({ getPath: ({ url }) => new URL(url).pathname });
   app.use(securityHeaders, async (c, next) => {

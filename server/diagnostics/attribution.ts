@@ -3,16 +3,7 @@ import { HistoryDefinition, RevisionMetadata_Cause } from "../../proto/gen/quora
 import { method } from "../../sdk/call/methods.ts";
 import { type Client, ClientError, type Key } from "../../sdk/index.ts";
 import { type Finding, finding } from "./finding.ts";
-
-export interface Attribution {
-  /** ISO 8601, in UTC. */
-  readonly time: string;
-  /** Absent if auth was disabled, or if the server made the change itself. */
-  readonly user?: string;
-  /** The client's `host:port`. Absent if the server made the change itself. */
-  readonly address?: string;
-  readonly cause: "request" | "lease-expired" | "lease-revoked";
-}
+import type { Attribution } from "./history-types.ts";
 
 const attribute = method(HistoryDefinition, HistoryDefinition.methods.attribute, "read");
 /** The server's limit. */

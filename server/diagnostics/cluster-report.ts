@@ -86,9 +86,7 @@ export interface StatusReport {
   readonly revision: number;
   /** The leader according to this member. `undefined` during a partition or an election. */
   readonly leaderId: string | undefined;
-  readonly raftTerm: number;
   readonly raftIndex: number;
-  readonly appliedIndex: number;
   /**
    * Entries that the leader has committed and this member has not applied. Approximate, because members are sampled at
    * slightly different times.
@@ -303,15 +301,12 @@ function statusOf(
   metrics: MemberMetrics | undefined,
   committed: number,
 ): StatusReport {
-  const appliedIndex = Number(status.raftAppliedIndex);
   return {
     tookMs: status.tookMs,
     revision: Number(status.header.revision),
     leaderId: status.leaderId === 0n ? undefined : status.leaderId.toString(16),
-    raftTerm: Number(status.raftTerm),
     raftIndex: Number(status.raftIndex),
-    appliedIndex,
-    lag: Math.max(0, committed - appliedIndex),
+    lag: Math.max(0, committed - Number(status.raftAppliedIndex)),
     dbSizeBytes: status.dbSizeBytes,
     dbSizeInUseBytes: status.dbSizeInUseBytes,
     quotaBytes: status.dbSizeQuotaBytes > 0 ? status.dbSizeQuotaBytes : metrics?.quotaBytes,

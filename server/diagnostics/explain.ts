@@ -3,8 +3,9 @@
 import type { Client } from "../../sdk/index.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
 import { attributed, readAttributions } from "./attribution.ts";
+import { isDenied } from "./client-errors.ts";
 import { explainElection } from "./explain/election.ts";
-import { type ExplainContext, type Explanation, isDenied, type Kind } from "./explain/explanation.ts";
+import type { ExplainContext, Explanation, Kind } from "./explain/explanation.ts";
 import { explainKey } from "./explain/key.ts";
 import { explainLease } from "./explain/lease.ts";
 import { explainLock } from "./explain/lock.ts";

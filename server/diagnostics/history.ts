@@ -1,44 +1,13 @@
 // Reads the history of a key, back to the last compaction. The result is JSON-serializable.
 
-import { bytesCodec, type Client, CompactedError, type Key, type KeyValue } from "../../sdk/index.ts";
+import { isUtf8 } from "node:buffer";
+import { bytesCodec, type Client, type Key, type KeyValue } from "../../sdk/index.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
-import { type Attribution, withAttributions } from "./attribution.ts";
+import { asBuffer } from "../lib/byte-string.ts";
+import { withAttributions } from "./attribution.ts";
+import { ignoreCodes } from "./client-errors.ts";
 import { type Departure, readDepartures } from "./deleted-keys.ts";
-
-/** A value as UTF-8 text, or as base64 if it is not valid UTF-8. */
-export interface StoredValue {
-  readonly text: string;
-  readonly encoding: "utf-8" | "base64";
-  readonly bytes: number;
-}
-
-/** A put or deletion of the key. */
-export type KeyVersion = { readonly attribution?: Attribution } & (
-  | {
-      readonly kind: "put";
-      readonly revision: number;
-      /** 1 for the put that created the key. */
-      readonly version: number;
-      readonly value: StoredValue;
-      /** Hexadecimal; `undefined` for none. */
-      readonly leaseId: string | undefined;
-    }
-  | { readonly kind: "delete"; readonly revision: number }
-);
-
-export interface KeyHistory {
-  readonly key: string;
-  /** Newest first, starting with the current state. */
-  readonly versions: readonly KeyVersion[];
-  /**
-   * Why the list ends:
-   * - `nothing`: it covers the key's whole history;
-   * - `compacted`: earlier revisions were compacted;
-   * - `more`: the limit on versions or bytes was reached;
-   * - `unknown`: the key did not exist immediately before, and earlier history was not searched.
-   */
-  readonly before: "nothing" | "compacted" | "more" | "unknown";
-}
+import type { KeyHistory, KeyVersion, StoredValue } from "./history-types.ts";
 
 export interface HistoryOptions {
   readonly signal?: AbortSignal | undefined;
@@ -90,7 +59,9 @@ async function readVersions(client: Client, key: Key, options: HistoryOptions): 
       if (!add(putOf(current))) return result("more");
       absentAt = current.modRevision - 1n;
       if (current.version === 1n) break;
-      current = await readAt(client, key, absentAt, signal);
+      current = await client.kv
+        .get(key, { codec: bytesCodec, revision: absentAt, signal })
+        .catch(ignoreCodes("COMPACTED"));
       if (current === undefined) return result("compacted");
     }
     if (absentAt < 1n) return result("nothing");
@@ -124,21 +95,6 @@ async function findDeletions(
   return { departures, before: isCompactedBefore ? "compacted" : sinceRevision > 1n ? "unknown" : "nothing" };
 }
 
-/** Returns `undefined` if the revision was compacted. */
-async function readAt(
-  client: Client,
-  key: Key,
-  revision: bigint,
-  signal: AbortSignal | undefined,
-): Promise<KeyValue<Uint8Array> | undefined> {
-  try {
-    return await client.kv.get(key, { codec: bytesCodec, revision, signal });
-  } catch (error) {
-    if (error instanceof CompactedError) return undefined;
-    throw error;
-  }
-}
-
 function putOf({ modRevision, version, value, leaseId }: KeyValue<Uint8Array>): KeyVersion {
   return {
     kind: "put",
@@ -149,14 +105,9 @@ function putOf({ modRevision, version, value, leaseId }: KeyValue<Uint8Array>): 
   };
 }
 
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 export function storedValue(value: Uint8Array): StoredValue {
-  try {
-    return { text: strict.decode(value), encoding: "utf-8", bytes: value.length };
-  } catch {
-    return { text: Buffer.from(value).toString("base64"), encoding: "base64", bytes: value.length };
-  }
+  const encoding = isUtf8(value) ? "utf-8" : "base64";
+  return { text: asBuffer(value).toString(encoding), encoding, bytes: value.length };
 }
 
 const textOf = (key: Key): string => (typeof key === "string" ? key : new TextDecoder().decode(key));

@@ -5,6 +5,7 @@ export type { EndpointProbes } from "./doctor/check-context.ts";
 export { evaluateChecks, probeEndpoints, runDoctor } from "./doctor.ts";
 export { type Explanation, explain, type Kind } from "./explain.ts";
 export { type Finding, type LanguageName, type Level, translate } from "./finding.ts";
-export { type KeyVersion, readHistory, storedValue } from "./history.ts";
+export { readHistory, storedValue } from "./history.ts";
+export type { KeyVersion } from "./history-types.ts";
 export { type Histogram, type MemberMetrics, quantile } from "./member-metrics.ts";
 export { type MemberRates, ratesBetween } from "./rates.ts";

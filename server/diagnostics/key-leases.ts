@@ -3,7 +3,7 @@
 
 import type { KeyWithLease } from "../../recipes/internal/ownership/waiter-spec.ts";
 import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, type LeaseInfo } from "../../sdk/index.ts";
-import { isDenied } from "./explain/explanation.ts";
+import { isDenied } from "./client-errors.ts";
 
 const maxKeysPerRead = 64;
 

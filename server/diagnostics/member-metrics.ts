@@ -3,7 +3,6 @@
 /** A Prometheus histogram of durations, cumulative since the member started. */
 export interface Histogram {
   readonly count: number;
-  readonly sumSeconds: number;
   /** Cumulative buckets in ascending order, without the `+Inf` bucket. */
   readonly buckets: readonly { readonly seconds: number; readonly count: number }[];
 }
@@ -90,15 +89,14 @@ interface Sample {
 
 type Samples = ReadonlyMap<string, readonly Sample[]>;
 
+const sumOf = (series: readonly Sample[]): number => series.reduce((sum, { value }) => sum + value, 0);
+
 /** Parses the Prometheus text exposition format. */
 export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics {
   const samples = samplesOf(page);
   const first = (...names: readonly string[]): number | undefined => {
-    for (const name of names) {
-      const found = samples.get(name);
-      if (found !== undefined) return found.reduce((sum, { value }) => sum + value, 0);
-    }
-    return undefined;
+    const series = names.map((name) => samples.get(name)).find((found) => found !== undefined);
+    return series && sumOf(series);
   };
   const startedAtSeconds = first("process_start_time_seconds");
   const isQuorate = [...samples.keys()].some((name) => name.startsWith("quorate_"));
@@ -201,7 +199,6 @@ function samplesOf(page: string): Samples {
 function histogramOf(samples: Samples, name: string, label: string): Histogram | undefined {
   const seriesOf = (part: string): readonly Sample[] =>
     (samples.get(`${name}_${part}`) ?? []).filter(({ labels }) => labels.includes(label));
-  const sumOf = (series: readonly Sample[]): number => series.reduce((sum, { value }) => sum + value, 0);
   const counts = seriesOf("count");
   if (counts.length === 0) return undefined;
   const buckets = new Map<number, number>();
@@ -211,7 +208,6 @@ function histogramOf(samples: Samples, name: string, label: string): Histogram |
   }
   return {
     count: sumOf(counts),
-    sumSeconds: sumOf(seriesOf("sum")),
     buckets: [...buckets].sort(([a], [b]) => a - b).map(([seconds, count]) => ({ seconds, count })),
   };
 }

@@ -1,8 +1,9 @@
 // Reads the recent revisions that changed a range of keys. A watch can only run forwards, so it replays windows that
 // grow towards the past until enough revisions are found.
 import { type Client, CompactedError, type KeyRange } from "../../sdk/index.ts";
-import { type Attribution, withAttributions } from "./attribution.ts";
+import { withAttributions } from "./attribution.ts";
 import { replayEvents, withOwnClient } from "./deleted-keys.ts";
+import type { Attribution } from "./history-types.ts";
 
 /** The changes of one revision within the range. */
 export interface RangeChange {

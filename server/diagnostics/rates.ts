@@ -8,8 +8,8 @@ export interface MemberRates {
   readonly seconds: number;
   readonly requestsPerSecond: number | undefined;
   /** Latency of unary calls during the interval. */
-  readonly latencySeconds: { readonly p50: number; readonly p99: number } | undefined;
-  readonly diskSyncSeconds: { readonly p50: number; readonly p99: number } | undefined;
+  readonly latencyP99Seconds: number | undefined;
+  readonly diskSyncP99Seconds: number | undefined;
 }
 
 /**
@@ -31,26 +31,22 @@ function ratesOf(id: string, before: MemberMetrics, after: MemberMetrics): Membe
     id,
     seconds,
     requestsPerSecond: from === undefined || to === undefined ? undefined : growth(from, to) / seconds,
-    latencySeconds: times(before.latency, after.latency),
-    diskSyncSeconds: times(before.diskSync, after.diskSync),
+    latencyP99Seconds: p99Between(before.latency, after.latency),
+    diskSyncP99Seconds: p99Between(before.diskSync, after.diskSync),
   };
 }
 
 /** A decrease means that the counter was reset. */
 const growth = (before: number, after: number): number => (after < before ? after : after - before);
 
-function times(before: Histogram | undefined, after: Histogram | undefined): MemberRates["latencySeconds"] {
-  if (before === undefined || after === undefined) return undefined;
-  const between = after.count < before.count ? after : difference(before, after);
-  const [p50, p99] = [quantile(between, 0.5), quantile(between, 0.99)];
-  return p50 === undefined || p99 === undefined ? undefined : { p50, p99 };
+function p99Between(before: Histogram | undefined, after: Histogram | undefined): number | undefined {
+  return before && after && quantile(after.count < before.count ? after : difference(before, after), 0.99);
 }
 
 function difference(before: Histogram, after: Histogram): Histogram {
   const earlier = new Map(before.buckets.map(({ seconds, count }) => [seconds, count]));
   return {
     count: after.count - before.count,
-    sumSeconds: after.sumSeconds - before.sumSeconds,
     buckets: after.buckets.map(({ seconds, count }) => ({ seconds, count: count - (earlier.get(seconds) ?? 0) })),
   };
 }

@@ -2,7 +2,6 @@
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
-import type { AllowedSites } from "../lib/foreign-requests.ts";
 import type { Logger } from "../lib/logger.ts";
 import { CheckerRunner, type CheckerSettings } from "./checker-runner.ts";
 import { DnsServer } from "./dns/dns-server.ts";
@@ -12,18 +11,10 @@ import { ReverseZone } from "./dns/reverse-zone.ts";
 import { ServiceZone } from "./dns/service-zone.ts";
 import { SkyDnsZone } from "./dns/skydns-zone.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
-import type { ConsulFeatures } from "./http/consul/consul-api.ts";
-import { DiscoveryHttp } from "./http/discovery-http.ts";
+import { DiscoveryHttp, type HttpOptions } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/status-endpoints.ts";
-import type { LocalHost } from "./local-host.ts";
 import { RegistryView } from "./registry-view.ts";
 import type { SelfPreservationOptions } from "./self-preservation.ts";
-
-export interface Address {
-  readonly host: string;
-  /** 0 selects a free port. */
-  readonly port: number;
-}
 
 export interface DiscoveryOptions {
   /** The client that reads the registry. It need not be connected yet. */
@@ -44,7 +35,8 @@ export interface DiscoveryOptions {
 }
 
 export interface DnsOptions {
-  readonly address: Address;
+  /** Port 0 selects a free port. */
+  readonly address: { readonly host: string; readonly port: number };
   /** The DNS suffix of service names. */
   readonly domain: string;
   /** TTL of the DNS records. */
@@ -55,18 +47,6 @@ export interface DnsOptions {
   readonly skydns?: { readonly prefix: string; readonly domains: readonly string[] } | undefined;
   /** Recursive resolvers for all other names. */
   readonly upstream: readonly UpstreamServer[];
-}
-
-export interface HttpOptions {
-  readonly address: Address;
-  /** PEM certificate and key. Default: plaintext HTTP. */
-  readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
-  /** Web origins and host names that are accepted besides the listener's own. Default: none. */
-  readonly allowedSites?: AllowedSites;
-  /** Default: only the catalog and health endpoints. */
-  readonly consul?: ConsulFeatures | undefined;
-  /** Default: all callers and instances are on this host. */
-  readonly localHost?: LocalHost | undefined;
 }
 
 /** A started component that supports graceful shutdown. */
@@ -82,14 +62,10 @@ export class DiscoveryServer {
   readonly httpPort: number | undefined;
   readonly #parts: readonly Part[];
 
-  private constructor(
-    view: RegistryView,
-    ports: { readonly dns: number | undefined; readonly http: number | undefined },
-    parts: readonly Part[],
-  ) {
+  private constructor(view: RegistryView, parts: readonly Part[], dnsPort?: number, httpPort?: number) {
     this.view = view;
-    this.dnsPort = ports.dns;
-    this.httpPort = ports.http;
+    this.dnsPort = dnsPort;
+    this.httpPort = httpPort;
     this.#parts = parts;
   }
 
@@ -101,10 +77,10 @@ export class DiscoveryServer {
     try {
       if (checker !== undefined) parts.push(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
       const dns = options.dns === undefined ? undefined : await startDns(view, options, options.dns, parts);
-      if (options.http === undefined) return new DiscoveryServer(view, { dns, http: undefined }, parts);
+      if (options.http === undefined) return new DiscoveryServer(view, parts, dns);
       const http = await DiscoveryHttp.start({ ...options.http, view, datacenter, metrics, clock, logger });
       parts.push(http);
-      return new DiscoveryServer(view, { dns, http: http.port }, parts);
+      return new DiscoveryServer(view, parts, dns, http.port);
     } catch (error) {
       await closeAll(parts, 0);
       throw error;

@@ -2,6 +2,7 @@
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
 import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
 import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/records/check-options.ts";
+import { fieldsOf, parseFields } from "../lib/json-fields.ts";
 
 export interface Instance {
   readonly service: string;
@@ -60,22 +61,12 @@ export const annotationsOf = ({ id, scope, version, taggedAddresses, warningWeig
 function consulIdentityOf(annotations: ServiceInstance["annotations"]): ConsulIdentity | undefined {
   const { consulId: id, consulScope: scope, consulVersion: version } = annotations;
   if (id === undefined || scope === undefined) return undefined;
-  const tagged = Object.entries(fieldsOf(tryParse(annotations["consulTaggedAddresses"] ?? "{}"))).flatMap(
-    ([tag, value]) => {
-      const { Address, Port } = fieldsOf(value);
-      return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
-    },
-  );
+  const tagged = Object.entries(parseFields(annotations["consulTaggedAddresses"] ?? "{}")).flatMap(([tag, value]) => {
+    const { Address, Port } = fieldsOf(value);
+    return typeof Address === "string" ? [[tag, { Address, Port: isPort(Port) ? Port : 0 }] as const] : [];
+  });
   const warningWeight = warningWeightOf(annotations);
   return { id, scope, version, taggedAddresses: Object.fromEntries(tagged), warningWeight };
-}
-
-function tryParse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
 
 const maxPort = 65_535;
@@ -109,12 +100,6 @@ export function toInstance(source: ServiceInstance): Instance | undefined {
     isCheckerMissing,
     consul: consulIdentityOf(annotations),
   };
-}
-
-export function fieldsOf(value: unknown): { readonly [name: string]: unknown } {
-  return typeof value === "object" && value !== null && !Array.isArray(value)
-    ? (value as { readonly [name: string]: unknown })
-    : {};
 }
 
 export const isPort = (value: unknown): value is number =>

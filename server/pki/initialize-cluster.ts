@@ -4,7 +4,7 @@ import type { Replica } from "../replica/replica.ts";
 import { systemUser } from "../state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
 import { defaultTokenTtlMs, formatJoinToken, generateJoinToken, type TokenAuthority } from "./join-token.ts";
-import { registerJoinToken } from "./token-store.ts";
+import { propose, registerJoinToken } from "./token-store.ts";
 
 /** Set last, so that an interrupted initialization is resumed, and a finished one does not undo later changes. */
 const doneSetting = "pki/initialized";
@@ -21,16 +21,13 @@ export async function initializeCluster(
 ): Promise<string | undefined> {
   const { auth, settings } = replica.machine;
   if (settings.get(doneSetting) !== undefined) return undefined;
-  const propose = async (command: InternalCommand): Promise<void> => {
-    const { result } = await replica.proposeInternal(command, systemUser);
-    if (result.kind === "rejected") throw result.error;
-  };
+  const apply = (command: InternalCommand) => propose(replica, command, systemUser);
   if (!auth.isEnabled) {
     const name = "root";
-    if (auth.role(name) === undefined) await propose({ kind: "role-add", name });
-    if (auth.user(name) === undefined) await propose({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
-    await propose({ kind: "user-grant-role", name, role: name });
-    await propose({ kind: "auth-enable" });
+    if (auth.role(name) === undefined) await apply({ kind: "role-add", name });
+    if (auth.user(name) === undefined) await apply({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
+    await apply({ kind: "user-grant-role", name, role: name });
+    await apply({ kind: "auth-enable" });
   }
   if (replica.machine.featureVersion < requiredFeatureVersions.setting) return undefined;
   const token = generateJoinToken(authority.hash);
@@ -40,6 +37,6 @@ export async function initializeCluster(
     ttlMs: defaultTokenTtlMs,
     description: "created by quorate init",
   });
-  await propose({ kind: "setting", name: doneSetting, value: "true" });
+  await apply({ kind: "setting", name: doneSetting, value: "true" });
   return formatJoinToken(token);
 }

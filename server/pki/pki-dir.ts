@@ -2,7 +2,7 @@
 
 import { createHash, createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
-import { open } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
@@ -67,13 +67,7 @@ export async function writePrivateFile(path: string, text: string): Promise<void
   // The name is unique, because the CLI writes to the directory of a running member.
   const temporary = `${path}.${randomBytes(4).toString("hex")}.tmp`;
   try {
-    const file = await open(temporary, "wx", 0o600);
-    try {
-      await file.writeFile(text);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
+    await writeFile(temporary, text, { flag: "wx", mode: 0o600, flush: true });
     renameSync(temporary, path);
   } finally {
     rmSync(temporary, { force: true });

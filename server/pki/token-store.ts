@@ -1,7 +1,8 @@
 // Replicates join tokens and records their uses.
+
+import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
-import type { SettingCommand } from "../state/command.ts";
 import {
   type JoinToken,
   listTokens,
@@ -24,7 +25,8 @@ const maxListedUses = 32;
 /** Attempts to change a record that other members change at the same time. */
 const maxAttempts = 32;
 
-async function propose(replica: TokenReplica, command: SettingCommand, principal: Principal): Promise<boolean> {
+/** Resolves to whether the command changed a setting. @throws ReplicaError, StateError */
+export async function propose(replica: TokenReplica, command: InternalCommand, principal: Principal): Promise<boolean> {
   const { result } = await replica.proposeInternal(command, principal);
   if (result.kind === "rejected") throw result.error;
   return result.kind === "setting" && result.isApplied;

@@ -104,18 +104,18 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   }
   const isAnyTrusted = side === "" && flags.boolean("insecure-skip-tls-verify");
   if (ca === "" && cert === "" && !isAnyTrusted) return undefined;
-  const caPem = ca === "" ? undefined : readPem(ca);
-  const certPem = cert === "" ? undefined : readPem(cert);
+  const caPem = ca === "" ? undefined : readInputFile(ca);
+  const certPem = cert === "" ? undefined : readInputFile(cert);
   return {
     ...(caPem === undefined ? {} : { ca: caPem }),
     // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
-    ...(certPem === undefined ? {} : { cert: certPem, key: key === cert ? certPem : readPem(key) }),
+    ...(certPem === undefined ? {} : { cert: certPem, key: key === cert ? certPem : readInputFile(key) }),
     ...(isAnyTrusted ? { rejectUnauthorized: false } : {}),
   };
 }
 
-/** Reads a PEM file. @throws CommandError if the file is unreadable. */
-export function readPem(path: string): Buffer {
+/** Reads a file that the command line names. @throws CommandError if the file is unreadable. */
+export function readInputFile(path: string): Buffer {
   try {
     return readFileSync(path);
   } catch (error) {
@@ -167,5 +167,5 @@ interface ListenerTls {
 export function readListenerTls(flags: FlagValues): ListenerTls | undefined {
   const [cert, key] = [flags.string("cert-file"), flags.string("key-file")];
   if ((cert === "") !== (key === "")) throw badArguments("--cert-file and --key-file must be set together");
-  return cert === "" ? undefined : { cert: readPem(cert), key: readPem(key) };
+  return cert === "" ? undefined : { cert: readInputFile(cert), key: readInputFile(key) };
 }

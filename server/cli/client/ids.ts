@@ -1,29 +1,18 @@
 // Parses lease and member IDs, which are hexadecimal on the command line and in all output.
 import { badArguments } from "./command-error.ts";
 
-const hex = /^[+-]?[0-9a-fA-F]+$/;
-
 /** Parses a signed 64-bit lease ID. `label` is the prefix of the error message. */
-export function parseLeaseId(text: string, label: string): bigint {
-  const fault = (why: string) =>
-    badArguments(`${label} (strconv.ParseInt: parsing "${text}": ${why}), expecting ID in Hex`);
-  if (!hex.test(text)) throw fault("invalid syntax");
-  const value = fromHex(text);
-  if (value >= 2n ** 63n || value < -(2n ** 63n)) throw fault("value out of range");
-  return value;
-}
+export const parseLeaseId = (text: string, label: string): bigint => parseHex(text, label, "Int");
 
 /** Parses an unsigned 64-bit member ID. `label` is the prefix of the error message. */
-export function parseMemberId(text: string, label: string): bigint {
-  const fault = (why: string) =>
-    badArguments(`${label} (strconv.ParseUint: parsing "${text}": ${why}), expecting ID in Hex`);
-  if (!/^[0-9a-fA-F]+$/.test(text)) throw fault("invalid syntax");
-  const value = fromHex(text);
-  if (value >= 2n ** 64n) throw fault("value out of range");
-  return value;
-}
+export const parseMemberId = (text: string, label: string): bigint => parseHex(text, label, "Uint");
 
-function fromHex(text: string): bigint {
-  const value = BigInt(`0x${text.replace(/^[+-]/, "")}`);
-  return text.startsWith("-") ? -value : value;
+function parseHex(text: string, label: string, type: "Int" | "Uint"): bigint {
+  const fault = (why: string) =>
+    badArguments(`${label} (strconv.Parse${type}: parsing "${text}": ${why}), expecting ID in Hex`);
+  const [, sign, digits] = /^([+-])?([0-9a-fA-F]+)$/.exec(text) ?? [];
+  if (digits === undefined || (type === "Uint" && sign !== undefined)) throw fault("invalid syntax");
+  const value = BigInt(`0x${digits}`) * (sign === "-" ? -1n : 1n);
+  if (BigInt[`as${type}N`](64, value) !== value) throw fault("value out of range");
+  return value;
 }

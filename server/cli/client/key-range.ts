@@ -1,6 +1,7 @@
 // Converts command arguments to a key range: a single key, an interval, a prefix, or all keys from a start key.
 import { prefixEnd } from "../../../sdk/internal.ts";
 import { badArguments } from "./command-error.ts";
+import type { FlagValues } from "./flag-values.ts";
 import { toBytes } from "./raw-text.ts";
 
 export interface WireRange {
@@ -18,7 +19,8 @@ interface RangeFlags {
 }
 
 /** Validates the arguments of `get` or `del` and returns their range. @throws CommandError */
-export function readRange(args: readonly string[], { isPrefix, isFromKey }: RangeFlags, command: string): WireRange {
+export function readRange(args: readonly string[], flags: FlagValues, command: string): WireRange {
+  const [isPrefix, isFromKey] = [flags.boolean("prefix"), flags.boolean("from-key")];
   if (isPrefix && isFromKey) {
     throw badArguments("`--prefix` and `--from-key` cannot be set at the same time, choose one");
   }

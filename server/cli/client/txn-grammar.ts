@@ -6,7 +6,6 @@ import { fromBytes } from "../../lib/lossless-utf8.ts";
 import { delFlags, readDelete } from "../commands/del.ts";
 import { getFlags, readGet } from "../commands/get.ts";
 import { putFlags, readPut } from "../commands/put.ts";
-import type { ClientFlag } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { FlagValues, isInt64 } from "./flag-values.ts";
 import { parseCommandArguments } from "./parse-command.ts";
@@ -63,30 +62,18 @@ function unionOf(
 /** Parses one get, put or del request. @throws CommandError */
 export async function parseOperation(line: string): Promise<wire.RequestOp> {
   const [word, ...rest] = splitWords(line);
-  const read = (flags: readonly ClientFlag[]) => {
-    const { given, args } = parseCommandArguments(rest, flags, []);
-    return { args, values: new FlagValues(flags, given, {}, []) };
-  };
+  if (word !== "get" && word !== "put" && word !== "del") throw invalid(`invalid txn request: ${line}`);
   try {
-    switch (word) {
-      case "get": {
-        const { args, values } = read(getFlags);
-        return { request: { $case: "requestRange", value: readGet(args, values) } };
-      }
-      case "put": {
-        const { args, values } = read(putFlags);
-        return { request: { $case: "requestPut", value: await readPut(args, values, undefined) } };
-      }
-      case "del": {
-        const { args, values } = read(delFlags);
-        return { request: { $case: "requestDeleteRange", value: readDelete(args, values) } };
-      }
-    }
+    const flags = { get: getFlags, put: putFlags, del: delFlags }[word];
+    const { given, args } = parseCommandArguments(rest, flags, []);
+    const values = new FlagValues(flags, given, {}, []);
+    if (word === "get") return { request: { $case: "requestRange", value: readGet(args, values) } };
+    if (word === "put") return { request: { $case: "requestPut", value: await readPut(args, values, undefined) } };
+    return { request: { $case: "requestDeleteRange", value: readDelete(args, values) } };
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     throw invalid(`invalid txn request: ${line} (${error.message})`);
   }
-  throw invalid(`invalid txn request: ${line}`);
 }
 
 // Splits an input line of `txn` or `watch -i` at whitespace. Double quotes support Go's escape sequences; single quotes

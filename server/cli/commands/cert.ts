@@ -3,7 +3,8 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { ClientError, connect } from "../../../sdk/index.ts";
+import { connect } from "../../../sdk/index.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../pki/ca-rotation.ts";
 import { expiryMsOf, isNotYetValid, PkiDir, writePrivateFile } from "../../pki/pki-dir.ts";
@@ -130,10 +131,10 @@ async function revokeTokens(context: CommandContext, { path }: PkiDir): Promise<
   try {
     await using client = await connect({ endpoints: readEndpoints(path), tls, lazy: true });
     for (const listed of (await client.raw.call(tokenList, {}, context.callOptions)).tokens) {
-      const response = await client.raw.call(tokenRevoke, { id: listed.id }, context.callOptions).catch((error) => {
-        // This step may run on several members at once.
-        if (!(error instanceof ClientError) || error.code !== "NOT_FOUND") throw error;
-      });
+      // This step may run on several members at once.
+      const response = await client.raw
+        .call(tokenRevoke, { id: listed.id }, context.callOptions)
+        .catch(ignoreCodes("NOT_FOUND"));
       revoked.push(describeToken(response?.info ?? listed));
     }
   } catch (error) {

@@ -1,6 +1,5 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
-import type { TlsOptions } from "../../../sdk/index.ts";
 import { type Client, rpcMethods } from "../../../sdk/index.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import { httpGetText } from "../../lib/system-http-get.ts";
@@ -109,9 +108,7 @@ const datascale: Command = {
     const client = await context.client();
     await expectNoKeys(client, prefix);
     using stop = onStop();
-    const memory = () => readMetric(endpoint, "process_resident_memory_bytes", readTls(context.flags, ""));
-    const before = await memory();
-    if (before === undefined) await fail(context, "before");
+    const before = (await readMemoryBytes(context, endpoint)) ?? (await fail(context, "before"));
     await context.out.write(
       `Start data scale check for work load [${writes} key-value pairs, 1024 bytes per key-value, ${callers} concurrent clients].\n`,
     );
@@ -128,12 +125,12 @@ const datascale: Command = {
       onProgress: (done) => bar.update(done / writes, `${done} of ${writes} keys`),
     });
     bar.clear();
-    const after = await memory();
+    const after = await readMemoryBytes(context, endpoint);
     await cleanUp(context, client, prefix);
     if (signal.aborted) throw new SilentExit(exitStatus.error);
-    if (after === undefined) await fail(context, "after");
+    if (after === undefined) return fail(context, "after");
     if (await reportErrors(context, result.errors)) throw new SilentExit(exitStatus.error);
-    const used = (after! - before!) / 1024 / 1024;
+    const used = (after - before) / 1024 / 1024;
     await context.out.write(`PASS: Approximate system memory used : ${used.toFixed(2)} MB.\n`);
   },
 };
@@ -145,18 +142,11 @@ async function fail(context: CommandContext, when: "before" | "after"): Promise<
 
 export const commands: readonly Command[] = [perf, datascale];
 
-// Reads a single metric from a member's /metrics endpoint, using the command's TLS settings.
-
-/** Returns the value of an unlabeled metric, or undefined if the request fails or the metric is missing. */
-async function readMetric(endpoint: string, name: string, tls: TlsOptions | undefined): Promise<number | undefined> {
-  try {
-    const page = await httpGetText(endpoint, "/metrics", tls);
-    const found = new RegExp(`^${name} (\\S+)$`, "m").exec(page)?.[1];
-    return found === undefined ? undefined : Number(found);
-  } catch {
-    // The caller reports the missing value.
-    return undefined;
-  }
+/** Reads the resident memory from a member's /metrics endpoint. Returns undefined if that fails. */
+async function readMemoryBytes({ flags }: CommandContext, endpoint: string): Promise<number | undefined> {
+  const page = await httpGetText(endpoint, "/metrics", readTls(flags, "")).catch(() => "");
+  const found = /^process_resident_memory_bytes (\S+)$/m.exec(page)?.[1];
+  return found === undefined ? undefined : Number(found);
 }
 
 // Setup and cleanup for `check`: verifies that the prefix is empty, and deletes the written keys afterwards.
@@ -190,7 +180,7 @@ async function cleanUp(context: CommandContext, client: Client, prefix: Uint8Arr
 }
 
 /** Returns the workload selected by --load: `s`, `m`, `l`, `xl` or their long names. */
-function readLoad<Load>(context: CommandContext, loads: { readonly [size in "s" | "m" | "l" | "xl"]: Load }): Load {
+function readLoad<Load>(context: CommandContext, loads: { readonly [size in Size]: Load }): Load {
   const given = context.flags.string("load");
   const sizes = { s: "s", small: "s", m: "m", medium: "m", l: "l", large: "l", xl: "xl", xLarge: "xl" } as const;
   if (!Object.hasOwn(sizes, given)) throw new CommandError(`unknown load option ${given}`, exitStatus.unsupported);

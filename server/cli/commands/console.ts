@@ -44,7 +44,7 @@ async function run(context: CommandContext): Promise<void> {
     throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
   const { host, port } = parseHostPort(flags.string("listen-addr"), "--listen-addr");
-  const hostNames = new Set(readSites(flags, "allowed-hosts", parseHost));
+  const hostNames = readSites(flags, "allowed-hosts", parseHost);
   const tls = readListenerTls(flags);
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(flags, io);

@@ -32,7 +32,5 @@ async function run(context: CommandContext): Promise<void> {
 
 /** Builds the request for `del`, on the command line or inside `txn`. @throws CommandError */
 export function readDelete(args: readonly string[], flags: FlagValues): wire.DeleteRangeRequest {
-  const isPrefix = flags.boolean("prefix");
-  const isFromKey = flags.boolean("from-key");
-  return { ...readRange(args, { isPrefix, isFromKey }, "del"), prevKv: flags.boolean("prev-kv") };
+  return { ...readRange(args, flags, "del"), prevKv: flags.boolean("prev-kv") };
 }

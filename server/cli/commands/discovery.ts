@@ -2,10 +2,11 @@
 
 import { isIP } from "node:net";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
-import type { DnsOptions, HttpOptions } from "../../discovery/discovery-server.ts";
+import type { DnsOptions } from "../../discovery/discovery-server.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
 import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
+import type { HttpOptions } from "../../discovery/http/discovery-http.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
@@ -25,7 +26,6 @@ const maxTtlSeconds = 2 ** 31 - 1;
 export const commands: readonly Command[] = [
   {
     name: "discovery",
-    usage: "",
     summary: "Serves the service registry over DNS, the Consul API and Prometheus service discovery",
     details: "Also works with etcd. Example: dig @127.0.0.1 -p 8600 billing.service.quorate SRV",
     flags: [

@@ -1,6 +1,7 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
-import { type Client, ClientError, rpcMethods } from "../../../sdk/index.ts";
+import { type Client, rpcMethods } from "../../../sdk/index.ts";
+import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -92,20 +93,14 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Endp
   try {
     const client = await context.connect([endpoint]);
     start = process.hrtime.bigint();
-    try {
-      await client.kv.get("health", context.callOptions);
-    } catch (error) {
-      // A permission error still shows that the member is serving.
-      if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
-    }
+    // A permission error still shows that the member is serving.
+    await client.kv.get("health", context.callOptions).catch(ignoreCodes("PERMISSION_DENIED"));
     const tookNanoseconds = took();
     const { alarms } = await client.maintenance.alarms(context.callOptions);
     if (alarms.length === 0) return { endpoint, isHealthy: true, tookNanoseconds, error: "" };
     return unhealthy(`Active Alarm(s): ${alarms.map(({ alarm }) => `${alarm} `).join("")}`);
   } catch (error) {
-    if (error instanceof ClientError && error.code === "UNIMPLEMENTED") {
-      return { endpoint, isHealthy: true, tookNanoseconds: took(), error: "" };
-    }
+    if (hasCode(error, "UNIMPLEMENTED")) return { endpoint, isHealthy: true, tookNanoseconds: took(), error: "" };
     return unhealthy(messageOf(error));
   }
 }

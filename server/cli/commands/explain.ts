@@ -1,5 +1,4 @@
-// `explain lock|election|queue|service|lease|key`: describes the state and recent history of an object.
-import { ClientError } from "../../../sdk/index.ts";
+import { hasCode } from "../../diagnostics/client-errors.ts";
 import { explain, type Kind } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
@@ -8,8 +7,7 @@ import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-o
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
 function suggestDoctor(context: CommandContext, error: unknown): never {
-  const isSilent = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
-  if (!isSilent) throw error;
+  if (!hasCode(error, "UNAVAILABLE", "DEADLINE_EXCEEDED")) throw error;
   const doctor = adviceWithFlags(context, "quorate doctor");
   throw new CommandError(`${error.message}; run ${doctor} to diagnose the cluster`, exitStatus.badConnection, {
     cause: error,

@@ -50,11 +50,9 @@ const sortTargets = { "": 0, KEY: 0, VERSION: 1, CREATE: 2, MODIFY: 3, VALUE: 4 
 
 /** Builds the request for `get`, on the command line or inside `txn`. @throws CommandError */
 export function readGet(args: readonly string[], flags: FlagValues): wire.RangeRequest {
-  const isPrefix = flags.boolean("prefix");
-  const isFromKey = flags.boolean("from-key");
   const keysOnly = flags.boolean("keys-only");
   const countOnly = flags.boolean("count-only");
-  const range = readRange(args, { isPrefix, isFromKey }, "get");
+  const range = readRange(args, flags, "get");
   if (keysOnly && countOnly) {
     throw badArguments("`--keys-only` and `--count-only` cannot be set at the same time, choose one");
   }

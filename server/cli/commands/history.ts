@@ -1,6 +1,6 @@
 // `history`: the changes of a key or prefix, with their time, user and client address.
-import type { Attribution } from "../../diagnostics/attribution.ts";
-import { type KeyHistory, type KeyVersion, readHistory } from "../../diagnostics/history.ts";
+import { readHistory } from "../../diagnostics/history.ts";
+import type { Attribution, KeyHistory, KeyVersion } from "../../diagnostics/history-types.ts";
 import { type RangeChange, readRangeHistory } from "../../diagnostics/range-history.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

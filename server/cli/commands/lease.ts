@@ -21,7 +21,7 @@ const grant: Command = {
     if (fault !== undefined) throw badArguments(`bad TTL (${fault})`);
     const client = await context.client();
     const call = client.raw.call(rpcMethods.lease.grant, { TTL: BigInt(text), ID: 0n }, context.callOptions);
-    const response = await withContext("failed to grant lease", call);
+    const response = await call.catch(failedTo("grant"));
     await context.print({ kind: "lease-grant", response });
   },
 };
@@ -35,7 +35,7 @@ const revoke: Command = {
     const id = parseLeaseId(text, badId);
     const client = await context.client();
     const call = client.raw.call(rpcMethods.lease.revoke, { ID: id }, context.callOptions);
-    const response = await withContext("failed to revoke lease", call);
+    const response = await call.catch(failedTo("revoke"));
     await context.print({ kind: "lease-revoke", response, id });
   },
 };
@@ -88,13 +88,9 @@ const keepAlive: Command = {
   },
 };
 
-/** Wraps a failure as `<what> (<cause>)`, the format etcdctl uses for lease grant and revoke. */
-async function withContext<T>(what: string, call: Promise<T>): Promise<T> {
-  try {
-    return await call;
-  } catch (error) {
-    throw new CommandError(`${what} (${(error as Error).message})`, exitStatus.error, { cause: error });
-  }
-}
+/** Wraps a failure in the format that etcdctl uses for lease grant and revoke. */
+const failedTo = (verb: string) => (cause: Error) => {
+  throw new CommandError(`failed to ${verb} lease (${cause.message})`, exitStatus.error, { cause });
+};
 
 export const commands: readonly Command[] = [grant, revoke, timeToLive, list, keepAlive];

@@ -33,7 +33,6 @@ const list: Command = {
   details:
     "Prints a table on a terminal and JSON otherwise; -w simple prints only the names. Without [prefix] " +
     "it scans the whole keyspace, so pass one, such as shop/, if the cluster holds much other data.",
-  flags: [],
   async run(context) {
     context.expectAtMost(1, "service list takes at most a prefix");
     const [prefix = ""] = context.args;
@@ -51,7 +50,6 @@ const show: Command = {
   usage: "<name>",
   summary: "Shows the instances of a service and their health",
   details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses that receive traffic.",
-  flags: [],
   async run(context) {
     const [name] = context.args;
     if (name === undefined)

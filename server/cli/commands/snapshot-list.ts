@@ -1,12 +1,6 @@
 // `snapshot list`: lists the scheduled backups in a directory or an S3 prefix, without contacting a cluster.
 import { describeClusters, groupByCluster } from "../../backup/clusters.ts";
-import {
-  BackupLocationError,
-  formatIdentity,
-  type ManualSnapshot,
-  openBackupLocation,
-  type StoredBackup,
-} from "../../backup/location.ts";
+import { BackupLocationError, formatIdentity, withLocation } from "../../backup/location.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import { onStop } from "../client/until-signal.ts";
@@ -47,34 +41,22 @@ export const listCommand: Command = {
   },
 };
 
-interface Listing {
-  readonly scheduled: readonly StoredBackup[];
-  readonly manual: readonly ManualSnapshot[];
-  readonly clusters: readonly (readonly StoredBackup[])[];
-  /** Describes the clusters if there are several. */
-  readonly choices: string;
-}
-
-async function list(url: string, warn: (text: string) => void): Promise<Listing> {
+/** `choices` describes the clusters if there are several. */
+async function list(url: string, warn: (text: string) => void) {
   using stop = onStop();
-  try {
-    const location = await openBackupLocation(url);
-    try {
-      const scheduled = await location.list(stop.signal);
-      const clusters = await groupByCluster(location, scheduled, stop.signal).catch((error: unknown) => {
-        // A listed backup may be unreadable: the credentials may allow only listing, or it may be archived.
-        if (!(error instanceof BackupLocationError)) throw error;
-        warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
-        return [];
-      });
-      const choices = clusters.length > 1 ? await describeClusters(location, clusters, stop.signal) : "";
-      return { scheduled, clusters, choices, manual: await location.listManual(stop.signal) };
-    } finally {
-      location.close();
-    }
-  } catch (cause) {
+  return await withLocation(url, async (location) => {
+    const scheduled = await location.list(stop.signal);
+    const clusters = await groupByCluster(location, scheduled, stop.signal).catch((error: unknown) => {
+      // A listed backup may be unreadable: the credentials may allow only listing, or it may be archived.
+      if (!(error instanceof BackupLocationError)) throw error;
+      warn(`Warning: failed to tell which clusters saved these backups: ${error.message}`);
+      return [];
+    });
+    const choices = clusters.length > 1 ? await describeClusters(location, clusters, stop.signal) : "";
+    return { scheduled, clusters, choices, manual: await location.listManual(stop.signal) };
+  }).catch((cause: unknown) => {
     if (cause instanceof BackupLocationError) throw new CommandError(cause.message, exitStatus.io, { cause });
     if (stop.signal.aborted) throw new CommandError("interrupted", undefined, { cause });
     throw cause;
-  }
+  });
 }

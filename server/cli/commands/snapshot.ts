@@ -1,10 +1,7 @@
-// `snapshot save`: streams a snapshot from one member to a file.
-
-import { createHash } from "node:crypto";
-import { constants } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isS3Url } from "../../backup/location.ts";
+import { digestBytes, readDigest } from "../../backup/snapshot-file.ts";
 import { systemDisk } from "../../lib/system-disk.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
@@ -13,7 +10,6 @@ import type { ProgressBar } from "../client/progress-bar.ts";
 import { commands as fileCommands } from "./snapshot-file.ts";
 import { listCommand } from "./snapshot-list.ts";
 
-const digestBytes = 32;
 const megabyte = 1_000_000;
 
 export const commands: readonly Command[] = [
@@ -43,7 +39,9 @@ async function run(context: CommandContext): Promise<void> {
   }
   const client = await context.client();
   const partPath = `${path}.part`;
-  const file = await openPart(partPath);
+  const file = await open(partPath, "w", 0o600).catch((cause: Error) => {
+    throw new CommandError(`failed to write ${partPath}: ${cause.message}`, exitStatus.io, { cause });
+  });
   try {
     await copy(client.maintenance.snapshot(), file, context.progressBar("saving"));
     await file.sync();
@@ -58,34 +56,23 @@ async function run(context: CommandContext): Promise<void> {
   await context.out.write(`Snapshot saved at ${path}\n`);
 }
 
-async function openPart(path: string): Promise<FileHandle> {
-  try {
-    return await open(path, constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC, 0o600);
-  } catch (error) {
-    throw new CommandError(`failed to write ${path}: ${(error as Error).message}`, exitStatus.io, { cause: error });
-  }
-}
-
 /** Copies the stream to `file` and verifies it: the last 32 bytes are the SHA-256 of the preceding bytes. */
 async function copy(
   chunks: AsyncIterable<{ readonly blob: Uint8Array; readonly remainingBytes: number }>,
   file: FileHandle,
   progress: ProgressBar,
 ): Promise<void> {
-  const hash = createHash("sha256");
-  let tail = Buffer.alloc(0);
-  let savedBytes = 0;
-  for await (const { blob, remainingBytes } of chunks) {
-    await file.writeFile(blob);
-    savedBytes += blob.length;
-    progress.update(savedBytes / (savedBytes + remainingBytes), `${Math.floor(savedBytes / megabyte)} MB`);
-    const held = Buffer.concat([tail, blob]);
-    const split = Math.max(0, held.length - digestBytes);
-    hash.update(held.subarray(0, split));
-    tail = held.subarray(split);
+  async function* written(): AsyncIterable<Uint8Array> {
+    let savedBytes = 0;
+    for await (const { blob, remainingBytes } of chunks) {
+      await file.writeFile(blob);
+      savedBytes += blob.length;
+      progress.update(savedBytes / (savedBytes + remainingBytes), `${Math.floor(savedBytes / megabyte)} MB`);
+      yield blob;
+    }
   }
+  const { digest, isValid } = await readDigest(written());
   progress.clear();
-  if (tail.length < digestBytes) throw new CommandError("snapshot is empty or truncated", exitStatus.io);
-  if (!hash.digest().equals(tail))
-    throw new CommandError("snapshot checksum mismatch: the data was corrupted in transit", exitStatus.io);
+  if (digest.length < digestBytes) throw new CommandError("snapshot is empty or truncated", exitStatus.io);
+  if (!isValid) throw new CommandError("snapshot checksum mismatch: the data was corrupted in transit", exitStatus.io);
 }

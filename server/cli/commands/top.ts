@@ -1,6 +1,8 @@
 // `top`: the largest prefixes and the busiest clients.
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
-import { ClientError, rpcMethods } from "../../../sdk/index.ts";
+import { bytesCodec, rpcMethods } from "../../../sdk/index.ts";
+import { rangeOf, spanOf } from "../../console/keys/key-span.ts";
+import { hasCode, isDenied } from "../../diagnostics/client-errors.ts";
 import { size } from "../../diagnostics/finding.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/prefix-groups.ts";
@@ -28,8 +30,6 @@ interface Page {
 /** A scan on the client reads values, so its pages adapt to their size. etcd counts the remaining keys for every page. */
 const scanPage = { minKeys: 16, maxKeys: 2048, targetBytes: 4 * 1024 * 1024 } as const;
 
-const isUnimplemented = (error: unknown): boolean => error instanceof ClientError && error.code === "UNIMPLEMENTED";
-
 async function serverPage(context: CommandContext, { prefix, depth }: Query, from: ByteString): Promise<Page> {
   const page = await context.call(quotaMethods.topPrefixes, { prefix: bytesOf(prefix), depth, from: bytesOf(from) });
   const groups = page.groups.map((group) => ({
@@ -40,34 +40,22 @@ async function serverPage(context: CommandContext, { prefix, depth }: Query, fro
   return { groups, next: byteStringFrom(page.next) };
 }
 
-/** A serializable read of the keys under `prefix`, starting at `from`. */
-const rangeRequest = (prefix: ByteString, from: ByteString) =>
-  ({
-    key: bytesOf(from || prefix || "\0"),
-    rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0"),
-    serializable: true,
-    ...{ limit: 0n, revision: 0n, keysOnly: false, countOnly: false },
-    sortOrder: 0,
-    sortTarget: 0,
-    ...{ minModRevision: 0n, maxModRevision: 0n, minCreateRevision: 0n, maxCreateRevision: 0n },
-  }) as const;
-
 /** Returns a page reader for etcd, which has no TopPrefixes. */
 function clientPages(context: CommandContext, { prefix, depth }: Query): (from: ByteString) => Promise<Page> {
   let limit: number = scanPage.minKeys;
   return async (from) => {
-    const request = { ...rangeRequest(prefix, from), limit: BigInt(limit) };
-    const response = await context.call(rpcMethods.kv.range, request).catch((error: unknown) => {
-      if (limit > scanPage.minKeys && error instanceof ClientError && error.code === "RESOURCE_EXHAUSTED") return;
-      throw error;
+    const range = rangeOf({ from: from || prefix, to: endOfPrefix(prefix) });
+    const options = { ...context.callOptions, serializable: true, limit, codec: bytesCodec };
+    const response = await (await context.client()).kv.list(range, options).catch((error: unknown) => {
+      if (limit === scanPage.minKeys || !hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
     });
     if (response === undefined) {
       // Large values follow small ones, and the page exceeded the maximum response size.
       limit = scanPage.minKeys;
       return { groups: [], next: from };
     }
-    const { kvs, more } = response;
-    const groups = kvs.map(({ key, value }) => ({
+    const { items, more } = response;
+    const groups = items.map(({ keyBytes: key, value }) => ({
       prefix: groupOf(byteStringFrom(key), prefix, depth),
       keys: 1,
       bytes: key.length + value.length,
@@ -77,8 +65,8 @@ function clientPages(context: CommandContext, { prefix, depth }: Query): (from: 
       scanPage.minKeys,
       Math.min(limit * 2, scanPage.maxKeys, Math.floor((limit * scanPage.targetBytes) / pageBytes)),
     );
-    const last = kvs.at(-1);
-    return { groups, next: more && last !== undefined ? `${byteStringFrom(last.key)}\0` : "" };
+    const last = items.at(-1);
+    return { groups, next: more && last !== undefined ? `${byteStringFrom(last.keyBytes)}\0` : "" };
   };
 }
 
@@ -88,11 +76,11 @@ async function largestPrefixes(context: CommandContext, query: Query) {
   const total = { keys: 0, bytes: 0 };
   let readPage = (from: ByteString): Promise<Page> => serverPage(context, query, from);
   let page = await readPage("").catch((error: unknown) => {
-    if (error instanceof ClientError && error.code === "PERMISSION_DENIED") {
+    if (isDenied(error)) {
       const cause = "read permission on the whole prefix is required; name a prefix that you can read";
       throw new CommandError(`failed to measure ${JSON.stringify(prefixText(bytesOf(query.prefix)))}: ${cause}`);
     }
-    if (!isUnimplemented(error)) throw error;
+    if (!hasCode(error, "UNIMPLEMENTED")) throw error;
     context.warn("The server cannot measure prefixes, so all keys and values under the prefix are downloaded.");
     readPage = clientPages(context, query);
     return readPage("");
@@ -120,8 +108,7 @@ async function largestPrefixes(context: CommandContext, query: Query) {
 }
 
 async function countKeys(context: CommandContext, prefix: ByteString): Promise<number> {
-  const request = { ...rangeRequest(prefix, ""), countOnly: true };
-  return Number((await context.call(rpcMethods.kv.range, request)).count);
+  return (await context.client()).kv.count(rangeOf(spanOf(prefix)), { ...context.callOptions, serializable: true });
 }
 
 /** Queries every member. `missingMembers` names those that did not respond. */
@@ -222,7 +209,7 @@ async function run(context: CommandContext): Promise<void> {
   const traffic =
     wantsClients || !wantsPrefixes
       ? await queryMembers(context).catch((error: unknown) => {
-          if (!isUnimplemented(error)) throw error;
+          if (!hasCode(error, "UNIMPLEMENTED")) throw error;
           const message = "listing clients needs Quorate 0.3 or later; this endpoint does not support it";
           if (wantsClients) throw new CommandError(message);
           context.warn(`Warning: ${message}`);

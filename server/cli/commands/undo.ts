@@ -15,10 +15,10 @@ import { withNpxPrefix } from "../program-name.ts";
 import {
   type Action,
   applyBatch,
-  batchesOf,
   type Difference,
   guardedDifferences,
   isWrite,
+  txnBatchesOf,
   type UndoRange,
   withConflicts,
 } from "../undo/changes.ts";
@@ -28,7 +28,6 @@ import { resolveTarget } from "../undo/target.ts";
 export const commands: readonly Command[] = [
   {
     name: "undo",
-    usage: "",
     summary: "Returns the keys under a prefix to an earlier revision or time",
     details:
       "Prints a preview and the command that applies it. Keys that another client changes after the preview are kept " +
@@ -164,7 +163,7 @@ async function apply(
   const bar = context.progressBar("undo");
   const skipped: { key: string; reason: string }[] = [];
   try {
-    for await (const batch of batchesOf(plan.remaining())) {
+    for await (const batch of txnBatchesOf(plan.remaining())) {
       const outcomes = await applyBatch(client, batch, { name: "cluster", signal, log: (text) => bar.log(text) });
       await plan.record(outcomes);
       for (const [index, reason] of outcomes.entries()) {

@@ -1,10 +1,9 @@
-// Arguments, flags and errors that the `config` commands share.
-import { readFile } from "node:fs/promises";
 import { ConfigError, RecipeError } from "../../../recipes/index.ts";
 import { ClientError, InvalidArgumentError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { escapeControls, isJsonOutput } from "../printers/report.ts";
 
@@ -16,20 +15,12 @@ export const keysFlag = flag.string(
   `File with the encryption keys, one per line, newest first; overrides ${keysVariable}`,
 );
 
-export async function readKeys({ flags, io }: CommandContext): Promise<readonly string[] | undefined> {
+export function readKeys({ flags, io }: CommandContext): readonly string[] | undefined {
   const path = flags.string("keys-file");
-  const text = path === "" ? (io.environment[keysVariable] ?? "") : await readTextFile(path);
+  const text = path === "" ? (io.environment[keysVariable] ?? "") : readInputFile(path).toString();
   const keys = text.split(/[\s,]+/).filter((key) => key !== "");
   if (keys.length === 0 && path !== "") throw badArguments(`invalid --keys-file: ${path} is empty`);
   return keys.length === 0 ? undefined : keys;
-}
-
-export async function readTextFile(path: string): Promise<string> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    throw badArguments(`failed to read ${path}: ${(error as Error).message}`);
-  }
 }
 
 /** Returns an integer flag, or `undefined` if it is not set. */

@@ -14,13 +14,14 @@ import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
+import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { escapeControls } from "../printers/report.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { SignalForwarder } from "../process/signals.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
-import { configCommand, keysFlag, readKeys, readLabels, readTextFile } from "./arguments.ts";
+import { configCommand, keysFlag, readKeys, readLabels } from "./arguments.ts";
 import { toVariables } from "./environment.ts";
 import { updateFile } from "./rendered-file.ts";
 import { Supervisor } from "./supervisor.ts";
@@ -49,11 +50,11 @@ interface Delivery {
 }
 
 /** Validates the source flags, and returns a function that creates the source. */
-async function readSource(
+function readSource(
   context: CommandContext,
   name: string,
   { watchFlag, check }: Delivery,
-): Promise<(client: Client) => ConfigSource> {
+): (client: Client) => ConfigSource {
   const { flags } = context;
   const [kind, report] = [flags.string("source"), flags.boolean(watchFlag)];
   if (!["release", "prefix", "key"].includes(kind)) {
@@ -65,7 +66,7 @@ async function readSource(
   }
   if (kind !== "release") return (client) => clusterSource(client, kind === "key" ? { key: name } : { prefix: name });
   const instance = flags.string("instance") || undefined;
-  const options = { report, instance, check, labels: readLabels(context, "labels"), keys: await readKeys(context) };
+  const options = { report, instance, check, labels: readLabels(context, "labels"), keys: readKeys(context) };
   // A single render is a step of a script, which must fail rather than continue with older values.
   const fallback = report || watchFlag === "restart";
   return (client) => releaseSource(client, name, { ...options, fallback });
@@ -78,7 +79,7 @@ async function subscribe(
   delivery: Delivery,
 ): Promise<{ readonly config: Config<unknown>; readonly client: Client }> {
   const { watchFlag, cacheFile = "", signal } = delivery;
-  const createSource = await readSource(context, name, delivery);
+  const createSource = readSource(context, name, delivery);
   // A long-running command outlasts an outage. Any other one fails fast, unless it has a cache.
   const isLongRunning = context.flags.boolean(watchFlag);
   const client = await context.connect(await context.endpoints(), { lazy: isLongRunning || cacheFile !== "" });
@@ -147,7 +148,7 @@ const render = configCommand({
     if (!flags.isSet("reload-command") && !flags.isSet("check-command")) {
       rejectProgramFlags(context, "--reload-command or --check-command");
     }
-    const templateText = await readTextFile(templatePath);
+    const templateText = readInputFile(templatePath).toString();
     const template = orInvalid(`parse ${templatePath}`, () => parseTemplate(templateText));
     const file = {
       path,

@@ -7,9 +7,10 @@ import { parseConfigDocument } from "../../../recipes/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { escapeControls, print, shortTime, table } from "../printers/report.ts";
-import { configCommand, keysFlag, readCount, readKeys, readTextFile, toCommandError } from "./arguments.ts";
+import { configCommand, keysFlag, readCount, readKeys, toCommandError } from "./arguments.ts";
 import { diffText, historyText, statusText, suggestCommand } from "./output.ts";
 
 export const secretFlag = flag.list(
@@ -28,7 +29,7 @@ export function warnAbout(context: CommandContext, warnings: readonly ConfigIssu
 
 /** Reads a JSON or YAML document from a file, or from stdin if `path` is `-`. */
 export async function readDocument({ io }: CommandContext, path: string): Promise<ConfigTree> {
-  const text = path === "-" ? await readText(io.input) : await readTextFile(path);
+  const text = path === "-" ? await readText(io.input) : readInputFile(path).toString();
   const source = path === "-" ? "stdin" : path;
   // An empty input usually means that the command before the pipe failed.
   if (text.trim() === "") throw new CommandError(`failed to parse ${source}: it is empty`, exitStatus.invalidInput);
@@ -46,7 +47,6 @@ const list: Command = {
   summary: "Lists the configurations that have releases",
   details:
     "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data.",
-  flags: [],
   async run(context) {
     context.expectAtMost(1, "config list takes at most a prefix");
     const [prefix = ""] = context.args;
@@ -77,7 +77,7 @@ const get = configCommand({
   async run(context, name) {
     const [, path] = context.args;
     const version = readCount(context, "version");
-    const releases = new ConfigReleases(await context.client(), name, { keys: await readKeys(context) });
+    const releases = new ConfigReleases(await context.client(), name, { keys: readKeys(context) });
     const secrets = context.flags.boolean("reveal") ? "decrypted" : "masked";
     const release = await releases.get({ version, secrets, ...context.callOptions });
     if (release === undefined) {
@@ -111,7 +111,7 @@ const diff = configCommand({
     const [from, to] = [readCount(context, "from"), readCount(context, "to")];
     if ((path === undefined) === (to === undefined)) throw badArguments("config diff requires either a file or --to");
     const target = to ?? (await readDocument(context, path!));
-    const releases = new ConfigReleases(await context.client(), name, { keys: await readKeys(context) });
+    const releases = new ConfigReleases(await context.client(), name, { keys: readKeys(context) });
     const paths = { secrets: context.flags.list("secret"), plainText: context.flags.list("plain-text") };
     const result = await releases.diff(target, { from, ...paths, ...context.callOptions });
     if (result.baseVersion === 0 && from === undefined)
@@ -145,7 +145,6 @@ const status = configCommand({
   usage: "<name>",
   summary: "Shows the rollout of a configuration and the state of each instance",
   details: "If a rollout is unfinished, prints the command that finishes it. In JSON, that is the field next.",
-  flags: [],
   async run(context, name) {
     const state = await new ConfigReleases(await context.client(), name).status(context.callOptions);
     if (state.stable === undefined && state.rollout === undefined && state.instances.length === 0) throw notFound(name);

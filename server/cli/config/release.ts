@@ -43,7 +43,7 @@ const exitStatuses =
 async function openReleases(context: CommandContext, name: string): Promise<ConfigReleases> {
   const { flags } = context;
   const author = flags.string("author") || flags.string("user").split(":")[0] || undefined;
-  return new ConfigReleases(await context.client(), name, { author, keys: await readKeys(context) });
+  return new ConfigReleases(await context.client(), name, { author, keys: readKeys(context) });
 }
 
 /** Shows each stage of a rollout on its own line, and the instances' progress within it as a bar. */
@@ -250,10 +250,8 @@ const finish = configCommand({
 
 const keygen: Command = {
   name: "config keygen",
-  usage: "",
   summary: "Prints a new key for encrypting secrets",
   details: `Give the key to publishers and applications, in ${keysVariable} or --keys-file. The cluster never receives it.`,
-  flags: [],
   isStandalone: true,
   async run(context) {
     context.expectAtMost(0, "config keygen takes no arguments");
@@ -270,7 +268,7 @@ const rotateKeys = configCommand({
     "releases still need the old key.",
   flags: [...waitFlags, authorFlag, keysFlag],
   async run(context, name) {
-    if ((await readKeys(context)) === undefined) {
+    if (readKeys(context) === undefined) {
       throw badArguments(`config rotate-keys requires keys: set ${keysVariable}=NEW,OLD or --keys-file`);
     }
     const releases = await openReleases(context, name);

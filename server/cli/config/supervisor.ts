@@ -1,6 +1,7 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { createDeferred } from "../../lib/deferred.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
 
@@ -15,9 +16,9 @@ export interface SupervisorOptions {
 
 /** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
 export class Supervisor {
-  readonly ended: Promise<number>;
+  readonly #end = createDeferred<number>();
+  readonly ended: Promise<number> = this.#end.promise;
   readonly #options: SupervisorOptions;
-  #resolveEnded!: (status: number) => void;
   #run: { readonly program: Program; readonly environment: Environment; readonly startedAtMs: number } | undefined;
   #isRestarting = false;
   /** Set once a termination signal was forwarded. No program is started after that. */
@@ -27,9 +28,6 @@ export class Supervisor {
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
-    this.ended = new Promise((resolve) => {
-      this.#resolveEnded = resolve;
-    });
   }
 
   /** Aborts when a termination signal is forwarded. */
@@ -99,7 +97,7 @@ export class Supervisor {
     await this.#start(environment).catch((error: Error) => {
       this.#options.warn(error.message);
       // Exit with 1: the last status is that of the run that was stopped for the restart, and may be 0.
-      this.#resolveEnded(1);
+      this.#end.resolve(1);
     });
   }
 
@@ -116,7 +114,7 @@ export class Supervisor {
     void program.ended.then((status) => {
       if (this.#isRestarting || program !== this.#run?.program) return;
       this.#hasEnded = true;
-      this.#resolveEnded(status);
+      this.#end.resolve(status);
     });
   }
 }

@@ -1,8 +1,16 @@
 // Replicates a key prefix to another cluster. The watch starts before the initial copy, so no event is missed. Events
 // that the copy already includes are skipped, so a key never reverts to an older value.
-import { bytesCodec, type Client, ClientError, rpcMethods, type WatchEvent, type wire } from "../../../sdk/index.ts";
-import { prefixEnd } from "../../../sdk/internal.ts";
-import { byteStringFrom } from "../../lib/byte-string.ts";
+import {
+  bytesCodec,
+  type Client,
+  ClientError,
+  type KeyValue,
+  rpcMethods,
+  type WatchEvent,
+  type wire,
+} from "../../../sdk/index.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
+import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
 
@@ -82,22 +90,22 @@ export class Mirror {
   /** Copies the source keys to the destination, skipping keys whose value is already equal. */
   async #copy(): Promise<void> {
     const { source, destination, prefix, destinationPrefix, deletesOthers } = this.#options;
-    const wanted = longScan(source, rangeOf(prefix), this.#atSource, (from, revision) =>
+    const wanted = longScan(source, prefix, this.#atSource, (from, revision) =>
       this.#segments.push({ from, revision }),
     );
-    const present = longScan(destination, rangeOf(destinationPrefix), this.#atDestination);
+    const present = longScan(destination, destinationPrefix, this.#atDestination);
     let found = await this.#nextPresent(present);
     const passUntil = async (key: Uint8Array | undefined): Promise<void> => {
-      while (found !== undefined && (key === undefined || Buffer.compare(found.key, key) < 0)) {
-        if (deletesOthers) await this.#writer.add([{ key: found.key, value: undefined }]);
+      while (found !== undefined && (key === undefined || Buffer.compare(found.keyBytes, key) < 0)) {
+        if (deletesOthers) await this.#writer.add([{ key: found.keyBytes, value: undefined }]);
         found = await this.#nextPresent(present);
       }
     };
-    for await (const { key, value, leaseId } of wanted) {
+    for await (const { keyBytes: key, value, leaseId } of wanted) {
       this.#checkLease(leaseId);
       const target = this.#destinationKey(key);
       await passUntil(target);
-      const exists = found !== undefined && Buffer.compare(found.key, target) === 0;
+      const exists = found !== undefined && Buffer.compare(found.keyBytes, target) === 0;
       if (!exists || Buffer.compare(found!.value, value) !== 0) await this.#writer.add([{ key: target, value }]);
       if (exists) found = await this.#nextPresent(present);
     }
@@ -112,8 +120,7 @@ export class Mirror {
     try {
       return (await present.next()).value ?? undefined;
     } catch (error) {
-      const isDenied = error instanceof ClientError && error.code === "PERMISSION_DENIED";
-      if (!isDenied || this.#options.deletesOthers) throw error;
+      if (!isDenied(error) || this.#options.deletesOthers) throw error;
       return undefined;
     }
   }
@@ -156,45 +163,30 @@ export class Mirror {
   }
 }
 
-/** A range cannot start at the empty key; a single zero byte is the smallest key. */
-function rangeOf(prefix: Uint8Array): ByteRange {
-  if (prefix.length === 0) return { from: new Uint8Array(1), to: undefined };
-  const end = prefixEnd(prefix);
-  return { from: prefix, to: end.length === 1 && end[0] === 0 ? undefined : end };
-}
-
 const compacted = (revision: bigint): CommandError =>
   new CommandError(
     `revision ${revision} has been compacted: omit --rev to copy all keys again, and add ` +
       "--delete to remove keys that no longer exist in the source",
   );
 
-// Scans a range of any size in key order. After a compaction or a transient error, the scan resumes at a newer
+// Scans a prefix of any size in key order. After a compaction or a transient error, the scan resumes at a newer
 // revision.
 
-interface ScannedKey {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly leaseId: bigint | undefined;
-}
-
-interface ByteRange {
-  readonly from: Uint8Array;
-  /** Exclusive upper bound; undefined for no bound. */
-  readonly to: Uint8Array | undefined;
-}
+type ScannedKey = KeyValue<Uint8Array>;
 
 /** Calls `onRevision` with the start key and the read revision each time the scan starts or resumes. */
 async function* longScan(
   client: Client,
-  { from, to }: ByteRange,
+  prefix: Uint8Array,
   options: RetryOptions,
   onRevision: (from: Uint8Array, revision: bigint) => void = () => undefined,
 ): AsyncGenerator<ScannedKey, void, undefined> {
   const { signal } = options;
-  let start = from;
+  // A range cannot start at the empty key; a single zero byte is the smallest key.
+  let start = prefix.length === 0 ? new Uint8Array(1) : prefix;
+  const to = endOfPrefix(byteStringFrom(prefix));
   for (;;) {
-    const rest = { from: start, ...(to === undefined ? {} : { to }) };
+    const rest = { from: start, ...(to === undefined ? {} : { to: bytesOf(to) }) };
     const { revision } = await retry(() => client.kv.list(rest, { codec: bytesCodec, limit: 1, signal }), options);
     onRevision(start, revision);
     const scan = client.kv.scan(rest, { codec: bytesCodec, revision, signal });
@@ -208,9 +200,8 @@ async function* longScan(
         break;
       }
       if (next.done) return;
-      const { keyBytes, value, leaseId } = next.value;
-      yield { key: keyBytes, value, leaseId };
-      start = Buffer.concat([keyBytes, Buffer.alloc(1)]);
+      yield next.value;
+      start = Buffer.concat([next.value.keyBytes, Buffer.alloc(1)]);
     }
   }
 }
@@ -236,16 +227,12 @@ class MirrorWriter {
   readonly #waiting = new Map<string, Change>();
   #waitingBytes = 0;
   /** Number of changes committed at the destination. */
-  #written = 0;
+  written = 0;
 
   constructor(client: Client, maxOperations: number, options: RetryOptions) {
     this.#client = client;
     this.#maxOperations = maxOperations;
     this.#options = options;
-  }
-
-  get written(): number {
-    return this.#written;
   }
 
   /** Adds the changes of one revision. They may be buffered until {@link flush}. */
@@ -274,7 +261,7 @@ class MirrorWriter {
     };
     const { signal } = this.#options;
     await retry(() => this.#client.raw.call(rpcMethods.kv.txn, request, { signal }), this.#options);
-    this.#written += this.#waiting.size;
+    this.written += this.#waiting.size;
     this.#waiting.clear();
     this.#waitingBytes = 0;
   }

@@ -71,7 +71,6 @@ const drain: Command = {
   usage: "<name> <instance>",
   summary: "Stops traffic to an instance without stopping its process",
   details: `${instanceHelp} The drain lasts until service resume, or until the process restarts.`,
-  flags: [],
   async run(context) {
     const selection = await select(context, drain, 2);
     await request(context, selection, ["drain", "is drained"], (one) => selection.registry.drain(one, selection.wait));
@@ -83,7 +82,6 @@ const resume: Command = {
   usage: "<name> <instance>",
   summary: "Resumes traffic to a drained instance",
   details: `${instanceHelp} An unhealthy instance receives traffic once its checks pass.`,
-  flags: [],
   async run(context) {
     const selection = await select(context, resume, 2);
     await request(context, selection, ["resume", "is resumed"], (one) =>
@@ -97,7 +95,6 @@ const weight: Command = {
   usage: "<name> <instance> <weight>",
   summary: "Sets the load balancing weight of an instance",
   details: `${instanceHelp} A process keeps the weight until it restarts.`,
-  flags: [],
   async run(context) {
     const value = readWeight(context.args[2] ?? "1", "weight");
     const selection = await select(context, weight, 3);
@@ -142,7 +139,6 @@ const remove: Command = {
   usage: "<name> <instance>",
   summary: "Removes a persistent instance",
   details: "<instance> is an address or ID, as shown by service show.",
-  flags: [],
   async run(context) {
     const { registry, service, instances, wait } = await select(context, remove, 2);
     const persistent = instances.filter(({ kind }) => kind === "persistent");

@@ -1,6 +1,8 @@
 // Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
-import { bytesCodec, type Client, ClientError, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { hasCode } from "../../diagnostics/client-errors.ts";
 import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
+import { batchesOf } from "../../lib/batches.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
@@ -157,28 +159,12 @@ function isSatisfiedBy({ value, leaseId }: Change, current: Version): boolean {
  */
 export type Outcome = "undone" | "conflict" | "expired" | "tooLarge";
 
-/** Leaves room for the nested operations within etcd's default `--max-txn-ops` of 128. */
-const maxBatchChanges = 120;
-/** Well below the default request size limit. A larger change is sent alone. */
-const maxBatchBytes = 512 * 1024;
+/** Leaves room for the nested operations within etcd's default `--max-txn-ops` of 128, and in its request size limit. */
+const batchLimits = { maxItems: 120, maxBytes: 512 * 1024 };
 
-/** Groups changes into batches that fit into one txn. */
-export async function* batchesOf(changes: AsyncIterable<Change>): AsyncGenerator<readonly Change[], void, undefined> {
-  let batch: Change[] = [];
-  let batchBytes = 0;
-  for await (const change of changes) {
-    // The key occurs in the comparison and in both branches.
-    const changeBytes = 3 * change.key.length + (change.value?.length ?? 0);
-    if (batch.length === maxBatchChanges || (batch.length > 0 && batchBytes + changeBytes > maxBatchBytes)) {
-      yield batch;
-      batch = [];
-      batchBytes = 0;
-    }
-    batch.push(change);
-    batchBytes += changeBytes;
-  }
-  if (batch.length > 0) yield batch;
-}
+/** Groups changes into batches that fit into one txn, where a key occurs in the comparison and in both branches. */
+export const txnBatchesOf = (changes: AsyncIterable<Change>): AsyncIterable<readonly Change[]> =>
+  batchesOf(changes, batchLimits, ({ key, value }) => 3 * key.length + (value?.length ?? 0));
 
 /** Applies each change under its own guard, and returns the outcomes in order. Idempotent, so it retries during outages. */
 export async function applyBatch(client: Client, batch: readonly Change[], options: RetryOptions): Promise<Outcome[]> {
@@ -197,8 +183,7 @@ export async function applyBatch(client: Client, batch: readonly Change[], optio
       result.succeeded || isSatisfiedBy(batch[index]!, result.responses[0]) ? "undone" : "conflict",
     );
   } catch (error) {
-    if (!(error instanceof ClientError) || (error.code !== "LEASE_NOT_FOUND" && error.code !== "INVALID_ARGUMENT"))
-      throw error;
+    if (!hasCode(error, "LEASE_NOT_FOUND", "INVALID_ARGUMENT")) throw error;
     if (batch.length === 1) {
       if (error.code === "LEASE_NOT_FOUND") return ["expired"];
       if (error.message.includes("request is too large")) return ["tooLarge"];

@@ -3,7 +3,7 @@
 import { z } from "zod";
 import { ConfigReleases, type ConfigTree, listConfigs, type PublishResult } from "../../../recipes/index.ts";
 import { parseConfigDocument } from "../../../recipes/internal.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";

@@ -1,9 +1,9 @@
 // API route that returns the output of `quorate explain`, including recent MVCC history.
 import { z } from "zod";
-import { explain, translate } from "../../diagnostics/index.ts";
+import { explain, type Finding, type LanguageName, translate } from "../../diagnostics/index.ts";
 import type { Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
-import type { Explanation } from "../shared/explanation.ts";
+import type { Explanation, TranslatedFinding } from "../shared/explanation.ts";
 
 const paramsSchema = z.object({ kind: z.enum(["lock", "election", "queue", "service"]), name: z.string() });
 
@@ -14,12 +14,10 @@ export const explanationRoutes: readonly Route[] = [
     async read({ client, user, signal, language, params }): Promise<Explanation> {
       const { kind, name } = validate(paramsSchema, params);
       const { findings } = await explain(client, kind, name, { signal, user });
-      return {
-        findings: findings.map((finding) => {
-          const { code, level, advice } = finding;
-          return { code, level, text: translate(finding, language), ...(advice === undefined ? {} : { advice }) };
-        }),
-      };
+      return { findings: translateAll(findings, language) };
     },
   },
 ];
+
+export const translateAll = (findings: readonly Finding[], language: LanguageName): TranslatedFinding[] =>
+  findings.map((one) => ({ code: one.code, level: one.level, text: translate(one, language), advice: one.advice }));

@@ -3,7 +3,7 @@
 import { z } from "zod";
 import { type Client, ClientError } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
@@ -27,7 +27,7 @@ export const leaseRoutes: readonly Route[] = [
       const find = context.query.get("find") ?? "";
       if (find.length > maxFindLength)
         throw new ApiError("INVALID", `invalid find: expected at most ${maxFindLength} characters, got ${find.length}`);
-      const all = await listIfAllowed(reader);
+      const all = await reader.ids().catch(ignoreCodes("PERMISSION_DENIED"));
       if (all === undefined && find === "") {
         const remedy = "search by key prefix instead";
         throw new ApiError(
@@ -93,15 +93,6 @@ const idOf = ({ params }: RequestContext): bigint => validate(z.object({ id: lea
 
 const notFound = ({ params }: RequestContext): ApiError =>
   new ApiError("NOT_FOUND", `lease ${params["id"]} not found: it expired or was revoked`);
-
-async function listIfAllowed(reader: LeaseReader): Promise<readonly bigint[] | undefined> {
-  try {
-    return await reader.ids();
-  } catch (error) {
-    if (isDenied(error)) return undefined;
-    throw error;
-  }
-}
 
 /** Finds leases by a substring of the lease ID or by a prefix of an attached key. */
 async function search(

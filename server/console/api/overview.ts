@@ -1,10 +1,10 @@
 // API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
 // each user is authorized separately before seeing its data.
 import { type Client, ClientError } from "../../../sdk/index.ts";
-import { translate } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
-import type { Overview, OverviewFinding } from "../shared/overview.ts";
+import type { Overview } from "../shared/overview.ts";
+import { translateAll } from "./explanations.ts";
 
 export const overviewRoutes: readonly Route[] = [
   {
@@ -13,11 +13,7 @@ export const overviewRoutes: readonly Route[] = [
     async read({ client, user, health, clock, signal, language }): Promise<Overview> {
       if (user !== undefined) await authorize(client, clock.nowMs(), signal);
       const { findings, ...status } = await health.snapshot(client);
-      const translated = findings.map((finding): OverviewFinding => {
-        const { code, level, advice } = finding;
-        return { code, level, text: translate(finding, language), advice };
-      });
-      return { ...status, findings: translated };
+      return { ...status, findings: translateAll(findings, language) };
     },
   },
 ];

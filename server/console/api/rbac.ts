@@ -1,7 +1,8 @@
 // API routes for user, role and permission management.
 
 import { z } from "zod";
-import { type Client, ClientError } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString as name, validate } from "../http/validate.ts";
@@ -80,20 +81,9 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
 
 /** Safe to retry after a partial failure. An existing root user is kept, but its password is replaced. */
 async function enableAuth({ auth }: Client, password: string, signal: AbortSignal): Promise<void> {
-  await ignoreExisting(auth.roles.add("root", { signal }));
-  const isNew = await ignoreExisting(auth.users.add("root", password, { signal }));
-  if (!isNew) await auth.users.changePassword("root", password, { signal });
+  await auth.roles.add("root", { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
+  const added = await auth.users.add("root", password, { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
+  if (added === undefined) await auth.users.changePassword("root", password, { signal });
   await auth.users.grantRole("root", "root", { signal });
   await auth.enable({ signal });
-}
-
-/** Resolves to false if the user or role already exists. */
-async function ignoreExisting(creation: Promise<unknown>): Promise<boolean> {
-  try {
-    await creation;
-    return true;
-  } catch (error) {
-    if (error instanceof ClientError && error.code === "ALREADY_EXISTS") return false;
-    throw error;
-  }
 }

@@ -3,8 +3,9 @@
 import { z } from "zod";
 import type { Endpoint, InstanceInspection } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { fieldsOf } from "../../lib/json-fields.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
@@ -196,8 +197,8 @@ async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Pro
       return {
         address,
         id,
-        ...optional("version", versionOf(metadata)),
-        ...optional("zone", truncate(zone)),
+        version: versionOf(metadata),
+        zone: truncate(zone),
         how: isDeregistered ? "deregistered" : "vanished",
         goneMs: nowMs - atMs,
         revision: revision.toString(),
@@ -220,23 +221,20 @@ function toInstanceRow(instance: InstanceInspection, wallMs: number): InstanceRo
   const text = JSON.stringify(metadata ?? null);
   return {
     key,
-    ...optional("instanceId", instanceId),
+    instanceId,
     address,
     id: instance.id,
     kind: instance.kind,
     health: healthOf(instance),
-    ...optional("reason", instance.reason),
-    checks: instance.checks.map(({ id, name = id, target, status, output }) => ({
-      ...{ id, name, status, output },
-      ...optional("target", target),
-    })),
-    ...optional("ageMs", since === undefined ? undefined : Math.max(0, wallMs - since.getTime())),
-    ...optional("remainingMs", remainingMs),
-    ...optional("ttlMs", ttlMs),
-    ...optional("leaseId", leaseId === 0n ? undefined : formatLeaseId(leaseId)),
+    reason: instance.reason,
+    checks: instance.checks.map(({ id, name = id, target, status, output }) => ({ id, name, status, output, target })),
+    ageMs: since === undefined ? undefined : Math.max(0, wallMs - since.getTime()),
+    remainingMs,
+    ttlMs,
+    leaseId: leaseId === 0n ? undefined : formatLeaseId(leaseId),
     weight,
-    ...optional("version", versionOf(metadata)),
-    ...optional("zone", truncate(zone)),
+    version: versionOf(metadata),
+    zone: truncate(zone),
     tags: tagsOf(metadata),
     metadata: text.slice(0, maxMetadataLength),
     isMetadataTruncated: text.length > maxMetadataLength,
@@ -251,25 +249,17 @@ function healthOf({ state, kind, checks, remainingMs, ttlMs }: InstanceInspectio
   return remainingMs < ttlMs / 2 ? "overdue" : "alive";
 }
 
-const optional = <K extends string, V>(name: K, value: V | undefined): { readonly [name in K]?: V } =>
-  (value === undefined ? {} : { [name]: value }) as { readonly [name in K]?: V };
-
 function truncate(text: string | undefined): string | undefined {
   return text === undefined || text.length <= maxWordLength ? text : `${text.slice(0, maxWordLength)}…`;
 }
 
-const fieldOf = (metadata: unknown, name: string): unknown =>
-  typeof metadata === "object" && metadata !== null && !Array.isArray(metadata)
-    ? (metadata as { readonly [field: string]: unknown })[name]
-    : undefined;
-
 function versionOf(metadata: unknown): string | undefined {
-  const version = fieldOf(metadata, "version");
+  const { version } = fieldsOf(metadata);
   return typeof version === "string" || typeof version === "number" ? truncate(String(version)) : undefined;
 }
 
 function tagsOf(metadata: unknown): readonly string[] {
-  const tags = fieldOf(metadata, "tags");
+  const { tags } = fieldsOf(metadata);
   if (!Array.isArray(tags)) return [];
   return tags
     .filter((tag) => typeof tag === "string")

@@ -248,7 +248,7 @@ export function withoutResolved(
     if (code !== "disk.slow") return false;
     const rate = rates.get(now.members.find(({ id, name }) => (name || id) === values["member"])?.id ?? "");
     // No fsync in the interval counts as healthy.
-    return rate !== undefined && (rate.diskSyncSeconds?.p99 ?? 0) <= Number(values["limitSeconds"]);
+    return rate !== undefined && (rate.diskSyncP99Seconds ?? 0) <= Number(values["limitSeconds"]);
   };
   return findings.filter((finding) => !isResolved(finding));
 }

@@ -122,8 +122,8 @@ function pointOf(before: ClusterReport | undefined, report: ClusterReport, atMs:
   return {
     atMs,
     requestsPerSecond: requests.length === 0 ? null : round(requests.reduce((sum, one) => sum + one, 0)),
-    latencyMs: worstMs(rates.map(({ latencySeconds }) => latencySeconds?.p99)),
-    walFsyncMs: worstMs(rates.map(({ diskSyncSeconds }) => diskSyncSeconds?.p99)),
+    latencyMs: worstMs(rates.map(({ latencyP99Seconds }) => latencyP99Seconds)),
+    walFsyncMs: worstMs(rates.map(({ diskSyncP99Seconds }) => diskSyncP99Seconds)),
     responseTimeMs: worst(report.members.map(({ status }) => status?.tookMs)),
   };
 }

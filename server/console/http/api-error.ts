@@ -1,21 +1,9 @@
 // Errors of the console API: an HTTP status, a machine-readable code and a message.
 import { RecipeError } from "../../../recipes/index.ts";
 import { ClientError, type ClientErrorCode, CodecError } from "../../../sdk/index.ts";
+import { CodedError } from "../../lib/coded-error.ts";
 
-/** Stable codes that the UI branches on. Messages may change. */
-export type ApiErrorCode =
-  | "LOGIN_REQUIRED"
-  | "LOGIN_FAILED"
-  | "FORBIDDEN"
-  | "READ_ONLY"
-  | "NOT_FOUND"
-  | "CONFLICT"
-  | "INVALID"
-  | "TOO_LARGE"
-  | "UNAVAILABLE"
-  | "FAILED";
-
-const statuses: { readonly [Code in ApiErrorCode]: number } = {
+const statuses = {
   LOGIN_REQUIRED: 401,
   LOGIN_FAILED: 403,
   FORBIDDEN: 403,
@@ -26,17 +14,18 @@ const statuses: { readonly [Code in ApiErrorCode]: number } = {
   TOO_LARGE: 413,
   UNAVAILABLE: 503,
   FAILED: 500,
-};
+} as const;
 
-export class ApiError extends Error {
+/** Stable codes that the UI branches on. Messages may change. */
+export type ApiErrorCode = keyof typeof statuses;
+
+export class ApiError extends CodedError<ApiErrorCode> {
   override readonly name = "ApiError";
-  readonly code: ApiErrorCode;
   /** Extra data for the UI, such as the current value of a key after a write conflict. */
   readonly details: unknown;
 
   constructor(code: ApiErrorCode, message: string, details?: unknown) {
-    super(message);
-    this.code = code;
+    super(code, message);
     this.details = details;
   }
 

@@ -10,13 +10,13 @@ import { checkedRequestOf, hostNameOf, isCrossOrigin, isOwnHost } from "../../li
  */
 export const csrfHeader = "quorate-console";
 
-/** Host names allowed in addition to IP addresses and `localhost`, which an attacker cannot rebind. */
-export type HostNames = ReadonlySet<string>;
-
-/** Returns the request's host if it is not allowed, and `undefined` otherwise. It is checked on every address. */
-export function disallowedHost({ headers }: IncomingMessage, names: HostNames): string | undefined {
+/**
+ * Returns the request's host if it is not allowed, and `undefined` otherwise. It is checked on every address.
+ * @param names Host names allowed in addition to IP addresses and `localhost`, which an attacker cannot rebind.
+ */
+export function disallowedHost({ headers }: IncomingMessage, names: readonly string[]): string | undefined {
   const host = hostNameOf(headers.host ?? "");
-  return isOwnHost(host, [...names]) ? undefined : host;
+  return isOwnHost(host, names) ? undefined : host;
 }
 
 /** Reports whether a request comes from the console's own UI. Its host must have been allowed. */

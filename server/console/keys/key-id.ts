@@ -1,23 +1,18 @@
 // Keys are arbitrary bytes, but the API is JSON. A key ID is a lossless string encoding; a key name is for display
 // only.
+
+import { isUtf8 } from "node:buffer";
 import { asBuffer, type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
 import type { KeyId, NamedKey } from "../shared/keys.ts";
 
 const base64Prefix = "base64url:";
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export const textToKey = (text: string): ByteString => byteStringFrom(Buffer.from(text, "utf8"));
 
 export function keyId(key: ByteString): KeyId {
-  const bytes = bytesOf(key);
-  try {
-    const text = strict.decode(bytes);
-    if (!text.startsWith(base64Prefix)) return text;
-  } catch {
-    // Not valid UTF-8.
-  }
-  return base64Prefix + Buffer.from(bytes).toString("base64url");
+  const bytes = asBuffer(bytesOf(key));
+  return isUtf8(bytes) && !key.startsWith(base64Prefix) ? bytes.toString() : base64Prefix + bytes.toString("base64url");
 }
 
 /** Decodes a key ID received from the UI. */

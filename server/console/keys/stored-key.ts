@@ -1,7 +1,8 @@
 // Reads a key with its metadata and remaining lease TTL.
 
-import { bytesCodec, type Client, ClientError, type KeyValue } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, type KeyValue } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import type { StoredKey } from "../shared/keys.ts";
@@ -15,7 +16,13 @@ export async function readStoredKey(
   signal: AbortSignal,
 ): Promise<StoredKey | undefined> {
   const found = await client.kv.get(bytesOf(key), { codec: bytesCodec, signal });
-  return found === undefined ? undefined : { ...storedKey(found), ...(await leaseOf(client, found.leaseId, signal)) };
+  if (found === undefined) return undefined;
+  if (found.leaseId === 0n) return storedKey(found);
+  // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
+  const lease = await client.lease
+    .timeToLive(found.leaseId, { signal })
+    .catch(ignoreCodes("PERMISSION_DENIED", "LEASE_NOT_FOUND"));
+  return { ...storedKey(found), ...(lease && { leaseRemainingMs: lease.remainingMs }) };
 }
 
 export function storedKey(kv: KeyValue<Uint8Array>): StoredKey {
@@ -30,21 +37,4 @@ export function storedKey(kv: KeyValue<Uint8Array>): StoredKey {
     ...(kv.leaseId === 0n ? {} : { leaseId: formatLeaseId(kv.leaseId) }),
     ...(yaml === undefined ? {} : { yaml }),
   };
-}
-
-async function leaseOf(
-  client: Client,
-  id: bigint,
-  signal: AbortSignal,
-): Promise<{ readonly leaseRemainingMs?: number }> {
-  if (id === 0n) return {};
-  try {
-    const lease = await client.lease.timeToLive(id, { signal });
-    return lease === undefined ? {} : { leaseRemainingMs: lease.remainingMs };
-  } catch (error) {
-    // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
-    if (error instanceof ClientError && (error.code === "PERMISSION_DENIED" || error.code === "LEASE_NOT_FOUND"))
-      return {};
-    throw error;
-  }
 }

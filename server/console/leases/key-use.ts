@@ -2,6 +2,7 @@
 // display only: any application can use the same layouts.
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { serviceOf } from "../../diagnostics/explain/names.ts";
+import { fieldsOf, type JsonFields, parseFields } from "../../lib/json-fields.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { KeyUse, LeasedKey } from "../shared/leases.ts";
 
@@ -34,11 +35,11 @@ export function useOf(key: string, leaseId: bigint, value: string): LeasedKey {
 
 function guess(key: string, leaseId: bigint, value: string): Guess {
   const lease = formatLeaseId(leaseId);
+  const record = parseFields(value);
   for (const [use, form] of forms) {
     const name = new RegExp(`^${form.replace("LEASE", lease)}$`, "s").exec(key)?.[1];
-    if (name !== undefined) return { use, name, owner: holderOf(parse(value)) };
+    if (name !== undefined) return { use, name, owner: holderOf(record) };
   }
-  const record = parse(value);
   for (const ending of [`/${lease}`, `/${leaseId}`]) {
     if (!key.endsWith(ending) || key === ending) continue;
     const name = key.slice(0, -ending.length);
@@ -49,29 +50,17 @@ function guess(key: string, leaseId: bigint, value: string): Guess {
   return instanceOf(key, record) ?? memberOf(key, record) ?? { use: "key", name: key };
 }
 
-type Fields = { readonly [name: string]: unknown };
-
-const fieldsOf = (value: unknown): Fields => (typeof value === "object" && value !== null ? (value as Fields) : {});
-
-function parse(value: string): Fields {
-  try {
-    return fieldsOf(JSON.parse(value));
-  } catch {
-    return {};
-  }
-}
-
-function holderOf({ host, pid, label }: Fields): string | undefined {
+function holderOf({ host, pid, label }: JsonFields): string | undefined {
   if (typeof host !== "string" || typeof pid !== "number") return undefined;
   return typeof label === "string" ? `${label} (${host}, ${pid})` : `${host}, ${pid}`;
 }
 
-function instanceOf(key: string, { Addr: address }: Fields): Guess | undefined {
+function instanceOf(key: string, { Addr: address }: JsonFields): Guess | undefined {
   const name = serviceOf(key);
   return typeof address !== "string" || name === undefined ? undefined : { use: "instance", name, owner: address };
 }
 
-function memberOf(key: string, { member }: Fields): Guess | undefined {
+function memberOf(key: string, { member }: JsonFields): Guess | undefined {
   const slash = key.lastIndexOf("/");
   const { id, epoch } = fieldsOf(member);
   if (slash <= 0 || typeof id !== "string" || typeof epoch !== "number") return undefined;

@@ -3,9 +3,10 @@
 
 import { parseHolder } from "../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
 import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
+import { mapConcurrently } from "../map-concurrently.ts";
 import type { LockKind } from "../shared/coordination.ts";
 import { isFlatLock, type LockKey, parseLockKey, permitsKey } from "./lock-keys.ts";
 
@@ -65,7 +66,7 @@ export async function scanLeases(client: Client, signal: AbortSignal): Promise<L
   const ids = await client.lease.list({ signal });
   const found: Found[] = [];
   let isHidden = false;
-  await forEachConcurrently(ids.slice(0, maxLeases), async (leaseId) => {
+  await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (leaseId) => {
     try {
       const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
       if (lease === undefined) return;
@@ -127,7 +128,7 @@ function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
 
 async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
   const leases = new Map<bigint, Lease>();
-  await forEachConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], async (id) => {
+  await mapConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], maxConcurrentRequests, async (id) => {
     const lease = await client.lease.timeToLive(id, { signal });
     if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
   });
@@ -217,17 +218,4 @@ async function readAll(
     for (const kv of responses) if (kv !== undefined) found.set(kv.key, kv);
   }
   return found;
-}
-
-/** Runs `work` on each item with bounded concurrency. Stops at the first error. */
-async function forEachConcurrently<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
-  const open = [...items].reverse();
-  const go = async (): Promise<void> => {
-    try {
-      for (let item = open.pop(); item !== undefined; item = open.pop()) await work(item);
-    } finally {
-      open.length = 0;
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(maxConcurrentRequests, items.length) }, go));
 }

@@ -1,7 +1,7 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "./lock-scan.ts";

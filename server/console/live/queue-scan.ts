@@ -1,8 +1,11 @@
 // Lists queues with their item counts. The store has no index of queues, so their keys are found by a bounded scan.
 
 import { Queue } from "../../../recipes/index.ts";
-import type { Client, KeyInfo } from "../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { ignoreCodes, isDenied } from "../../diagnostics/client-errors.ts";
+import { type ByteString, byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
+import { textToKey } from "../keys/key-id.ts";
+import { rangeOf, spanOf } from "../keys/key-span.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow } from "../shared/coordination.ts";
 import { parseQueueKey } from "./lock-keys.ts";
@@ -32,20 +35,13 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
     for (const prefix of user === "" ? [] : await readablePrefixes(client, user, signal)) await scan.read(prefix);
   }
   const read = async (name: string): Promise<readonly QueueRow[]> => {
-    try {
-      return [{ name, ...(await new Queue(client, name).inspect({ signal })) }];
-    } catch (error) {
-      if (isDenied(error)) return [];
-      throw error;
-    }
+    const counts = await new Queue(client, name).inspect({ signal }).catch(ignoreCodes("PERMISSION_DENIED"));
+    return counts === undefined ? [] : [{ name, ...counts }];
   };
   const names = [...scan.names].sort();
   const queues = (await Promise.all(names.slice(0, maxNames).map(read))).flat();
   return { queues, isTruncated: scan.isTruncated || names.length > maxNames };
 }
-
-/** Keys are handled as Latin-1 strings, which have one character per byte. */
-const latin1Of = ({ keyBytes }: KeyInfo): string => Buffer.from(keyBytes).toString("latin1");
 
 class NameScan {
   readonly names = new Set<string>();
@@ -61,32 +57,27 @@ class NameScan {
   }
 
   async read(prefix: string): Promise<void> {
-    const start = Buffer.from(prefix).toString("latin1");
-    // UTF-8 has no byte 0xff, so the last byte can be incremented.
-    const end = start.replace(/.$/s, (last) => String.fromCharCode(last.charCodeAt(0) + 1));
+    const { from: start, to } = spanOf(textToKey(prefix));
     for (let from = start || "\0"; from.startsWith(start); ) {
       if (this.#pages++ >= maxPages || this.names.size > maxNames) {
         this.isTruncated = true;
         return;
       }
-      const range = { from: Buffer.from(from, "latin1"), ...(end !== "" && { to: Buffer.from(end, "latin1") }) };
-      const page = await this.#client.kv.keys(range, { limit: pageSize, signal: this.#signal });
+      const page = await this.#client.kv.keys(rangeOf({ from, to }), { limit: pageSize, signal: this.#signal });
       for (const { key } of page) {
         const name = parseQueueKey(key);
         if (name !== undefined) this.names.add(name);
       }
       if (page.length < pageSize) return;
-      from = this.#after(latin1Of(page[0]!), latin1Of(page.at(-1)!));
+      from = this.#after(byteStringFrom(page[0]!.keyBytes), byteStringFrom(page.at(-1)!.keyBytes));
     }
   }
 
   /** Returns where to continue after a full page. */
-  #after(first: string, last: string): string {
-    // "0" is the byte after "/".
-    const skip = (prefix: string): string => `${prefix.slice(0, -1)}0`;
+  #after(first: ByteString, last: ByteString): ByteString {
     const [, state, ready] = backlogForm.exec(last) ?? [];
     const backlog = state ?? ready;
-    if (backlog !== undefined) return skip(backlog);
+    if (backlog !== undefined) return endOfPrefix(backlog)!;
     let length = 0;
     while (length < first.length && first[length] === last[length]) length += 1;
     const common = first.slice(0, first.slice(0, length).lastIndexOf("/") + 1);
@@ -94,6 +85,6 @@ class NameScan {
     this.#pagesByPrefix.set(common, pages);
     if (common.length <= 1 || pages < maxPagesPerPrefix) return `${last}\0`;
     this.isTruncated = true;
-    return skip(common);
+    return endOfPrefix(common)!;
   }
 }

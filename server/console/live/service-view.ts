@@ -11,7 +11,7 @@ import {
   Registry,
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../diagnostics/explain/explanation.ts";
+import { isDenied } from "../../diagnostics/client-errors.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
 import type { ChangeSet } from "./change-set.ts";

@@ -3,6 +3,7 @@ import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import { toApiError } from "../http/api-error.ts";
 import { named } from "../keys/key-id.ts";
+import { mapConcurrently } from "../map-concurrently.ts";
 import type { Permission, RbacState, Role, User } from "../shared/rbac.ts";
 
 /** Limit on listed users, and on listed roles. Each one costs an RPC. */
@@ -16,24 +17,16 @@ export async function readRbacState(client: Client, user: string | undefined, si
     return {
       isAuthEnabled: (await client.auth.status({ signal })).isEnabled,
       canManage: true,
-      users: await each(users.slice(0, maxListed), (name) => readUser(client, name, signal)),
-      roles: await each(roles.slice(0, maxListed), (name) => readRole(client, name, signal)),
+      users: await mapConcurrently(users.slice(0, maxListed), concurrency, (name) => readUser(client, name, signal)),
+      roles: await mapConcurrently(roles.slice(0, maxListed), concurrency, (name) => readRole(client, name, signal)),
       isTruncated: users.length > maxListed || roles.length > maxListed,
     };
   } catch (error) {
     if (user === undefined || toApiError(error)?.code !== "FORBIDDEN") throw error;
     const own = await readUser(client, user, signal);
-    const roles = await each(own.roles, (name) => readRole(client, name, signal));
+    const roles = await mapConcurrently(own.roles, concurrency, (name) => readRole(client, name, signal));
     return { isAuthEnabled: true, canManage: false, users: [own], roles, isTruncated: false };
   }
-}
-
-async function each<T>(names: readonly string[], read: (name: string) => Promise<T>): Promise<readonly T[]> {
-  const all: T[] = [];
-  for (let start = 0; start < names.length; start += concurrency) {
-    all.push(...(await Promise.all(names.slice(start, start + concurrency).map(read))));
-  }
-  return all;
 }
 
 async function readUser(client: Client, name: string, signal: AbortSignal): Promise<User> {

@@ -1,14 +1,16 @@
 /** Resource kinds that the console can explain. */
 export type ExplainedKind = "lock" | "election" | "queue" | "service";
 
-/** Findings of `quorate explain`, translated into the request's language. */
+/** A finding of `quorate doctor` or `quorate explain`, in the request's language. */
+export interface TranslatedFinding {
+  /** Stable identifier, such as `lock.waiting`. */
+  readonly code: string;
+  readonly level: "good" | "note" | "warning" | "problem";
+  readonly text: string;
+  /** A suggested shell command. */
+  readonly advice?: string | undefined;
+}
+
 export interface Explanation {
-  readonly findings: readonly {
-    /** Stable identifier, such as `lock.waiting`. */
-    readonly code: string;
-    readonly level: "good" | "note" | "warning" | "problem";
-    readonly text: string;
-    /** A suggested shell command. */
-    readonly advice?: string;
-  }[];
+  readonly findings: readonly TranslatedFinding[];
 }

@@ -1,4 +1,7 @@
 // Request and response types of the keys API.
+import type { StoredValue } from "../../diagnostics/history-types.ts";
+
+export type { KeyHistory, KeyVersion, StoredValue } from "../../diagnostics/history-types.ts";
 
 /**
  * Lossless string form of a key: the key itself if it is valid UTF-8, otherwise `base64url:` followed by its encoded
@@ -40,15 +43,8 @@ export interface SearchUpdate {
   readonly end?: "all" | "full";
 }
 
-/** A value as UTF-8 text, or as base64 if it is binary. */
-export interface ValueText {
-  readonly text: string;
-  readonly encoding: "utf-8" | "base64";
-  readonly bytes: number;
-}
-
 export interface StoredKey extends NamedKey {
-  readonly value: ValueText;
+  readonly value: StoredValue;
   readonly createRevision: number;
   readonly modRevision: number;
   /** Number of writes since the key was created. */
@@ -66,7 +62,7 @@ export interface PutRequest {
   /** ID of an existing key. For a new key, send the text that the user entered as `name` instead. */
   readonly key?: KeyId;
   readonly name?: string;
-  readonly value: Pick<ValueText, "text" | "encoding">;
+  readonly value: Pick<StoredValue, "text" | "encoding">;
   readonly revision: number;
 }
 
@@ -118,35 +114,6 @@ export interface KeyChange extends NamedKey {
   /** A truncated preview of the value. */
   readonly value?: string;
   readonly bytes?: number;
-}
-
-/** When a change was made, by whom, and why. etcd does not record this. */
-export interface Attribution {
-  /** ISO 8601. */
-  readonly time: string;
-  readonly user?: string;
-  readonly address?: string;
-  readonly cause: "request" | "lease-expired" | "lease-revoked";
-}
-
-/** A put or delete in the history of a key. */
-export type KeyVersion = { readonly attribution?: Attribution } & (
-  | {
-      readonly kind: "put";
-      readonly revision: number;
-      /** 1 for the put that created the key. */
-      readonly version: number;
-      readonly value: ValueText;
-      readonly leaseId: string | undefined;
-    }
-  | { readonly kind: "delete"; readonly revision: number }
-);
-
-export interface KeyHistory {
-  /** Newest first. */
-  readonly versions: readonly KeyVersion[];
-  /** Why the history ends where it does. */
-  readonly before: "nothing" | "compacted" | "more" | "unknown";
 }
 
 /** The mod revision of a key, or 0 if the key does not exist. */

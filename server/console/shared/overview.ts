@@ -1,5 +1,6 @@
 // Response types of the overview API. Times are ages in milliseconds rather than timestamps, because the browser's
 // clock may differ from the console's.
+import type { TranslatedFinding } from "./explanation.ts";
 
 export interface Overview {
   /** Absent until a member has responded. */
@@ -9,19 +10,11 @@ export interface Overview {
   /** How long the console has been polling without interruption. */
   readonly watchedMs: number;
   /** Results of the health checks, most severe first. */
-  readonly findings: readonly OverviewFinding[];
+  readonly findings: readonly TranslatedFinding[];
   readonly members: readonly OverviewMember[];
   /** Newest first. */
   readonly leaderChanges: readonly LeaderChange[];
   readonly timeline: Timeline;
-}
-
-export interface OverviewFinding {
-  readonly code: string;
-  readonly level: "good" | "note" | "warning" | "problem";
-  readonly text: string;
-  /** A suggested shell command. */
-  readonly advice?: string | undefined;
 }
 
 export interface OverviewMember {

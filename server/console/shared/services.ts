@@ -49,7 +49,7 @@ export interface ServiceListUpdate {
 export interface CheckRow {
   readonly id: string;
   readonly name: string;
-  readonly target?: string;
+  readonly target?: string | undefined;
   readonly status: "passing" | "warning" | "critical";
   readonly output: string;
 }
@@ -58,7 +58,7 @@ export interface CheckRow {
 export interface InstanceRow {
   readonly key: string;
   /** Registration ID; absent for instances registered by other client libraries. */
-  readonly instanceId?: string;
+  readonly instanceId?: string | undefined;
   readonly address: string;
   /** The ID that the instance registered with, which defaults to its address. */
   readonly id: string;
@@ -73,21 +73,21 @@ export interface InstanceRow {
    */
   readonly health: "alive" | "overdue" | "unbound" | "leaving" | "unhealthy" | "drained";
   /** Why the instance is unhealthy or drained. */
-  readonly reason?: string;
+  readonly reason?: string | undefined;
   readonly checks: readonly CheckRow[];
   /**
    * Time since registration, based on the instance's own clock; absent for instances registered by other client
    * libraries.
    */
-  readonly ageMs?: number;
+  readonly ageMs?: number | undefined;
   /** Remaining TTL of its lease. */
-  readonly remainingMs?: number;
+  readonly remainingMs?: number | undefined;
   /** Granted TTL of its lease. */
-  readonly ttlMs?: number;
-  readonly leaseId?: string;
+  readonly ttlMs?: number | undefined;
+  readonly leaseId?: string | undefined;
   readonly weight: number;
-  readonly version?: string;
-  readonly zone?: string;
+  readonly version?: string | undefined;
+  readonly zone?: string | undefined;
   readonly tags: readonly string[];
   /** JSON-encoded metadata. */
   readonly metadata: string;
@@ -115,12 +115,12 @@ export interface DrainResponse {
 export interface Departure {
   readonly address: string;
   readonly id: string;
-  readonly version?: string;
-  readonly zone?: string;
+  readonly version?: string | undefined;
+  readonly zone?: string | undefined;
   /** `deregistered`: graceful deregistration. `vanished`: the lease expired or the key was deleted. */
   readonly how: "deregistered" | "vanished";
-  /** Time since removal; absent if it is known only from MVCC history, which has no timestamps. */
-  readonly goneMs?: number;
+  /** Time since removal. */
+  readonly goneMs: number;
   readonly revision: string;
 }
 

@@ -1,14 +1,14 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
 import { bytesCodec, type Client, type Compare, compare, type KeyInfo, op } from "../../../sdk/index.ts";
+import { batchesOf } from "../../lib/batches.ts";
 import { bytesOf } from "../../lib/byte-string.ts";
 import { named } from "../keys/key-id.ts";
 import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
 import type { Entry } from "./entries.ts";
 
 /** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
-const maxBatchKeys = 60;
-const maxBatchBytes = 512 * 1024;
+const batchLimits = { maxItems: 60, maxBytes: 512 * 1024 };
 const maxExamples = 100;
 /** Attempts per batch when concurrent writes make its transaction fail. */
 const maxAttempts = 5;
@@ -36,7 +36,7 @@ export async function importKeys(
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   counts.leased = entries.length - wanted.length;
   let revision = Number.POSITIVE_INFINITY;
-  for (const batch of batchesOf(wanted)) {
+  for await (const batch of batchesOf(wanted, batchLimits, ({ key, value }) => key.length + value.length)) {
     const done = await importBatch(client, batch, options);
     revision = Math.min(revision, done.revision);
     for (const { entry, kind } of done.compared) {
@@ -47,22 +47,6 @@ export async function importKeys(
   if (!Number.isFinite(revision))
     revision = Number((await client.maintenance.status({ signal: options.signal })).header.revision);
   return { revision, counts, examples };
-}
-
-function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
-  let batch: Entry[] = [];
-  let size = 0;
-  for (const entry of entries) {
-    const bytesMore = entry.key.length + entry.value.length;
-    if (batch.length === maxBatchKeys || (batch.length > 0 && size + bytesMore > maxBatchBytes)) {
-      yield batch;
-      batch = [];
-      size = 0;
-    }
-    batch.push(entry);
-    size += bytesMore;
-  }
-  if (batch.length > 0) yield batch;
 }
 
 interface BatchResult {

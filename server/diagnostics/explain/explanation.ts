@@ -1,10 +1,10 @@
 // Types and helpers shared by all explainers.
 import { type HolderInfo, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
-import { type Client, ClientError } from "../../../sdk/index.ts";
+import type { Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
 import { type Finding, finding } from "../finding.ts";
-import type { KeyHistory } from "../history.ts";
+import type { KeyHistory } from "../history-types.ts";
 
 export type Kind = "lock" | "election" | "queue" | "service" | "lease" | "key";
 
@@ -135,5 +135,3 @@ const decoder = new TextDecoder();
 export const textOf = (value: Uint8Array): string => decoder.decode(value);
 
 export const holderOf = (value: Uint8Array): HolderInfo | undefined => parseHolder(textOf(value));
-
-export const isDenied = (error: unknown): boolean => error instanceof ClientError && error.code === "PERMISSION_DENIED";

@@ -1,7 +1,6 @@
-// Explains a key: its value, its history and the recipe that it belongs to.
-import { bytesCodec } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
-import { type KeyVersion, readHistory, type StoredValue } from "../history.ts";
+import { readHistory } from "../history.ts";
+import type { KeyVersion, StoredValue } from "../history-types.ts";
 import type { ExplainContext, Explanation } from "./explanation.ts";
 import { identify, near } from "./names.ts";
 
@@ -16,28 +15,20 @@ export async function explainKey({ client, name, signal }: ExplainContext): Prom
   const findings: Finding[] = [];
   if (newest.kind === "delete") findings.push(finding("warning", "key.none", { key: name }), versionFinding(newest));
   else {
-    const { value, revision, version, leaseId } = newest;
+    const { value, revision, version, leaseId: lease } = newest;
     findings.push(finding("good", "key.value", { key: name, value: shown(value), revision, version }));
-    if (leaseId !== undefined) findings.push(...(await leaseFindings({ client, signal }, leaseId)));
-    const info = await client.kv.get(name, { codec: bytesCodec, signal });
-    const known = info === undefined ? undefined : await identify(client, info, signal);
+    const info = lease === undefined ? undefined : await client.lease.timeToLive(BigInt(`0x${lease}`), { signal });
+    if (lease !== undefined && info !== undefined) {
+      const leftSeconds = info.remainingMs / 1000;
+      findings.push(finding("note", "key.lease", { lease, leftSeconds }, `quorate explain lease ${lease}`));
+    }
+    const known = await identify(client, name, signal);
     if (known !== undefined && known.kind !== "key") findings.push(near(known));
   }
   findings.push(...older.map(versionFinding));
   if (history.before === "compacted") findings.push(finding("note", "history.compacted", {}));
   if (history.before === "more") findings.push(finding("note", "key.more", {}));
   return { kind: "key", name, isThere: true, findings, parties: [], history };
-}
-
-async function leaseFindings(
-  { client, signal }: Pick<ExplainContext, "client" | "signal">,
-  lease: string,
-): Promise<readonly Finding[]> {
-  const info = await client.lease.timeToLive(BigInt(`0x${lease}`), { signal });
-  if (info === undefined) return [];
-  return [
-    finding("note", "key.lease", { lease, leftSeconds: info.remainingMs / 1000 }, `quorate explain lease ${lease}`),
-  ];
 }
 
 const versionFinding = (version: KeyVersion): Finding =>

@@ -1,6 +1,5 @@
 // Explains a lease: its remaining TTL and attached keys.
 
-import { bytesCodec } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
@@ -26,10 +25,9 @@ export async function explainLease(context: ExplainContext): Promise<Explanation
     return answer(false, [finding("warning", "lease.none", { lease: name }, "quorate lease list")]);
   const listed = await Promise.all(
     lease.keys.slice(0, maxListed).map(async (key) => {
-      const info = await client.kv.get(key, { codec: bytesCodec, signal });
-      const known = info === undefined ? undefined : await identify(client, info, signal);
-      const next = known === undefined ? "" : `quorate explain ${known.kind} ${shellQuotePositional(known.name)}`;
-      return finding("note", "lease.key", { key }, next === "" ? undefined : next);
+      const known = await identify(client, key, signal);
+      const next = known && `quorate explain ${known.kind} ${shellQuotePositional(known.name)}`;
+      return finding("note", "lease.key", { key }, next);
     }),
   );
   const count = lease.keys.length - listed.length;

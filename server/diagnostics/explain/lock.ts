@@ -101,7 +101,7 @@ async function readReadWriteLock(
 ): Promise<Queue | undefined> {
   const form = /^(read|write)(-|\/\1-)/;
   if (!keys.some((info) => isSessionKey(info) && form.test(info.key.slice(name.length + 1)))) return undefined;
-  const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect(given(signal));
+  const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect({ signal });
   const writers = writer === undefined ? [] : [writer];
   const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };
   const isWriter = ({ key: own }: Participant): boolean => own.startsWith("write", name.length + 1);
@@ -123,13 +123,11 @@ async function readSemaphore(
   if (stored?.value.length !== 4) return undefined;
   const permits = Buffer.from(stored.value).readInt32BE();
   if (permits < 1) return undefined;
-  const { holders, waiters } = await new Semaphore(client, name, { permits }).inspect(given(signal));
+  const { holders, waiters } = await new Semaphore(client, name, { permits }).inspect({ signal });
   const values = { name, taken: holders.length, permits, waiters: waiters.length };
   const kind = [finding("note", "lock.semaphore", values)];
   return { holders, waiters, kind, isIn: (_, ahead) => ahead.length < permits };
 }
-
-const given = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { signal });
 
 function holderFinding({ who, token, since }: Participant, { name, nowMs }: ExplainContext): Finding {
   const askedSeconds = secondsSince(since, nowMs);

@@ -6,9 +6,10 @@ import { isRegistration, toEntry } from "../../../recipes/registry/records/regis
 import { bytesCodec, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { editDistance } from "../../lib/edit-distance.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
+import { ignoreCodes } from "../client-errors.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
-import { type ExplainContext, isDenied, type Kind, textOf } from "./explanation.ts";
+import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
 
 export { serviceOf } from "../../../recipes/registry/records/endpoint-record.ts";
 
@@ -57,9 +58,11 @@ async function resolveKind(
   return isService ? { kind: "service", name: entry.service } : { kind: "key", name: info.key };
 }
 
-/** Returns the kind and name of the object that a key belongs to. */
-export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal | undefined): Promise<Known> =>
-  resolveKind(client, guess(info), signal);
+/** Returns the kind and name of the object that a key belongs to, or `undefined` if the key does not exist. */
+export async function identify(client: Client, key: string, signal?: AbortSignal): Promise<Known | undefined> {
+  const info = await client.kv.get(key, { codec: bytesCodec, signal });
+  return info && resolveKind(client, guess(info), signal);
+}
 
 /** Maximum number of keys scanned in each range when searching for similar names. */
 const maxKeys = 2000;
@@ -69,7 +72,9 @@ const maxNear = 3;
 export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
   const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
   for (const range of rangesNear(name)) {
-    for (const info of await readKeys(client, range, signal)) {
+    // Do not suggest keys that the user cannot read.
+    const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreCodes("PERMISSION_DENIED"));
+    for (const info of page?.keys ?? []) {
       const candidate = guess(info);
       const distance = distanceOf(candidate.name, name);
       const id = `${candidate.kind} ${candidate.name}`;
@@ -94,20 +99,6 @@ export const near = ({ kind, name }: Known): Finding =>
 function rangesNear(name: string): readonly KeyRange[] {
   const prefixes = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
   return [{ prefix: name }, { prefix: `__${name}` }, ...prefixes.map((prefix) => ({ prefix })), { all: true }];
-}
-
-async function readKeys(
-  client: Client,
-  range: KeyRange,
-  signal: AbortSignal | undefined,
-): Promise<readonly KeyWithLease[]> {
-  try {
-    return (await listKeyLeases(client, range, { limit: maxKeys, signal })).keys;
-  } catch (error) {
-    // Do not suggest keys that the user cannot read.
-    if (isDenied(error)) return [];
-    throw error;
-  }
 }
 
 /** Returns 0 for equal names, and `undefined` for names that are too different to be confused. */

@@ -1,6 +1,7 @@
 // Serves DNS over UDP and TCP on the same port.
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
+import { once } from "node:events";
 import { createServer, isIPv6, type Server, type Socket } from "node:net";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
@@ -26,17 +27,17 @@ export class DnsServer {
   readonly #udp: UdpSocket;
   readonly #tcp: Server;
   readonly #connections = new Set<Socket>();
+  readonly #options: DnsServerOptions;
 
   private constructor(udp: UdpSocket, tcp: Server, options: DnsServerOptions) {
     this.#udp = udp;
     this.#tcp = tcp;
+    this.#options = options;
     this.port = udp.address().port;
-    const logger = options.logger.child("discovery/dns-server");
-    const onFault = (error: unknown): void => logger.log("error", "failed to handle DNS query", { error });
-    udp.on("error", onFault);
-    tcp.on("error", onFault);
-    this.#serveUdp(options, onFault);
-    tcp.on("connection", (socket) => this.#serveTcp(socket, options, onFault));
+    udp.on("error", this.#onFault);
+    tcp.on("error", this.#onFault);
+    this.#serveUdp();
+    tcp.on("connection", (socket) => this.#serveTcp(socket));
   }
 
   static async start(options: DnsServerOptions): Promise<DnsServer> {
@@ -63,27 +64,30 @@ export class DnsServer {
     ]);
   }
 
-  #serveUdp({ responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
-    const udp = this.#udp;
-    const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
-    // Send errors are ignored: UDP clients retry lost responses.
-    const send = (answer: Buffer | undefined, port: number, address: string): void => {
-      if (answer !== undefined) udp.send(answer, port, address, ignore);
-    };
-    udp.on("message", (packet, { port, address }) => {
+  readonly #onFault = (error: unknown): void =>
+    this.#options.logger.child("discovery/dns-server").log("error", "failed to handle DNS query", { error });
+
+  #respond(packet: Buffer, isTcp: boolean, send: (answer: Buffer | undefined) => void): void {
+    try {
+      const answer = this.#options.responder.respond(packet, isTcp);
+      if (answer instanceof Promise) answer.then(send).catch(this.#onFault);
+      else send(answer);
+    } catch (error) {
+      this.#onFault(error);
+    }
+  }
+
+  #serveUdp(): void {
+    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
+    this.#udp.on("message", (packet, { port, address }) => {
       questions.add(1);
-      try {
-        const answer = responder.respond(packet, false);
-        if (answer instanceof Promise) answer.then((late) => send(late, port, address)).catch(onFault);
-        else send(answer, port, address);
-      } catch (error) {
-        onFault(error);
-      }
+      // Send errors are ignored: UDP clients retry lost responses.
+      this.#respond(packet, false, (answer) => answer && this.#udp.send(answer, port, address, ignore));
     });
   }
 
-  #serveTcp(socket: Socket, { responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
-    const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
+  #serveTcp(socket: Socket): void {
+    const questions = this.#options.metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
     this.#connections.add(socket);
     socket.setTimeout(maxIdleMs, () => socket.destroy());
     socket.on("error", () => socket.destroy());
@@ -101,13 +105,7 @@ export class DnsServer {
     });
     const reader = new MessageReader((packet) => {
       questions.add(1);
-      try {
-        const answer = responder.respond(packet, true);
-        if (answer instanceof Promise) answer.then(send).catch(onFault);
-        else send(answer);
-      } catch (error) {
-        onFault(error);
-      }
+      this.#respond(packet, true, send);
     });
     socket.on("data", (bytes) => reader.read(bytes));
   }
@@ -115,7 +113,7 @@ export class DnsServer {
 
 const ignore = (): void => undefined;
 
-function bindUdp(host: string, port: number): Promise<UdpSocket> {
+async function bindUdp(host: string, port: number): Promise<UdpSocket> {
   const family = isIPv6(host) ? 6 : 4;
   const udp = createSocket({
     type: family === 6 ? "udp6" : "udp4",
@@ -123,23 +121,16 @@ function bindUdp(host: string, port: number): Promise<UdpSocket> {
     // Responses go to IP addresses. Node's default lookup would defer every send by one event loop iteration.
     lookup: (address, _, done) => done(null, address, family),
   });
-  return new Promise((resolve, reject) => {
-    udp.once("error", reject);
-    udp.bind(port, host, () => {
-      udp.off("error", reject);
-      resolve(udp);
-    });
-  });
+  // With this lookup, `bind` emits its event synchronously, so subscribe first.
+  const listening = once(udp, "listening");
+  udp.bind(port, host);
+  await listening;
+  return udp;
 }
 
-function bindTcp(host: string, port: number): Promise<Server> {
+async function bindTcp(host: string, port: number): Promise<Server> {
   const tcp = createServer();
   tcp.maxConnections = maxConnections;
-  return new Promise((resolve, reject) => {
-    tcp.once("error", reject);
-    tcp.listen(port, host, () => {
-      tcp.off("error", reject);
-      resolve(tcp);
-    });
-  });
+  await once(tcp.listen(port, host), "listening");
+  return tcp;
 }

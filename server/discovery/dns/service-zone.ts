@@ -7,8 +7,8 @@
 //   0a000007.addr.quorate            10.0.0.7, because an SRV target must be a name
 // The datacenter name may appear between `service` and the domain.
 import { isIP, isIPv6 } from "node:net";
+import { fieldsOf } from "../../lib/json-fields.ts";
 import type { Instance } from "../instance.ts";
-import { fieldsOf } from "../instance.ts";
 import { integerWeights } from "../integer-weights.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { addressToHex, canonical, hexToAddress } from "./address-names.ts";

@@ -4,8 +4,8 @@
 import { isIP, isIPv6 } from "node:net";
 import { AuthError, bytesCodec, type Client, type Collection } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { parseFields } from "../../lib/json-fields.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { fieldsOf } from "../instance.ts";
 import { canonical } from "./address-names.ts";
 import {
   type Authority,
@@ -156,13 +156,7 @@ export class SkyDnsZone implements Zone {
 const decoder = new TextDecoder();
 
 function readEntry(name: string, value: Uint8Array, ttlSeconds: number): Entry | undefined {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(decoder.decode(value));
-  } catch {
-    return undefined;
-  }
-  const { host, port, priority, weight, text, ttl, mail } = fieldsOf(parsed);
+  const { host, port, priority, weight, text, ttl, mail } = parseFields(decoder.decode(value));
   const entry: Entry = {
     name,
     host: typeof host === "string" ? canonical(host.replace(/\.$/, "")) : "",

@@ -6,6 +6,7 @@ import { setMaxListeners } from "node:events";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 import type { Clock } from "../../lib/clock.ts";
+import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 
 export interface UpstreamServer {
@@ -95,8 +96,6 @@ export class Upstream {
 
 /** Whether the RCODE is SERVFAIL, NOTIMP or REFUSED, none of which proves that the name is absent. */
 const isServerError = (answer: Buffer): boolean => [2, 4, 5].includes(answer[3]! & 0x0f);
-
-const isTruncated = (answer: Buffer): boolean => (answer[2]! & 0x02) !== 0;
 
 /** Whether a packet is a response with the query's ID and question, compared case-insensitively. */
 function isAnswerTo(answer: Buffer, query: Buffer): boolean {

@@ -25,12 +25,9 @@ import { ResponseCache } from "./response-cache.ts";
 import { findRoute, type Route } from "./route.ts";
 import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 
-export interface DiscoveryHttpOptions {
-  readonly view: RegistryView;
+export interface HttpOptions {
   /** Port 0 selects a free port. */
   readonly address: { readonly host: string; readonly port: number };
-  /** The datacenter name reported to Consul clients. */
-  readonly datacenter: string;
   /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
   /** Web origins and host names that are accepted besides the listener's own. Default: none. */
@@ -39,6 +36,12 @@ export interface DiscoveryHttpOptions {
   readonly consul?: ConsulFeatures | undefined;
   /** Default: all callers and instances are on this host. */
   readonly localHost?: LocalHost | undefined;
+}
+
+export interface DiscoveryHttpOptions extends HttpOptions {
+  readonly view: RegistryView;
+  /** The datacenter name reported to Consul clients. */
+  readonly datacenter: string;
   readonly metrics: MetricsPage;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -94,12 +97,12 @@ export class DiscoveryHttp {
       ...prometheusRoutes(view, this.#recent),
       ...pageRoutes({ view, recent: this.#recent, metrics, url }),
     ];
-    const limits = {
+    const settings = {
       maxHeaderSize: maxHeaderBytes,
       headersTimeout: headersTimeoutMs,
       requestTimeout: requestTimeoutMs,
+      keepAliveTimeout: idleTimeoutMs,
     };
-    const settings = { ...limits, keepAliveTimeout: idleTimeoutMs };
     const onRequest = (request: IncomingMessage, response: ServerResponse): void => void this.#serve(request, response);
     this.#server =
       tls === undefined ? createServer(settings, onRequest) : createTlsServer({ ...settings, ...tls }, onRequest);

@@ -1,5 +1,7 @@
 // Converts metadata for APIs that support only string values.
-import { fieldsOf, type Instance } from "../instance.ts";
+
+import { fieldsOf } from "../../lib/json-fields.ts";
+import type { Instance } from "../instance.ts";
 
 /** Fields that have dedicated representations. */
 const shownElsewhere = new Set(["tags", "ports"]);

@@ -1,6 +1,8 @@
 // Prometheus HTTP service discovery. Prometheus rejects the whole list if it has an unknown field or a label value that
 // is not a string.
-import { fieldsOf, type Instance, isPort } from "../instance.ts";
+
+import { fieldsOf } from "../../lib/json-fields.ts";
+import { type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { textsOfMetadata } from "./metadata-strings.ts";
 import type { HttpRequest } from "./request.ts";

@@ -27,7 +27,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
     clusterTls: tls,
     host: "127.0.0.1",
     port: 0,
-    hostNames: new Set(hostNames),
+    hostNames,
     canWrite,
     assetsDir: join(repositoryRoot, "dist", "server", "console", "assets"),
     version: "test",

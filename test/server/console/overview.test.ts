@@ -185,7 +185,7 @@ test("the slow disk warning clears once recent fsyncs are fast", async () => {
         { seconds: 0.001, count: quick },
         { seconds: 1, count: quick + slow },
       ];
-      const diskSync = { count: quick + slow, sumSeconds: 0, buckets };
+      const diskSync = { count: quick + slow, buckets };
       return { ...member, metrics: { ...member.metrics!, readAtMs, diskSync } };
     }),
   });

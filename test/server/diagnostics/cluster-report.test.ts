@@ -50,7 +50,7 @@ eachTarget((world) => {
     const [rates] = ratesBetween(before, after);
     assert(rates !== undefined);
     assert(rates.requestsPerSecond! * rates.seconds >= 20);
-    assert(rates.diskSyncSeconds !== undefined && rates.diskSyncSeconds.p99 > 0);
+    assert(rates.diskSyncP99Seconds !== undefined && rates.diskSyncP99Seconds > 0);
     assert.deepEqual(ratesBetween(after, before), []);
   });
 
@@ -185,7 +185,6 @@ test("an abort signal cancels a report", async () => {
 
 const histogram = (...counts: readonly number[]): Histogram => ({
   count: counts.at(-1)!,
-  sumSeconds: 0,
   buckets: counts.slice(0, -1).map((count, index) => ({ seconds: 2 ** index, count })),
 });
 
@@ -224,7 +223,7 @@ test("metrics parsing sums series, filters by label and leaves missing metrics u
     ].join("\n"),
     0,
   );
-  assert.deepEqual(metrics.latency, { count: 9, sumSeconds: 0, buckets: [{ seconds: 0.1, count: 7 }] });
+  assert.deepEqual(metrics.latency, { count: 9, buckets: [{ seconds: 0.1, count: 7 }] });
   assert.equal(metrics.descriptorsOpen, 12);
   assert.equal(metrics.maxDescriptors, 1_048_576);
   assert.equal(metrics.diskSync, undefined);

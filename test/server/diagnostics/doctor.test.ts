@@ -19,14 +19,14 @@ const nowMs = Date.parse("2030-06-01T12:00:00Z");
 const gigabyte = 1024 ** 3;
 
 const status: StatusReport = {
-  ...{ tookMs: 2, revision: 900, leaderId: "a1", raftTerm: 3, raftIndex: 1000, appliedIndex: 1000, lag: 0 },
+  ...{ tookMs: 2, revision: 900, leaderId: "a1", raftIndex: 1000, lag: 0 },
   ...{ dbSizeBytes: gigabyte / 2, dbSizeInUseBytes: gigabyte / 2, usedBytes: gigabyte / 2, quotaBytes: 2 * gigabyte },
   errors: [],
 };
 const metrics: MemberMetrics = {
   ...readMemberMetrics("", 0),
   startedAtMs: nowMs - 10 * dayMs,
-  diskSync: { count: 1000, sumSeconds: 2, buckets: [{ seconds: 0.004, count: 1000 }] },
+  diskSync: { count: 1000, buckets: [{ seconds: 0.004, count: 1000 }] },
   ...{ leaderChanges: 2, descriptorsOpen: 40, maxDescriptors: 1000 },
 };
 
@@ -87,7 +87,7 @@ test("a healthy cluster has only good findings", () => {
 });
 
 const looseStore = { dbSizeBytes: gigabyte, dbSizeInUseBytes: gigabyte / 4 };
-const slowDisk = { diskSync: { count: 1000, sumSeconds: 9, buckets: [{ seconds: 0.256, count: 1000 }] } };
+const slowDisk = { diskSync: { count: 1000, buckets: [{ seconds: 0.256, count: 1000 }] } };
 
 /** Each case has one fault, with the expected codes and advice. */
 const cases: readonly (readonly [string, PatientChange, readonly string[], string?])[] = [

@@ -83,7 +83,7 @@ export const reconnectDelay = (attempt: number): Promise<void> =>
  */
 export function useStream<T>(
   path: string | undefined,
-  { onStart, onMessage }: { onStart(): void; onMessage(line: T): void },
+  { onStart, onMessage }: { onStart?(): void; onMessage(line: T): void },
 ): RequestError | undefined {
   const [error, setError] = useState<RequestError>();
   const handlers = useRef({ onStart, onMessage });
@@ -99,7 +99,7 @@ export function useStream<T>(
         try {
           let isFirst = true;
           for await (const line of lines<T>(path, { signal, isBackground: true })) {
-            if (isFirst) handlers.current.onStart();
+            if (isFirst) handlers.current.onStart?.();
             isFirst = false;
             attempt = 0;
             setError(undefined);

@@ -1,7 +1,7 @@
 // Duration formatting, and a ticking clock for relative times.
 
 import { signal } from "@preact/signals";
-import { language } from "./language.ts";
+import { language, texts } from "./language.ts";
 
 /** The current time in milliseconds since the Unix epoch, updated every second while the tab is visible. */
 export const now = signal(Date.now());
@@ -29,6 +29,11 @@ export function duration(ms: number): string {
   formats.set(name, format);
   return format.format(Math.trunc(ms / unitMs));
 }
+
+const text = texts({ en: (age: string) => `${age} ago`, zh: (age) => `${age}前` });
+
+/** Formats the time since an event, such as "3 min ago". */
+export const ago = (ms: number): string => text()(duration(ms));
 
 /** Formats a latency with two significant digits, such as `0.4 ms`, `38 ms` or `1.2 s`. */
 export function shortTime(ms: number): string {

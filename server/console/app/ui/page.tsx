@@ -1,7 +1,9 @@
 // Layout components shared by all pages.
 import type { ComponentChildren, JSX } from "preact";
 import { useId } from "preact/hooks";
+import { Link } from "../lib/router.tsx";
 import type { Level } from "./notice.tsx";
+import { TruncatedText } from "./truncated-text.tsx";
 
 export interface PageProps {
   readonly title: ComponentChildren;
@@ -18,6 +20,18 @@ export function Page({ title, actions, children }: PageProps): JSX.Element {
         {actions !== undefined && <div class="actions">{actions}</div>}
       </div>
       {children}
+    </>
+  );
+}
+
+/** The title of a detail page: a link to its list, then the name. */
+export function Trail({ to, list, name }: { to: string; list: string; name: string }): JSX.Element {
+  return (
+    <>
+      <span class="trail">
+        <Link to={to}>{list}</Link> /{" "}
+      </span>
+      <TruncatedText>{name}</TruncatedText>
     </>
   );
 }

@@ -53,14 +53,8 @@ const leaderGraceMs = 5000;
 const uncachedParameters = new Set(["token", "index", "wait", "stale", "consistent", "max_stale", "cached"]);
 
 export class ConsulApi {
-  readonly #view: RegistryView;
-  readonly #localHost: LocalHost;
-  readonly #datacenter: string;
-  readonly #clock: Clock;
-  readonly #random: Random;
-  readonly #held: BlockingQueries<Subject | symbol>;
+  readonly #options: ConsulApiOptions;
   readonly #catalog: ConsulCatalog;
-  readonly #recent: ResponseCache;
   readonly #callers: Callers | undefined;
   readonly #agent: ConsulAgent | undefined;
   readonly #kv: ConsulKv;
@@ -68,13 +62,7 @@ export class ConsulApi {
 
   constructor(options: ConsulApiOptions) {
     const { view, localHost, datacenter, features, held, recent, clock, random } = options;
-    this.#view = view;
-    this.#localHost = localHost;
-    this.#datacenter = datacenter;
-    this.#clock = clock;
-    this.#random = random;
-    this.#held = held;
-    this.#recent = recent;
+    this.#options = options;
     this.#catalog = new ConsulCatalog(view, (subjects) => held.onChanged(subjects));
     const readings = new Readings({ view, catalog: this.#catalog, datacenter, clock });
     const logger = createSampledLogger(options.logger, clock).child("discovery/consul-api");
@@ -97,7 +85,7 @@ export class ConsulApi {
       ...unsupportedRoutes,
       ...(this.#agent?.routes ?? disabledAgentRoutes(logger)),
       { path: "/v1/agent/self", handle: (request) => this.#self(request) },
-      this.#constant("/v1/catalog/datacenters", [datacenter]),
+      { path: "/v1/catalog/datacenters", handle: ({ query }) => json(formatJson([datacenter], query)) },
       this.#reading("/v1/catalog/services", (...args) => readings.services(...args)),
       this.#reading("/v1/catalog/service/", (...args) => readings.serviceInstances(...args)),
       this.#reading("/v1/catalog/nodes", (...args) => readings.nodes(...args)),
@@ -111,7 +99,7 @@ export class ConsulApi {
 
   /** Fails all blocking queries, so that clients keep their last result. */
   close(): void {
-    this.#held.close();
+    this.#options.held.close();
     this.#catalog.close();
     this.#agent?.close();
   }
@@ -122,34 +110,34 @@ export class ConsulApi {
   }
 
   #readKv(request: HttpRequest, key: string): Promise<HttpResponse> {
-    checkReadParameters(request, this.#datacenter);
+    checkReadParameters(request, this.#options.datacenter);
     return this.#kv.get(request, key);
   }
 
   /** A node is named after the host of its instances, so this server's own node is named after its address. */
   async #nodeName(): Promise<string> {
-    return (await this.#localHost.address()) ?? hostname();
+    return (await this.#options.localHost.address()) ?? hostname();
   }
 
   async #self({ query }: HttpRequest): Promise<HttpResponse> {
     const name = await this.#nodeName();
-    const self = { Config: { Datacenter: this.#datacenter, NodeName: name }, Member: { Name: name, Addr: name } };
+    const self = {
+      Config: { Datacenter: this.#options.datacenter, NodeName: name },
+      Member: { Name: name, Addr: name },
+    };
     return json(formatJson(self, query));
   }
 
-  #constant(path: string, value: unknown): Route {
-    return { path, handle: ({ query }) => json(formatJson(value, query)) };
-  }
-
   #reading(path: string, find: (name: string, query: URLSearchParams) => Reading | Promise<Reading>): Route {
+    const { view, recent, datacenter } = this.#options;
     const handle = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
       const { query } = request;
       if (path.endsWith("/") && name === "") throw new HttpError(400, `Missing name: expected ${path}NAME`);
-      this.#recent.assertReady();
-      checkReadParameters(request, this.#datacenter);
+      recent.assertReady();
+      checkReadParameters(request, datacenter);
       const maxStaleMs = parseMaxStaleMs(query);
       const checkedStaleForMs = (): number => {
-        if (this.#view.staleForMs() <= maxStaleMs) return this.#view.staleForMs();
+        if (view.staleForMs() <= maxStaleMs) return view.staleForMs();
         throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
       };
       checkedStaleForMs();
@@ -162,7 +150,7 @@ export class ConsulApi {
       const staleForMs = checkedStaleForMs();
       const parameters = new URLSearchParams([...query].filter(([parameter]) => !uncachedParameters.has(parameter)));
       return {
-        ...json(this.#recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
+        ...json(recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
         headers: {
           "X-Consul-Index": String(this.#catalog.indexOf(reading.subject)),
           "X-Consul-KnownLeader": String(staleForMs === 0),
@@ -175,14 +163,15 @@ export class ConsulApi {
 
   /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
   async #untilChanged(subject: Subject, { query, signal }: HttpRequest): Promise<void> {
+    const { view, held, clock, random } = this.#options;
     const seen = Number(parseIndex(query.get("index")));
-    const endMs = this.#clock.nowMs() + parseWaitMs(query.get("wait"), this.#random.next());
+    const endMs = clock.nowMs() + parseWaitMs(query.get("wait"), random.next());
     while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
-      const restMs = endMs - this.#clock.nowMs();
+      const restMs = endMs - clock.nowMs();
       if (restMs <= 0) return;
-      const isUnknownIndex = seen > this.#view.horizon;
-      await this.#held.hold(subject, isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs, signal);
-      if (isUnknownIndex && seen > this.#view.horizon) return;
+      const isUnknownIndex = seen > view.horizon;
+      await held.hold(subject, isUnknownIndex ? Math.min(restMs, unknownIndexWaitMs) : restMs, signal);
+      if (isUnknownIndex && seen > view.horizon) return;
     }
   }
 }

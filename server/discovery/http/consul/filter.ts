@@ -1,6 +1,7 @@
 // Evaluates Consul filter expressions, such as
 //   Service.Tags contains "v2" and not (Node.Meta.zone == "eu-1" or Service.Meta["team"] is empty)
-import { fieldsOf } from "../../instance.ts";
+
+import { fieldsOf } from "../../../lib/json-fields.ts";
 import { HttpError } from "../response.ts";
 
 export type Filter = (record: object) => boolean;

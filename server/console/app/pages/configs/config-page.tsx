@@ -6,12 +6,10 @@ import type { ConfigDetail, ConfigRollout } from "../../../shared/configs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
-import { Link } from "../../lib/router.tsx";
 import { Command } from "../../ui/command.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
-import { Page, Section } from "../../ui/page.tsx";
-import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { Page, Section, Trail } from "../../ui/page.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { type Action, ActionDialog } from "./action-dialog.tsx";
 import { History } from "./history.tsx";
@@ -63,14 +61,6 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
   const [action, setAction] = useState<Action>();
   const stableVersion = value?.stable?.version ?? 0;
   const t = text();
-  const title = (
-    <>
-      <span class="trail">
-        <Link to="/configs">{t.configs}</Link> /{" "}
-      </span>
-      <TruncatedText>{name}</TruncatedText>
-    </>
-  );
   const publish = session.value?.canWrite && value !== undefined && value.rollout?.stage !== "canary" && (
     <button type="button" class="primary" onClick={() => setEditedVersion(stableVersion)}>
       {t.publish}
@@ -82,7 +72,7 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
     reload();
   };
   return (
-    <Page title={title} actions={publish}>
+    <Page title={<Trail to="/configs" list={t.configs} name={name} />} actions={publish}>
       <Progress error={detail.error} loadedAtMs={detail.loadedAtMs} />
       {value?.history.length === 0 && (
         <EmptyState

@@ -5,13 +5,13 @@ import type { ConfigList, ConfigRow } from "../../../shared/configs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
-import { Link, navigate, pathTo } from "../../lib/router.tsx";
+import { navigate, pathTo } from "../../lib/router.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { SearchField } from "../../ui/search-field.tsx";
-import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";
 import { ConfigPage } from "./config-page.tsx";
 import { Age } from "./parts.tsx";
 import { PublishDialog } from "./publish-dialog.tsx";
@@ -124,14 +124,7 @@ function ConfigTable({ rows }: { readonly rows: readonly ConfigRow[] }): JSX.Ele
         rows={rows}
         keyOf={({ name }) => name}
         columns={[
-          {
-            title: t.name,
-            cell: ({ name }) => (
-              <Link to={pathTo("configs", name)}>
-                <TruncatedText>{name}</TruncatedText>
-              </Link>
-            ),
-          },
+          { title: t.name, cell: ({ name }) => <NameLink to={pathTo("configs", name)} name={name} /> },
           { title: t.stable, cell: ({ stable }) => stable?.version ?? "—" },
           {
             title: t.canary,

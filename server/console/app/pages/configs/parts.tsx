@@ -4,14 +4,13 @@ import type { ConfigDiff, ConfigIssueRow, ReleaseValues } from "../../../shared/
 import { language, texts } from "../../lib/language.ts";
 import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { duration, now } from "../../lib/time.ts";
+import { ago, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {
-    ago: (age: string) => `${age} ago`,
     same: "No differences.",
     changes: "Changes",
     path: "Path",
@@ -22,7 +21,6 @@ const text = texts({
     ignored: "The applications may ignore these values:",
   },
   zh: {
-    ago: (age) => `${age}前`,
     same: "没有差异。",
     changes: "变更",
     path: "路径",
@@ -50,7 +48,7 @@ export function Age({ time }: { readonly time: string }): JSX.Element {
   if (Number.isNaN(atMs)) return <>—</>;
   return (
     <time dateTime={time} title={new Date(atMs).toLocaleString(language.value)}>
-      {text().ago(duration(Math.max(0, now.value - atMs)))}
+      {ago(Math.max(0, now.value - atMs))}
     </time>
   );
 }

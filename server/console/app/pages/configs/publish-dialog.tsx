@@ -2,7 +2,7 @@
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { CanaryRequest, ConfigDiff, PreviewRequest, PublishRequest } from "../../../shared/configs.ts";
-import { post, type RequestError, toRequestError } from "../../lib/api.ts";
+import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { Choice } from "../../ui/choice.tsx";
@@ -86,18 +86,13 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const [edited, setEdited] = useState<string>();
   const [plainText, setPlainText] = useState("");
   const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: ConfigDiff }>();
-  const [error, setError] = useState<RequestError>();
+  const { error, run } = useMutation();
   const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
   const t = text();
   const review = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
-    setError(undefined);
     const request: PreviewRequest = { name, text: values ?? "", baseVersion, plainText: splitList(plainText) };
-    try {
-      setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request) });
-    } catch (reason) {
-      setError(toRequestError(reason));
-    }
+    await run(async () => setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request) }));
   };
   return (
     <Dialog title={t.title} onClose={onClose} isWide>

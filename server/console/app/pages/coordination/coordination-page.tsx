@@ -4,14 +4,14 @@ import type { ContenderInfo, Coordination, LockRow, QueueRow } from "../../../sh
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
+import { navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
-import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { NameLink } from "../../ui/truncated-text.tsx";
 import { ContenderName, HeldFor, kindName } from "./contender.tsx";
 import { LockPage } from "./lock-page.tsx";
 import { QueuePage } from "./queue-page.tsx";
@@ -128,14 +128,7 @@ function LockTable({ rows, elapsedMs: ms }: { readonly rows: readonly LockRow[];
         rows={rows}
         keyOf={({ kind, name }) => `${kind} ${name}`}
         columns={[
-          {
-            title: t.name,
-            cell: ({ name }) => (
-              <Link to={pathTo("coordination", name)}>
-                <TruncatedText>{name}</TruncatedText>
-              </Link>
-            ),
-          },
+          { title: t.name, cell: ({ name }) => <NameLink to={pathTo("coordination", name)} name={name} /> },
           { title: t.kind, isMinor: true, cell: ({ kind }) => <Badge>{kindName(kind)}</Badge> },
           { title: t.holder, cell: (row) => <Holders row={row} /> },
           {
@@ -189,11 +182,7 @@ function QueueTable({ rows }: { readonly rows: readonly QueueRow[] }): JSX.Eleme
         columns={[
           {
             title: t.name,
-            cell: ({ name }) => (
-              <Link to={`/coordination?queue=${encodeURIComponent(name)}`}>
-                <TruncatedText>{name}</TruncatedText>
-              </Link>
-            ),
+            cell: ({ name }) => <NameLink to={`/coordination?queue=${encodeURIComponent(name)}`} name={name} />,
           },
           { title: t.ready, isNumber: true, cell: ({ ready }) => count(ready) },
           { title: t.delayed, isNumber: true, isMinor: true, cell: ({ delayed }) => count(delayed) },

@@ -7,14 +7,12 @@ import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { Link } from "../../lib/router.tsx";
-import { duration, now } from "../../lib/time.ts";
+import { ago, duration, now } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Progress } from "../../ui/notice.tsx";
-import { Badge, Page, Section } from "../../ui/page.tsx";
-import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { Badge, Page, Section, Trail } from "../../ui/page.tsx";
 import { ContenderName, HeldFor, kindName, WaitsFor } from "./contender.tsx";
 import { ReleaseDialog } from "./release-dialog.tsx";
 
@@ -37,7 +35,6 @@ const text = texts({
     noWaiters: "No waiters.",
     noneEarlier: (age: string) => `No releases observed since monitoring started ${age} ago.`,
     gone: "Released",
-    ago: (age: string) => `${age} ago`,
     permits: (held: string, all: string) => `${held} of ${all} permits in use`,
     more: (n: string) => `${n} more are not shown.`,
     free: "Not locked",
@@ -62,7 +59,6 @@ const text = texts({
     noWaiters: "没有等待者。",
     noneEarlier: (age) => `自 ${age}前开始监控以来，未观察到释放。`,
     gone: "释放时间",
-    ago: (age) => `${age}前`,
     permits: (held, all) => `已占用 ${held} / ${all} 个许可`,
     more: (n) => `另有 ${n} 个未显示。`,
     free: "未加锁",
@@ -118,10 +114,7 @@ const shownLive =
 export function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly string[] }): JSX.Element {
   return (
     <>
-      <span class="trail">
-        <Link to="/coordination">{text().coordination}</Link> /{" "}
-      </span>
-      <TruncatedText>{name}</TruncatedText>{" "}
+      <Trail to="/coordination" list={text().coordination} name={name} />{" "}
       {kinds.map((kind) => (
         <Badge key={kind}>{kind}</Badge>
       ))}
@@ -223,7 +216,7 @@ function Earlier({
           keyOf={({ contender }) => `${contender.token} ${contender.key}`}
           columns={[
             { title: t.who, cell: ({ contender }) => <ContenderName contender={contender} /> },
-            { title: t.gone, cell: ({ goneMs }) => t.ago(duration(goneMs + elapsedMs)) },
+            { title: t.gone, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
             { title: t.token, isMinor: true, isNumber: true, cell: ({ contender }) => contender.token },
           ]}
         />

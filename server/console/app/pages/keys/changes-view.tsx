@@ -6,7 +6,7 @@ import { texts } from "../../lib/language.ts";
 import { useStream } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link } from "../../lib/router.tsx";
-import { duration, now } from "../../lib/time.ts";
+import { ago, now } from "../../lib/time.ts";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { toKey } from "./urls.ts";
@@ -22,7 +22,6 @@ const text = texts({
     interrupted: "The watch was interrupted. Some events may be missing.",
     waiting: "No events since the watch started.",
     kinds: { create: "created", update: "updated", delete: "deleted" },
-    ago: (time: string) => `${time} ago`,
     left: (changes: number) => `Events dropped because of the high write rate: ${count(changes)}`,
   },
   zh: {
@@ -35,7 +34,6 @@ const text = texts({
     interrupted: "监视曾中断，部分事件可能缺失。",
     waiting: "开始监视以来没有事件。",
     kinds: { create: "创建", update: "更新", delete: "删除" },
-    ago: (time: string) => `${time}前`,
     left: (changes: number) => `写入速率过高，已丢弃 ${count(changes)} 个事件。`,
   },
 });
@@ -105,7 +103,7 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
               </Badge>
               <Link to={toKey(change.id)}>{change.name.slice(0, 300)}</Link>
               <span class="value-start">{change.value}</span>
-              <small>{text().ago(duration(Math.max(0, now.value - change.atMs)))}</small>
+              <small>{ago(Math.max(0, now.value - change.atMs))}</small>
             </li>
           ))}
         </ol>

@@ -1,7 +1,7 @@
 // Unsaved edits. A draft survives navigation within the console, but not a change of user or a page reload: cluster
 // data is never written to browser storage.
 import { effect } from "@preact/signals";
-import type { KeyId, StoredKey, ValueText } from "../../../shared/keys.ts";
+import type { KeyId, StoredKey, StoredValue } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 
 export interface Draft {
@@ -9,10 +9,10 @@ export interface Draft {
   /** The key as it was when editing began. The write is conditional on its mod revision. */
   base: StoredKey;
   /** The value that determines the editing format: text or hex, and the line ending style. */
-  kind: ValueText;
+  kind: StoredValue;
 }
 
-const drafts = new Map<KeyId, Draft>();
+export const drafts = new Map<KeyId, Draft>();
 let owner: string | undefined;
 
 effect(() => {
@@ -25,13 +25,3 @@ effect(() => {
 window.addEventListener("beforeunload", (event) => {
   if (drafts.size > 0) event.preventDefault();
 });
-
-export const draftOf = (id: KeyId): Draft | undefined => drafts.get(id);
-
-export function keepDraft(id: KeyId, draft: Draft): void {
-  drafts.set(id, draft);
-}
-
-export function dropDraft(id: KeyId): void {
-  drafts.delete(id);
-}

@@ -1,8 +1,8 @@
 // Converts values to and from editor text. Binary values are edited as hex.
-import type { ValueText } from "../../../shared/keys.ts";
+import type { StoredValue } from "../../../shared/keys.ts";
 import { toBytes } from "../../ui/value-view.tsx";
 
-export function toEditable({ text, encoding }: ValueText): string {
+export function toEditable({ text, encoding }: StoredValue): string {
   if (encoding === "utf-8") return text.replace(/\r\n?/g, "\n");
   const bytes = Array.from(toBytes(text, encoding), (byte) => byte.toString(16).padStart(2, "0"));
   return bytes
@@ -12,7 +12,7 @@ export function toEditable({ text, encoding }: ValueText): string {
 }
 
 /** Returns `undefined` if the value is binary and `typed` is not valid hex. */
-export function fromEditable(typed: string, base: ValueText): Pick<ValueText, "text" | "encoding"> | undefined {
+export function fromEditable(typed: string, base: StoredValue): Pick<StoredValue, "text" | "encoding"> | undefined {
   if (base.encoding === "utf-8") {
     // A textarea normalizes line endings to LF, so restore CRLF if the original value used it.
     return { text: hasWindowsLines(base) ? typed.replace(/\n/g, "\r\n") : typed, encoding: "utf-8" };
@@ -23,9 +23,9 @@ export function fromEditable(typed: string, base: ValueText): Pick<ValueText, "t
   return { text: btoa(bytes.join("")), encoding: "base64" };
 }
 
-export const hasWindowsLines = ({ text }: ValueText): boolean =>
+export const hasWindowsLines = ({ text }: StoredValue): boolean =>
   text.includes("\r\n") && !/(?:^|[^\r])\n|\r(?!\n)/.test(text);
 
 /** Reports whether the value has mixed or CR-only line endings, which saving would normalize. */
-export const losesLineEnds = (value: ValueText): boolean =>
+export const losesLineEnds = (value: StoredValue): boolean =>
   value.encoding === "utf-8" && value.text.includes("\r") && !hasWindowsLines(value);

@@ -1,5 +1,5 @@
 // State of the key tree: which prefixes are expanded, and the children loaded so far.
-import { batch, computed, signal } from "@preact/signals";
+import { computed, signal } from "@preact/signals";
 import type { ChildrenPage, KeyId, TreeEntry } from "../../../shared/keys.ts";
 import { get, type RequestError, toRequestError } from "../../lib/api.ts";
 import type { TreeRow } from "../../ui/virtual-tree.tsx";
@@ -90,16 +90,9 @@ export class KeyTree {
 
   /** Reloads the expanded prefixes and discards the collapsed ones. */
   async refresh(): Promise<void> {
-    const known = [...this.#prefixes.value.keys()];
-    const seen = known.filter((id) => id === "" || this.#open.value.has(id));
-    batch(() => {
-      const closed = known.filter((id) => !seen.includes(id));
-      if (closed.length === 0) return;
-      const prefixes = new Map(this.#prefixes.value);
-      for (const id of closed) prefixes.delete(id);
-      this.#prefixes.value = prefixes;
-    });
-    for (const id of seen) await this.#load(id);
+    const shown = [...this.#prefixes.value].filter(([id]) => id === "" || this.#open.value.has(id));
+    this.#prefixes.value = new Map(shown);
+    for (const [id] of shown) await this.#load(id);
   }
 
   #set(id: KeyId, change: (prefix: Prefix | undefined) => Prefix): void {

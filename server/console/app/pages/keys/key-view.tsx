@@ -16,7 +16,7 @@ import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
-import { draftOf } from "./drafts.ts";
+import { drafts } from "./drafts.ts";
 import { KeyHistoryView } from "./key-history.tsx";
 import { prefixOf, toPrefix } from "./urls.ts";
 import { ValueEditor } from "./value-editor.tsx";
@@ -71,7 +71,7 @@ export interface KeyViewProps {
 export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const query = new URLSearchParams({ key: id });
   const { value: stored, error, loadedAtMs, reload } = useLoaded<StoredKey>(`/keys/key?${query}`);
-  const [isEditing, setEditing] = useState(() => draftOf(id) !== undefined);
+  const [isEditing, setEditing] = useState(() => drafts.has(id));
   // The key as it was when the dialog opened, so that a write the user has not seen makes the delete fail.
   const [removed, setRemoved] = useState<StoredKey>();
   const polled = useLoaded<KeyRevision>(`/keys/revision?${query}`, { intervalMs: refreshMs });
@@ -101,7 +101,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
     reload();
   };
   // Fall back to the draft, because another client may have deleted the key during the edit.
-  const edited = isEditing ? (stored ?? draftOf(id)?.base) : undefined;
+  const edited = isEditing ? (stored ?? drafts.get(id)?.base) : undefined;
   const { canWrite } = session.value!;
   const prefix = prefixOf(id);
   return (

@@ -8,7 +8,7 @@ import { texts } from "../../lib/language.ts";
 import { DiffView } from "../../ui/diff-view.tsx";
 import { Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
-import { type Draft, draftOf, dropDraft, keepDraft } from "./drafts.ts";
+import { type Draft, drafts } from "./drafts.ts";
 import { fromEditable, losesLineEnds, toEditable } from "./editable.ts";
 
 const text = texts({
@@ -72,7 +72,7 @@ type Step = "typing" | "reviewing";
 
 export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorProps): JSX.Element {
   const { id } = stored;
-  const draft = useRef<Draft>(draftOf(id) ?? newDraft(stored));
+  const draft = useRef<Draft>(drafts.get(id) ?? newDraft(stored));
   const field = useRef<HTMLTextAreaElement>(null);
   const [step, setStep] = useState<Step>("typing");
   const [isBusy, setBusy] = useState(false);
@@ -82,7 +82,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
 
   const type = (typed: string): void => {
     draft.current = { ...draft.current, text: typed };
-    keepDraft(id, draft.current);
+    drafts.set(id, draft.current);
     setProblem(undefined);
   };
   const rewrite = (typed: string): void => {
@@ -105,7 +105,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     const request: PutRequest = { key: id, value, revision: base.modRevision };
     try {
       await post<PutResponse>("/keys/put", request);
-      dropDraft(id);
+      drafts.delete(id);
       toast(text().saved);
       onSaved();
     } catch (error) {
@@ -119,12 +119,12 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   };
   const resumeEditing = (next: Draft): void => {
     draft.current = next;
-    keepDraft(id, next);
+    drafts.set(id, next);
     setConflict(undefined);
     setStep("typing");
   };
   const cancel = (): void => {
-    dropDraft(id);
+    drafts.delete(id);
     onCancel();
   };
 

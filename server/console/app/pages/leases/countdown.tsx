@@ -1,11 +1,11 @@
 // Counts down a lease's remaining TTL locally between polls.
 import type { JSX } from "preact";
 import { texts } from "../../lib/language.ts";
-import { duration, now } from "../../lib/time.ts";
+import { ago, duration, now } from "../../lib/time.ts";
 
 const text = texts({
-  en: { controller: "expiring", ago: (age: string) => `${age} ago` },
-  zh: { controller: "即将过期", ago: (age) => `${age}前` },
+  en: { controller: "expiring" },
+  zh: { controller: "即将过期" },
 });
 
 export interface CountdownProps {
@@ -24,5 +24,5 @@ export function Countdown(props: CountdownProps): JSX.Element {
 
 /** Shows the time since the last keepalive, derived from the fact that each keepalive resets the remaining TTL. */
 export function LastRenewed({ ttlMs, ...props }: CountdownProps & { readonly ttlMs: number }): JSX.Element {
-  return <span class="countdown">{text().ago(duration(Math.max(0, ttlMs - leftMs(props))))}</span>;
+  return <span class="countdown">{ago(Math.max(0, ttlMs - leftMs(props)))}</span>;
 }

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import type { OverviewFinding } from "../../../shared/overview.ts";
+import type { TranslatedFinding } from "../../../shared/explanation.ts";
 import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
 import { Command } from "../../ui/command.tsx";
@@ -11,7 +11,7 @@ const text = texts({
 });
 
 /** Shows failed health checks with their suggested commands. Passed checks are collapsed. */
-export function Findings({ findings }: { readonly findings: readonly OverviewFinding[] }): JSX.Element {
+export function Findings({ findings }: { readonly findings: readonly TranslatedFinding[] }): JSX.Element {
   const good = findings.filter(({ level }) => level === "good");
   const others = findings.filter(({ level }) => level !== "good");
   const isHealthy = others.every(({ level }) => level === "note");

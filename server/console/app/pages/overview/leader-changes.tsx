@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import type { LeaderChange } from "../../../shared/overview.ts";
 import { texts } from "../../lib/language.ts";
-import { duration } from "../../lib/time.ts";
+import { ago, duration } from "../../lib/time.ts";
 import { Section } from "../../ui/page.tsx";
 
 const text = texts({
@@ -9,7 +9,6 @@ const text = texts({
     title: "Leader changes",
     none: (age: string) => `No changes since monitoring started ${age} ago.`,
     some: (age: string) => `Changes since monitoring started ${age} ago.`,
-    ago: (age: string) => `${age} ago`,
     took: (from: string, to: string) => `Leader changed from ${from} to ${to}`,
     came: (to: string) => `${to} became leader`,
     lost: (from: string) => `${from} lost leadership; no leader elected`,
@@ -18,7 +17,6 @@ const text = texts({
     title: "领导者变更",
     none: (age) => `自 ${age}前开始监控以来没有变更。`,
     some: (age) => `自 ${age}前开始监控以来的变更。`,
-    ago: (age) => `${age}前`,
     took: (from, to) => `领导者从 ${from} 变更为 ${to}`,
     came: (to) => `${to} 成为领导者`,
     lost: (from) => `${from} 失去领导权，尚未选出新的领导者`,
@@ -39,7 +37,7 @@ export function LeaderChanges({ changes, watchedMs }: LeaderChangesProps): JSX.E
         <ul class="leader-changes">
           {changes.map((change, index) => (
             <li key={`${change.from} ${change.to} ${changes.length - index}`}>
-              <small>{text().ago(duration(change.ageMs))}</small> {describe(change)}
+              <small>{ago(change.ageMs)}</small> {describe(change)}
             </li>
           ))}
         </ul>

@@ -78,8 +78,10 @@ function Figures({ overview }: { readonly overview: Overview }): JSX.Element {
   const { members, leaderChanges, watchedMs } = overview;
   const leader = members.find(({ role }) => role === "leader");
   const [change] = leaderChanges;
-  const most = (figure: (member: OverviewMember) => number | undefined): number | undefined =>
-    members.reduce<number | undefined>((found, member) => max(found, figure(member)), undefined);
+  const most = (figure: (member: OverviewMember) => number | undefined): number | undefined => {
+    const known = members.flatMap((member) => figure(member) ?? []);
+    return known.length === 0 ? undefined : Math.max(...known);
+  };
   const [keys, revision] = [most((member) => member.keys), most((member) => member.revision)];
   const share = most(({ store }) => (store?.quotaBytes === undefined ? undefined : store.usedBytes / store.quotaBytes));
   return (
@@ -110,9 +112,6 @@ function Figures({ overview }: { readonly overview: Overview }): JSX.Element {
     </Stats>
   );
 }
-
-const max = (a: number | undefined, b: number | undefined): number | undefined =>
-  a === undefined || b === undefined ? (a ?? b) : Math.max(a, b);
 
 /** Shows reachable voters and failure tolerance. Learners do not count toward quorum. */
 function Quorum({ members }: { readonly members: readonly OverviewMember[] }): JSX.Element {

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import type { Departure, ServiceUpdate } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
-import { duration, now } from "../../lib/time.ts";
+import { ago, duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
@@ -19,8 +19,6 @@ const text = texts({
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
     when: "Time",
-    ago: (age: string) => `${age} ago`,
-    atRevision: (revision: string) => `at revision ${revision}`,
     version: "Version",
     zone: "Zone",
     none: (age: string) => `No instances removed since monitoring started ${age} ago.`,
@@ -36,8 +34,6 @@ const text = texts({
       vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
     when: "时间",
-    ago: (age) => `${age}前`,
-    atRevision: (revision) => `修订版本 ${revision}`,
     version: "版本",
     zone: "可用区",
     none: (age) => `自 ${age}前开始监控以来，没有实例被移除。`,
@@ -60,11 +56,7 @@ export function Departures({ update, atMs }: { readonly update: ServiceUpdate; r
           columns={[
             { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
             { title: t.how, cell: ({ how }) => <How how={how} /> },
-            {
-              title: t.when,
-              cell: ({ goneMs, revision }) =>
-                goneMs === undefined ? t.atRevision(revision) : t.ago(duration(goneMs + elapsedMs)),
-            },
+            { title: t.when, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
             { title: t.version, isMinor: true, cell: ({ version }) => version ?? "—" },
             { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },
           ]}

@@ -1,9 +1,10 @@
 // Confirmation dialog for draining an instance.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { DrainResponse, InstanceRequest, InstanceRow } from "../../../shared/services.ts";
-import { post, type RequestError, toRequestError } from "../../lib/api.ts";
+import type { DrainResponse, InstanceRow } from "../../../shared/services.ts";
+import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
@@ -59,28 +60,14 @@ export interface DrainDialogProps {
 
 export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogProps): JSX.Element {
   const { key, address, instanceId } = instance;
-  const [state, setState] = useState<{
-    readonly result?: "unconfirmed" | "unsupported" | "notFound";
-    readonly error?: RequestError;
-  }>({});
-  const [isBusy, setBusy] = useState(false);
+  const [result, setResult] = useState<"unconfirmed" | "unsupported" | "notFound">();
+  const { isBusy, error, run } = useMutation();
   const t = text();
   const drain = async (): Promise<void> => {
-    setBusy(true);
-    setState({});
-    try {
-      const request: InstanceRequest = { key, address, ...(instanceId === undefined ? {} : { instanceId }) };
-      const { result } = await post<DrainResponse>("/instances/drain", { service, ...request });
-      if (result !== "done" && result !== "removed") setState({ result });
-      else {
-        toast(t.done(address.slice(0, 100)));
-        onClose();
-      }
-    } catch (reason) {
-      setState({ error: toRequestError(reason) });
-    } finally {
-      setBusy(false);
-    }
+    const { result } = await post<DrainResponse>("/instances/drain", { service, key, address, instanceId });
+    if (result !== "done" && result !== "removed") return setResult(result);
+    toast(t.done(address.slice(0, 100)));
+    onClose();
   };
   return (
     <Dialog title={t.title} onClose={onClose}>
@@ -91,21 +78,21 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
           </strong>{" "}
           {t.of} <TruncatedText>{service}</TruncatedText>
         </p>
-        {state.result === undefined ? (
+        {result === undefined ? (
           <p>{instanceId === undefined ? t.whatOthers : instance.kind === "persistent" ? t.whatPersistent : t.what}</p>
         ) : (
-          <Notice level="warning">{t.results[state.result]}</Notice>
+          <Notice level="warning">{t.results[result]}</Notice>
         )}
-        {isLast && state.result === undefined && <Notice level="warning">{t.last}</Notice>}
-        <ErrorNotice error={state.error} loadedAtMs={0} />
+        {isLast && result === undefined && <Notice level="warning">{t.last}</Notice>}
+        <ErrorNotice error={error} loadedAtMs={0} />
         <div class="actions">
-          {state.result === undefined && (
-            <button type="button" class="danger" disabled={isBusy} onClick={() => void drain()}>
+          {result === undefined && (
+            <button type="button" class="danger" disabled={isBusy} onClick={() => void run(drain)}>
               {t.confirm}
             </button>
           )}
           <button type="button" onClick={onClose}>
-            {state.result === undefined ? t.cancel : t.close}
+            {result === undefined ? t.cancel : t.close}
           </button>
         </div>
       </div>

@@ -7,14 +7,13 @@ import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useStream, whileVisible } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { Link } from "../../lib/router.tsx";
-import { duration, now } from "../../lib/time.ts";
+import { ago, duration, now } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
 import { type Level, Notice, Progress } from "../../ui/notice.tsx";
-import { Badge, Page, Section, Stat, Stats } from "../../ui/page.tsx";
+import { Badge, Page, Section, Stat, Stats, Trail } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
@@ -52,7 +51,6 @@ const text = texts({
     kinds: { persistent: "Persistent", "go-zero": "go-zero" },
     noChecker: "No health checker is running for this service, so its instances keep their last status. To start one:",
     age: "Registered",
-    ago: (age: string) => `${age} ago`,
     expires: "Expires in",
     version: "Version",
     zone: "Zone",
@@ -96,7 +94,6 @@ const text = texts({
     kinds: { persistent: "持久实例", "go-zero": "go-zero" },
     noChecker: "此服务没有正在运行的健康检查器，其实例将保持最后的状态。要启动检查器：",
     age: "注册时间",
-    ago: (age) => `${age}前`,
     expires: "剩余 TTL",
     version: "版本",
     zone: "可用区",
@@ -138,14 +135,13 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   const [openKey, setOpenKey] = useState<string>();
   const [leaving, setLeaving] = useState<InstanceRow>();
   const error = useStream<ServiceUpdate>(whileVisible(`/services/${encodeURIComponent(name)}`), {
-    onStart: () => undefined,
     onMessage: (line) => setUpdate({ update: line, atMs: Date.now() }),
   });
   const open = update?.instances.find(({ key }) => key === openKey);
   const elapsedMs = Math.max(0, now.value - atMs);
   const t = text();
   return (
-    <Page title={<Title name={name} />}>
+    <Page title={<Trail to="/services" list={t.services} name={name} />}>
       <Progress error={error} loadedAtMs={atMs} />
       {update !== undefined && update.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
@@ -189,17 +185,6 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   );
 }
 
-function Title({ name }: { readonly name: string }): JSX.Element {
-  return (
-    <>
-      <span class="trail">
-        <Link to="/services">{text().services}</Link> /{" "}
-      </span>
-      <TruncatedText>{name}</TruncatedText>
-    </>
-  );
-}
-
 function Figures({ instances, versions, omitted }: ServiceUpdate): JSX.Element {
   const ages = instances.flatMap(({ ageMs }) => ageMs ?? []);
   const alive = instances.filter(({ health }) => health === "alive").length;
@@ -240,7 +225,7 @@ function columnsOf(
     {
       title: t.age,
       isMinor: true,
-      cell: ({ ageMs }) => (ageMs === undefined ? "—" : t.ago(duration(ageMs + elapsedMs))),
+      cell: ({ ageMs }) => (ageMs === undefined ? "—" : ago(ageMs + elapsedMs)),
     },
     { title: t.expires, cell: ({ remainingMs, ttlMs }) => <Lease {...{ remainingMs, ttlMs, elapsedMs }} /> },
     {

@@ -6,14 +6,14 @@ import type { RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useStream, whileVisible } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
-import { duration, now } from "../../lib/time.ts";
+import { navigate, pathTo, query } from "../../lib/router.tsx";
+import { ago, duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
-import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { NameLink } from "../../ui/truncated-text.tsx";
 import { ServicePage } from "./service-page.tsx";
 import { Shares } from "./shares.tsx";
 
@@ -31,7 +31,6 @@ const text = texts({
     versions: "Versions",
     zones: "Zones",
     change: "Last change",
-    ago: (age: string) => `${age} ago`,
     changeHints: {
       seen: "Observed by the console.",
       registered:
@@ -62,7 +61,6 @@ const text = texts({
     versions: "版本",
     zones: "可用区",
     change: "最近变更",
-    ago: (age) => `${age}前`,
     changeHints: {
       seen: "由控制台观察到。",
       registered: "最新实例的注册时间。未计入开始监控之前移除的实例。",
@@ -100,7 +98,6 @@ function ServiceList(): JSX.Element {
   const prefix = query.value.get("prefix") ?? "";
   const search = query.value.get("search") ?? "";
   const error = useStream<ServiceListUpdate>(whileVisible(`/services?prefix=${encodeURIComponent(prefix)}`), {
-    onStart: () => undefined,
     onMessage: ({ isWhole, services: rows, gone, omitted, staleMs }) => {
       const atMs = Date.now();
       const known = isWhole ? new Map<string, Known>() : services.current;
@@ -146,14 +143,7 @@ function ServiceList(): JSX.Element {
             rows={found.slice(0, maxRows)}
             keyOf={({ name }) => name}
             columns={[
-              {
-                title: t.name,
-                cell: ({ name }) => (
-                  <Link to={pathTo("services", name)}>
-                    <TruncatedText>{name}</TruncatedText>
-                  </Link>
-                ),
-              },
+              { title: t.name, cell: ({ name }) => <NameLink to={pathTo("services", name)} name={name} /> },
               { title: t.instances, isNumber: true, cell: ({ instances }) => count(instances) },
               { title: t.health, cell: (service) => <Problems {...service} /> },
               { title: t.versions, isMinor: true, cell: ({ versions }) => <Shares shares={versions} /> },
@@ -186,9 +176,9 @@ function Problems({ unhealthy, drained, isCheckerMissing }: ServiceRow): JSX.Ele
 }
 
 function Change({ changedAtMs, changeSource }: Pick<Known, "changedAtMs" | "changeSource">): JSX.Element {
-  const age = duration(Math.max(0, now.value - changedAtMs));
-  const { ago, changeHints } = text();
-  return <span title={changeHints[changeSource]}>{changeSource === "watched" ? `> ${age}` : ago(age)}</span>;
+  const ageMs = Math.max(0, now.value - changedAtMs);
+  const shown = changeSource === "watched" ? `> ${duration(ageMs)}` : ago(ageMs);
+  return <span title={text().changeHints[changeSource]}>{shown}</span>;
 }
 
 /** Links to the readable prefixes when the user cannot list all services. */
@@ -199,9 +189,7 @@ function ReadablePrefixes({ error }: { readonly error: RequestError | undefined 
     <div class="row">
       {text().mayRead}
       {prefixes.map((prefix) => (
-        <Link key={prefix} to={`/services?prefix=${encodeURIComponent(prefix)}`}>
-          <TruncatedText>{`${prefix}…`}</TruncatedText>
-        </Link>
+        <NameLink key={prefix} to={`/services?prefix=${encodeURIComponent(prefix)}`} name={`${prefix}…`} />
       ))}
     </div>
   );

@@ -1,0 +1,16 @@
+// Reads JSON that any client may have written.
+
+export type JsonFields = { readonly [name: string]: unknown };
+
+/** Returns the fields of an object. Any other value has none. */
+export const fieldsOf = (value: unknown): JsonFields =>
+  typeof value === "object" && value !== null && !Array.isArray(value) ? (value as JsonFields) : {};
+
+/** Returns the fields of a JSON object. Any other text has none. */
+export function parseFields(text: string): JsonFields {
+  try {
+    return fieldsOf(JSON.parse(text));
+  } catch {
+    return {};
+  }
+}
