@@ -73,19 +73,13 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   const endWait = keepProcessAlive();
   try {
     const releaseGuard = await takeGuard(join(dir, "door"), clock);
-    let lock: Awaited<ReturnType<LockPlatform["take"]>>;
-    try {
-      lock = await platform.take(join(dir, "holder"));
-    } finally {
-      releaseGuard();
-    }
+    const lock = await platform.take(join(dir, "holder")).finally(releaseGuard);
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
-    const system = lock;
     const heartbeats = new HeartbeatFile(join(dir, "holder.txt"), platform.machine, clock);
     try {
       if (platform.isShared(dir)) await heartbeats.begin(dir, onLost);
     } catch (error) {
-      await system.release();
+      await lock.release();
       throw error;
     }
     return {
@@ -94,7 +88,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
         try {
           heartbeats.end();
         } finally {
-          await system.release();
+          await lock.release();
         }
       },
     };

@@ -1,5 +1,7 @@
-// Promise-based waits on an injected clock.
+// Waits and periodic timers on an injected clock.
 import type { Clock } from "./clock.ts";
+
+export { repeat } from "../../sdk/internal/clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */
 export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
@@ -12,6 +14,14 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
     const timer = clock.setTimer(delayMs, end);
     if (signal?.aborted) end();
     else signal?.addEventListener("abort", end);
+  });
+}
+
+/** Settles like `work`, or resolves with undefined after `timeoutMs`. The work is not cancelled. */
+export function raceTimeout<T>(clock: Clock, timeoutMs: number, work: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.setTimer(timeoutMs, () => resolve(undefined));
+    work.finally(() => timer.cancel()).then(resolve, reject);
   });
 }
 

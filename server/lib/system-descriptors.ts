@@ -6,8 +6,11 @@ const inUseGuess = 40;
 
 /** Returns the soft limit on open files, or Infinity if it is unlimited or unknown. */
 export function maxDescriptors(): number {
-  const found = /^Max open files\s+(\d+)/m.exec(readIfExists("/proc/self/limits") ?? "")?.[1];
-  return Number(found ?? maxReported());
+  try {
+    return Number(/^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? maxReported());
+  } catch {
+    return maxReported();
+  }
 }
 
 /** Reads the limit from Node's diagnostic report, for systems without /proc. */
@@ -27,12 +30,4 @@ export function descriptorsInUse(): number {
     }
   }
   return inUseGuess;
-}
-
-function readIfExists(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return undefined;
-  }
 }

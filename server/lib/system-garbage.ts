@@ -2,6 +2,7 @@
 // lets well over 100 MiB of unreachable off-heap buffers accumulate.
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { repeat } from "./sleep.ts";
 import { systemClock } from "./system-clock.ts";
 
 const checkIntervalMs = 25;
@@ -32,7 +33,6 @@ export function limitGarbage(maxBytes: number): () => void {
     heapBytes + bufferBytes > maxBytes &&
     (heapBytes > lowest.heapBytes * (1 + allowance) || bufferBytes > lowest.bufferBytes * (1 + allowance));
   const check = (): void => {
-    timer = systemClock.setTimer(checkIntervalMs, check);
     limitYoungGeneration();
     const used = measure();
     lowest = {
@@ -50,7 +50,7 @@ export function limitGarbage(maxBytes: number): () => void {
     collect({ type: "minor" });
     lowest = measure();
   };
-  let timer = systemClock.setTimer(checkIntervalMs, check);
+  const timer = repeat(systemClock, checkIntervalMs, check);
   return () => {
     growth.cancel();
     timer.cancel();

@@ -48,7 +48,6 @@ export interface ApplyLoopOptions {
   readonly onFailed: (error: unknown) => void;
 }
 
-/** Same as etcd's default. */
 /** Time budgets per event loop turn: for applying entries, and for an incremental delete. */
 const batchMs = 4;
 const deletionMs = 2;

@@ -4,6 +4,7 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Gauge, Metrics } from "../lib/metrics.ts";
+import { raceTimeout } from "../lib/sleep.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";
 import type { Alarm } from "../state/command.ts";
@@ -239,12 +240,7 @@ export class MemberHealth {
         if (!(error instanceof ReplicaError)) throw error;
       }
     };
-    let timer: Timer | undefined;
-    const timeout = new Promise<void>((resolve) => {
-      timer = clock.setTimer(electionTimeoutMs, resolve);
-    });
-    await Promise.race([Promise.all(ids.map(probe)), timeout]);
-    timer?.cancel();
+    await raceTimeout(clock, electionTimeoutMs, Promise.all(ids.map(probe)));
     return [...peers];
   }
 

@@ -79,17 +79,7 @@ export function createNamespace(prefix: Uint8Array): Namespace {
     ...named,
     name: prefixKey(named.name),
   });
-  const prefixLeader = <Message extends { readonly leader: LeaderKey | undefined }>(message: Message): Message => {
-    const { leader } = message;
-    return leader === undefined
-      ? message
-      : { ...message, leader: { ...prefixName(leader), key: prefixKey(leader.key) } };
-  };
-  const stripLeader = (response: CampaignResponse): CampaignResponse => {
-    const { leader } = response;
-    if (leader === undefined) return response;
-    return { ...response, leader: { ...leader, name: stripKey(leader.name), key: stripKey(leader.key) } };
-  };
+  const [prefixLeader, stripLeader] = [leaderChanger(prefixKey), leaderChanger(stripKey)];
   const observed = rewriting(LeaderResponse, (response) => ({ ...response, kv: stripKeyValue(response.kv) }));
   const range = { request: rewriting(RangeRequest, prefixRange), response: rewriting(RangeResponse, stripRange) };
 
@@ -155,6 +145,14 @@ export function createNamespace(prefix: Uint8Array): Namespace {
     })),
   };
 }
+
+/** Returns a function that applies `change` to the name and the key of a message's leader. */
+const leaderChanger =
+  (change: (key: Uint8Array) => Uint8Array) =>
+  <Message extends { readonly leader: LeaderKey | undefined }>(message: Message): Message => {
+    const { leader } = message;
+    return { ...message, leader: leader && { ...leader, name: change(leader.name), key: change(leader.key) } };
+  };
 
 /** Returns a function that prefixes the keys of a txn, including those of nested txns. */
 function txnPrefixer(

@@ -1,5 +1,6 @@
 // The gateway's backends, with health tracking and least-connections load balancing.
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { hostPort } from "../../transport/listen-url.ts";
 
 /** A member's address and health. */
 export interface Remote {
@@ -26,8 +27,7 @@ export interface RemoteListOptions {
   readonly onChange: (remote: Remote) => void;
 }
 
-export const remoteName = ({ host, port }: Pick<Remote, "host" | "port">): string =>
-  host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+export const remoteName = ({ host, port }: Pick<Remote, "host" | "port">): string => hostPort(host, port);
 
 export class RemoteList {
   readonly #options: RemoteListOptions;

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { raceTimeout } from "../../lib/sleep.ts";
 import { portOf } from "../../transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
 import { type Link, linkSockets, resetConnection } from "./link.ts";
@@ -90,26 +91,17 @@ export class TcpGateway implements AsyncDisposable {
     this.#remotes.close();
     this.#server.close();
     for (const socket of this.#waiting) socket.destroy();
+    const isEmpty = new Promise<void>((resolve) => (this.#onEmpty = resolve));
     const endMs = clock.nowMs() + timeoutMs;
     while (this.#links.size > 0 && clock.nowMs() < endMs) {
       for (const link of this.#links) if (clock.nowMs() - link.passedMs >= drainIdleMs) link.end();
-      await this.#untilEmpty(drainIdleMs / 4);
+      await raceTimeout(clock, drainIdleMs / 4, isEmpty);
     }
     for (const link of this.#links) link.destroy();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
-  }
-
-  #untilEmpty(timeoutMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = this.#options.clock.setTimer(timeoutMs, resolve);
-      this.#onEmpty = () => {
-        timer.cancel();
-        resolve();
-      };
-    });
   }
 
   async #serve(client: Socket): Promise<void> {

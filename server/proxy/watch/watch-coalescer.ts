@@ -1,9 +1,9 @@
 // Coalesces watches: one upstream watch serves all clients with the same credentials and range. A client that needs
 // older events gets its own broadcast until it has caught up.
 
-import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { UpstreamStream, type UpstreamStreamOptions, type UpstreamWatcher } from "./upstream-stream.ts";
 import type { WatchSpec } from "./watch-broadcast.ts";
 import { type Receiver, WatchBroadcast } from "./watch-broadcast.ts";
@@ -46,13 +46,13 @@ export class WatchCoalescer {
   readonly #stream: UpstreamStream;
   readonly #behind = new Set<WatchBroadcast>();
   #timer: Timer | undefined;
-  #mainTimer: Timer | undefined;
+  readonly #mainTimer: Timer;
 
   constructor(options: WatchCoalescerOptions) {
     this.#options = options;
     this.#clock = options.clock;
     this.#stream = new UpstreamStream(options);
-    this.#scheduleMainProgress();
+    this.#mainTimer = repeat(options.clock, mainProgressIntervalMs, () => this.#requestMainProgress());
   }
 
   /** Number of client watches that share another client's upstream watch. */
@@ -87,7 +87,7 @@ export class WatchCoalescer {
       return;
     }
     group.awaitingAccess = [receiver];
-    new AccessCheck(receiver.spec, this.#stream, (rejection) => {
+    checkAccess(receiver.spec, this.#stream, (rejection) => {
       const awaitingAccess = group.awaitingAccess ?? [];
       group.awaitingAccess = undefined;
       if (rejection === undefined) group.allowedMs = this.#clock.nowMs();
@@ -101,7 +101,7 @@ export class WatchCoalescer {
 
   close(): void {
     this.#timer?.cancel();
-    this.#mainTimer?.cancel();
+    this.#mainTimer.cancel();
     this.#stream.close();
     for (const broadcast of this.#behind) broadcast.stream.close();
   }
@@ -152,13 +152,10 @@ export class WatchCoalescer {
     });
   }
 
-  #scheduleMainProgress(): void {
-    this.#mainTimer = this.#clock.setTimer(mainProgressIntervalMs, () => {
-      const broadcasts = [...this.#groups.values()].flatMap(({ main }) => main ?? []);
-      this.#stream.requestProgress((revision) => {
-        for (const broadcast of broadcasts) broadcast.reach(revision);
-      });
-      this.#scheduleMainProgress();
+  #requestMainProgress(): void {
+    const broadcasts = [...this.#groups.values()].flatMap(({ main }) => main ?? []);
+    this.#stream.requestProgress((revision) => {
+      for (const broadcast of broadcasts) broadcast.reach(revision);
     });
   }
 }
@@ -173,30 +170,21 @@ const newGroup = (): RangeBroadcasts => ({
 const nameOf = ({ key, rangeEnd, filters, prevKv }: WatchSpec): string =>
   JSON.stringify([byteStringFrom(key), byteStringFrom(rangeEnd), [...filters].sort(), prevKv]);
 
-// Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an
-// existing watch is thereby authorized against current permissions.
-
-class AccessCheck implements UpstreamWatcher {
-  readonly #spec: WatchSpec;
-  readonly #stream: UpstreamStream;
-  readonly #onChecked: (rejection: UpstreamResponse | undefined) => void;
-
-  /** Starts the check. `onChecked` is called once, with the member's rejection or `undefined`. */
-  constructor(spec: WatchSpec, stream: UpstreamStream, onChecked: (rejection: UpstreamResponse | undefined) => void) {
-    this.#spec = spec;
-    this.#stream = stream;
-    this.#onChecked = onChecked;
-    stream.add(this);
-  }
-
-  createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment"> {
-    return { ...this.#spec, startRevision: 0n, progressNotify: false };
-  }
-
-  onResponse(response: UpstreamResponse): void {
-    const { created, canceled } = response.about;
-    if (!created && !canceled) return;
-    this.#stream.remove(this);
-    this.#onChecked(canceled ? response : undefined);
-  }
+/**
+ * Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an
+ * existing watch is thereby authorized against current permissions.
+ *
+ * @param onChecked Called once, with the member's rejection or `undefined`.
+ */
+function checkAccess(spec: WatchSpec, stream: UpstreamStream, onChecked: (rejection?: UpstreamResponse) => void): void {
+  const watcher: UpstreamWatcher = {
+    createRequest: () => ({ ...spec, startRevision: 0n, progressNotify: false }),
+    onResponse(response) {
+      const { created, canceled } = response.about;
+      if (!created && !canceled) return;
+      stream.remove(watcher);
+      onChecked(canceled ? response : undefined);
+    },
+  };
+  stream.add(watcher);
 }

@@ -5,8 +5,9 @@
 // - The leader periodically, and each member once after starting, requests a fresh hash from all members.
 //
 // Members that do not respond are logged as not checked.
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { StateError } from "../../state/errors.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../errors.ts";
@@ -53,10 +54,9 @@ export interface Comparison {
 
 export class CorruptionChecks {
   readonly #options: CorruptionChecksOptions;
-  readonly #timers = new Set<Timer>();
+  readonly #closed = new AbortController();
   /** The latest compact revision whose check was conclusive. */
   #checkedCompaction = 0;
-  #isClosed = false;
 
   constructor(options: CorruptionChecksOptions) {
     this.#options = options;
@@ -66,36 +66,26 @@ export class CorruptionChecks {
     const { corruptCheckIntervalMs, corruptCheckDelayMs, compactHashCheckIntervalMs } = this.#options.times;
     const { isLeader, others } = this.#options;
     if (compactHashCheckIntervalMs > 0) {
-      this.#repeat(compactHashCheckIntervalMs, compactHashCheckIntervalMs, async () => {
+      void this.#repeat(compactHashCheckIntervalMs, compactHashCheckIntervalMs, async () => {
         if (isLeader() && others().length > 0) await this.checkCompactions();
       });
     }
     if (corruptCheckIntervalMs === 0) return;
     let isFirst = true;
-    this.#repeat(Math.min(corruptCheckDelayMs, corruptCheckIntervalMs), corruptCheckIntervalMs, async () => {
+    void this.#repeat(Math.min(corruptCheckDelayMs, corruptCheckIntervalMs), corruptCheckIntervalMs, async () => {
       if ((isFirst || isLeader()) && others().length > 0) await this.compare();
       isFirst = false;
     });
   }
 
-  #repeat(firstMs: number, intervalMs: number, check: () => Promise<void>): void {
-    this.#after(firstMs, () => {
-      const resume = (): void => this.#repeat(intervalMs, intervalMs, check);
-      check().then(resume, (error: unknown) => {
-        if (this.#isClosed) return;
-        this.#options.logger.log("warn", "failed to run the corruption check", { error: String(error) });
-        resume();
+  async #repeat(firstMs: number, intervalMs: number, check: () => Promise<void>): Promise<void> {
+    const { clock, logger } = this.#options;
+    const { signal } = this.#closed;
+    for (await sleep(clock, firstMs, signal); !signal.aborted; await sleep(clock, intervalMs, signal)) {
+      await check().catch((error: unknown) => {
+        if (!signal.aborted) logger.log("warn", "failed to run the corruption check", { error: String(error) });
       });
-    });
-  }
-
-  #after(delayMs: number, act: () => void): void {
-    if (this.#isClosed) return;
-    const timer = this.#options.clock.setTimer(delayMs, () => {
-      this.#timers.delete(timer);
-      act();
-    });
-    this.#timers.add(timer);
+    }
   }
 
   /** Responds to a hash request from another member. */
@@ -134,9 +124,9 @@ export class CorruptionChecks {
     }
   }
 
-  #pause(): Promise<void> {
-    if (this.#isClosed) throw new ReplicaError("stopped");
-    return new Promise((resolve) => this.#after(pollMs, resolve));
+  async #pause(): Promise<void> {
+    await sleep(this.#options.clock, pollMs, this.#closed.signal);
+    if (this.#closed.signal.aborted) throw new ReplicaError("stopped");
   }
 
   /** Compares the hashes of the compactions since the last check, newest first, until one check is conclusive. */
@@ -220,8 +210,7 @@ export class CorruptionChecks {
   }
 
   close(): void {
-    this.#isClosed = true;
-    for (const timer of this.#timers) timer.cancel();
+    this.#closed.abort();
   }
 }
 

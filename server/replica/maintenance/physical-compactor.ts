@@ -1,7 +1,7 @@
 // Removes compacted rows from the store in small batches, to keep request latency low.
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { raceTimeout } from "../../lib/sleep.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
 import { clearRatio } from "./quota-alarm.ts";
@@ -107,25 +107,21 @@ export class PhysicalCompactor {
   async waitFor(revision: number): Promise<void> {
     if (this.#isClosed) throw new ReplicaError("stopped");
     if (this.#options.mvcc.position.sweptRevision >= revision) return;
-    const deferred = createDeferred<void>();
-    this.#waiting.push({ revision, resolve: () => deferred.resolve(), reject: deferred.reject });
-    this.start();
-    await deferred.promise;
+    await new Promise<void>((resolve, reject) => {
+      this.#waiting.push({ revision, resolve, reject });
+      this.start();
+    });
   }
 
   /** Like {@link waitFor}, but also resolves if there is no progress for a while, because the store is paused. */
   async waitWhileProgressing(revision: number): Promise<void> {
     const { mvcc, clock, isPaused } = this.#options;
     const progress = (): string => `${mvcc.position.sweptRevision}.${mvcc.position.sweptSub}`;
-    const stuck = createDeferred<void>();
-    let timer: Timer | undefined;
-    const watch = (before: string): void => {
-      timer = clock.setTimer(maxStuckMs, () =>
-        progress() === before && isPaused() ? stuck.resolve() : watch(progress()),
-      );
-    };
-    watch(progress());
-    await Promise.race([this.waitFor(revision), stuck.promise]).finally(() => timer?.cancel());
+    const swept = this.waitFor(revision).then(() => true);
+    for (;;) {
+      const before = progress();
+      if ((await raceTimeout(clock, maxStuckMs, swept)) || (progress() === before && isPaused())) return;
+    }
   }
 
   close(): void {

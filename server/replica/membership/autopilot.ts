@@ -3,6 +3,7 @@
 // observed in its own term, so it is safe to crash at any step.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { MembershipCommand } from "../../state/command.ts";
@@ -54,10 +55,7 @@ export class Autopilot {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.setTimer(this.#options.intervalMs, () => {
-      this.start();
-      this.#tick();
-    });
+    this.#timer = repeat(this.#options.clock, this.#options.intervalMs, () => this.#tick());
   }
 
   close(): void {

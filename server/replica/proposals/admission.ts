@@ -75,22 +75,21 @@ export class Admission {
     if (quotaBytes <= 0 || storeBytes() < quotaBytes) return;
     // The write is delayed until there is space; see Replica.submit.
     if (this.#options.reclaim?.()) return;
-    this.#raiseAlarm();
+    void this.#raiseAlarm();
     throw new ReplicaError("no-space");
   }
 
   /** Proposes the alarm, unless such a proposal is already in flight. */
-  #raiseAlarm(): void {
+  async #raiseAlarm(): Promise<void> {
     if (this.#isRaisingAlarm) return;
     this.#isRaisingAlarm = true;
-    const done = (): void => {
-      this.#isRaisingAlarm = false;
-    };
     const { memberId, logger } = this.#options;
-    this.#options.raiseAlarm({ memberId, type: "no-space" }).then(done, (error: unknown) => {
-      done();
+    try {
+      await this.#options.raiseAlarm({ memberId, type: "no-space" });
+    } catch (error) {
       // The next request that exceeds the quota retries.
       logger.log("warn", "failed to raise the NOSPACE alarm for the exceeded quota", { error: String(error) });
-    });
+    }
+    this.#isRaisingAlarm = false;
   }
 }
