@@ -65,21 +65,18 @@ export type HelloResponse =
   | { readonly kind: "refused"; readonly reason: string; readonly versions: VersionReport }
   | { readonly kind: "refused"; readonly reason: HelloRejection };
 
-const hex = (id: bigint): string => id.toString(16);
-
 export const protocolName = "quorate-peer";
 
-export function encodeHello(hello: Hello): string {
-  const { purpose, peerUrls, versions } = hello;
-  const ids = {
-    clusterId: hex(hello.clusterId),
-    from: hex(hello.from),
-    to: hex(hello.to),
-    directoryId: hex(hello.directoryId),
-    historyId: hex(hello.historyId),
-  };
-  return `${JSON.stringify({ protocol: protocolName, version: protocolVersion, purpose, ...ids, peerUrls, versions })}\n`;
-}
+/** Encodes a line of the handshake or of a join, with IDs in hexadecimal. */
+export const toLine = (content: object): string =>
+  `${JSON.stringify(content, (name, value: unknown) => {
+    // Never list directory IDs: they are what distinguishes a member from an impostor that knows its member ID.
+    if (name === "members") return (value as readonly Member[]).map(({ directoryId: _, ...member }) => member);
+    return typeof value === "bigint" ? value.toString(16) : value;
+  })}\n`;
+
+export const encodeHello = (hello: Hello): string =>
+  toLine({ protocol: protocolName, version: protocolVersion, ...hello });
 
 /**
  * Returns undefined for an unsupported protocol version.
@@ -107,26 +104,20 @@ export function decodeHello(line: string): Hello | undefined {
   };
 }
 
-export function encodeHelloResponse(answer: HelloResponse): string {
-  if (answer.kind === "refused") return `${JSON.stringify(answer)}\n`;
-  if (answer.kind === "welcome") {
-    const { kind, directoryId, historyId, versions } = answer;
-    return `${JSON.stringify({ kind, directoryId: hex(directoryId), historyId: hex(historyId), versions })}\n`;
-  }
-  const members = answer.members.map(({ directoryId: _, ...member }) => ({ ...member, id: hex(member.id) }));
-  return `${JSON.stringify({ ...answer, clusterId: hex(answer.clusterId), members })}\n`;
-}
-
 /** Encodes a rejection that is sent before the handshake is read. `reason` is human-readable. */
-export const encodeRejection = (reason: string): string => `${JSON.stringify({ kind: "refused", reason })}\n`;
+export const encodeRejection = (reason: string): string => toLine({ kind: "refused", reason });
 
 /** @throws PeerProtocolError */
 export function decodeHelloResponse(line: string): HelloResponse {
   const parsed = parseObject(line);
   const versions = versionsOf(parsed["versions"] ?? (parsed["kind"] === "refused" ? unversioned : undefined));
   if (parsed["kind"] === "welcome") {
-    const [directoryId, historyId] = [parsed["directoryId"], parsed["historyId"]].map(unhex);
-    return { kind: "welcome", directoryId: directoryId as bigint, historyId: historyId as bigint, versions };
+    return {
+      kind: "welcome",
+      directoryId: unhex(parsed["directoryId"]),
+      historyId: unhex(parsed["historyId"]),
+      versions,
+    };
   }
   if (parsed["kind"] === "refused") return { kind: "refused", reason: String(parsed["reason"]), versions };
   if (parsed["kind"] !== "members" || !Array.isArray(parsed["members"])) {

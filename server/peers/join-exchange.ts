@@ -3,18 +3,9 @@ import type { NewMemberRequest, NewMemberResponse } from "../replica/membership/
 import { isValidPeerUrl } from "../replica/membership/peer-urls.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import { type DialOptions, exchangeLines } from "./dial.ts";
-import { membersOf, parseObject, protocolName, protocolVersion, textsOf, unhex } from "./hello.ts";
+import { membersOf, parseObject, protocolName, protocolVersion, textsOf, toLine, unhex } from "./hello.ts";
 
 const maxPeerUrls = 16;
-
-const toLine = (content: object): string =>
-  `${JSON.stringify(content, (name, value: unknown) => {
-    // Never send the directory ID: it is what distinguishes a member from an impostor that knows its member ID.
-    if (name === "directoryId") return undefined;
-    return typeof value === "bigint" ? value.toString(16) : value;
-  })}\n`;
-
-export const encodeNewMemberResponse = (response: NewMemberResponse): string => toLine(response);
 
 /** @throws PeerProtocolError if the connection fails, or the response is missing or invalid. */
 export async function sendNewMemberRequest(

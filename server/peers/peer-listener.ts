@@ -18,15 +18,8 @@ import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { ByteReader } from "./byte-buffer.ts";
 import { FramedSocket } from "./framed-socket.ts";
-import {
-  decodeHello,
-  encodeHelloResponse,
-  encodeRejection,
-  type Hello,
-  type HelloResponse,
-  maxHelloBytes,
-} from "./hello.ts";
-import { decodeNewMemberRequest, encodeNewMemberResponse } from "./join-exchange.ts";
+import { decodeHello, encodeRejection, type Hello, type HelloResponse, maxHelloBytes, toLine } from "./hello.ts";
+import { decodeNewMemberRequest } from "./join-exchange.ts";
 import { endWith, readLine } from "./line-reader.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
@@ -166,13 +159,8 @@ export class PeerListener {
       return;
     }
     if (request !== undefined && onNewMember !== undefined) {
-      endWith(
-        socket,
-        encodeNewMemberResponse(
-          await onNewMember(request.kind === "join" ? { ...request, address: peerOf(socket), commonName } : request),
-        ),
-        clock,
-      );
+      const identified = request.kind === "join" ? { ...request, address: peerOf(socket), commonName } : request;
+      endWith(socket, toLine(await onNewMember(identified)), clock);
       return;
     }
     if (!("handler" in options)) {
@@ -180,21 +168,12 @@ export class PeerListener {
       socket.destroy();
       return;
     }
-    const { clusterId, members, versions } = options;
-    if (hello?.purpose === "members") {
-      endWith(
-        socket,
-        encodeHelloResponse({ kind: "members", clusterId, members: members(), versions: versions.own }),
-        clock,
-      );
-      return;
-    }
     const answer = await this.#respondTo(options, hello);
     if (answer.kind !== "welcome" || hello === undefined) {
-      endWith(socket, encodeHelloResponse(answer), clock);
+      endWith(socket, toLine(answer), clock);
       return;
     }
-    socket.write(encodeHelloResponse(answer));
+    socket.write(toLine(answer));
     options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
     if (hello.purpose === "stream") this.#serveStream(options, socket, rest, hello);
     else {
@@ -208,8 +187,9 @@ export class PeerListener {
   }
 
   async #respondTo(options: PeerListenerOptions, hello: Hello | undefined): Promise<HelloResponse> {
-    const { clusterId, ownId, handler, peerVerifier, versions } = options;
+    const { clusterId, ownId, handler, members, peerVerifier, versions } = options;
     if (hello === undefined) return { kind: "refused", reason: "unknown-version" };
+    if (hello.purpose === "members") return { kind: "members", clusterId, members: members(), versions: versions.own };
     if (hello.clusterId !== clusterId) return { kind: "refused", reason: "cluster-mismatch" };
     if (hello.to !== ownId) return { kind: "refused", reason: "wrong-member" };
     await peerVerifier.ready;
