@@ -144,7 +144,7 @@ export class Passwords {
   }
 }
 
-function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped"): void {
+function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped" | "too-many-requests"): void {
   for (const { result } of waiters) result.reject(new ReplicaError(reason));
 }
 
@@ -200,11 +200,8 @@ class PasswordQueue {
       return;
     }
     this.#jobs.set(key, job);
-    let address = this.#addresses.get(job.address);
-    if (address === undefined) {
-      address = { waiting: 0, users: new Map() };
-      this.#addresses.set(job.address, address);
-    }
+    const address: Address = this.#addresses.get(job.address) ?? { waiting: 0, users: new Map() };
+    this.#addresses.set(job.address, address);
     address.waiting += 1;
     const ofUser = address.users.get(job.user);
     if (ofUser === undefined) address.users.set(job.user, [job]);
@@ -237,7 +234,7 @@ class PasswordQueue {
     address.waiting -= 1;
     if (address.waiting === 0) this.#addresses.delete(name);
     this.#jobs.delete(keyOf(rejected));
-    for (const { result } of rejected.waiters) result.reject(new ReplicaError("too-many-requests"));
+    reject(rejected, "too-many-requests");
   }
 }
 

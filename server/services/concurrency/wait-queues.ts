@@ -67,11 +67,22 @@ const shortQueueKeys = 8;
 const backoff = { initialMs: 50, maxMs: 1600 } as const;
 const maxReadAttempts = 7;
 
+/** The key range of a wait queue. */
+export interface Queue {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}
+
+export function queueOf(name: Uint8Array): Queue {
+  const prefix = `${byteStringFrom(name)}/`;
+  return { key: bytesOf(prefix), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
+}
+
 /** The state of one call in a queue. */
 interface Waiter {
   readonly claim: Claim;
   readonly prefix: ByteString;
-  readonly range: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
+  readonly range: Queue;
   readonly key: Uint8Array;
   readonly leaseId: bigint;
   /** The user who made the call. */
@@ -149,7 +160,7 @@ export class WaitQueues {
       claim,
       principal,
       prefix,
-      range: { key: bytesOf(prefix), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") },
+      range: queueOf(claim.name),
       key: bytesOf(prefix + leaseId.toString(16)),
       leaseId,
       startRevision: this.#options.currentRevision(),

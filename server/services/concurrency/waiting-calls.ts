@@ -6,10 +6,9 @@ import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { AbortError } from "../../lib/abort.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
-import { sleep } from "../../lib/sleep.ts";
+import { raceTimeout, sleep } from "../../lib/sleep.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -144,14 +143,12 @@ export class WaiterCleanup {
    * @param isLast Resolves when no more cleanups will be added.
    */
   async settle(timeoutMs: number, isLast: Promise<void>): Promise<void> {
-    const timeout = createDeferred<void>();
-    const timer = this.#options.clock.setTimer(timeoutMs, timeout.resolve);
-    await Promise.race([timeout.promise, isLast.then(() => this.#settled())]);
-    timer.cancel();
+    await raceTimeout(this.#options.clock, timeoutMs, this.#settled(isLast));
     this.#stop.abort();
   }
 
-  async #settled(): Promise<void> {
+  async #settled(isLast: Promise<void>): Promise<void> {
+    await isLast;
     while (this.#pending.size > 0) await Promise.all(this.#pending);
   }
 

@@ -80,15 +80,10 @@ function cpuProfile({ nodes, startTime, endTime }: Profiler.Profile): Promise<Bu
 }
 
 function heapProfile({ head }: HeapProfiler.SamplingHeapProfile): Promise<Buffer> {
-  const samples: Sample[] = [];
-  const open: { readonly node: HeapProfiler.SamplingHeapProfileNode; readonly above: readonly Frame[] }[] = [
-    { node: head, above: [] },
-  ];
-  for (let next = open.pop(); next !== undefined; next = open.pop()) {
-    const { node, above } = next;
-    const stack = [frameOf(node.callFrame), ...above];
-    if (node.selfSize > 0) samples.push({ stack, values: [node.selfSize] });
-    for (const child of node.children) open.push({ node: child, above: stack });
-  }
-  return encodeProfile({ types: [["inuse_space", "bytes"]], samples });
+  const samplesOf = (node: HeapProfiler.SamplingHeapProfileNode, callers: readonly Frame[]): Sample[] => {
+    const stack = [frameOf(node.callFrame), ...callers];
+    const below = node.children.flatMap((child) => samplesOf(child, stack));
+    return node.selfSize > 0 ? [{ stack, values: [node.selfSize] }, ...below] : below;
+  };
+  return encodeProfile({ types: [["inuse_space", "bytes"]], samples: samplesOf(head, []) });
 }

@@ -1,7 +1,7 @@
 // The JSON gateway, compatible with etcd's grpc-gateway. It only translates: requests go through the same services as
 // gRPC calls.
 
-import { Status } from "nice-grpc-common";
+import { ServerError, Status } from "nice-grpc-common";
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -67,7 +67,6 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       // Drain the body so that the connection can be reused. A streaming body may never end, so skip it.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
       if (error instanceof JsonError) return failure({ code: Status.INVALID_ARGUMENT, details: error.message });
-      if (error instanceof RequestTooLargeError) return failure(error.status);
       return failure(clientStatusOf(error, request.signal));
     }
   };
@@ -204,15 +203,7 @@ interface JsonRequestOptions {
 }
 
 /** The request exceeds a size or memory limit. */
-class RequestTooLargeError extends Error {
-  override readonly name = "RequestTooLargeError";
-  readonly status: GrpcStatus;
-
-  constructor(details: string) {
-    super(details);
-    this.status = { code: Status.RESOURCE_EXHAUSTED, details };
-  }
-}
+const overLimit = (details: string): ServerError => new ServerError(Status.RESOURCE_EXHAUSTED, details);
 
 class JsonRequest {
   readonly #options: JsonRequestOptions;
@@ -234,7 +225,7 @@ class JsonRequest {
    * Returns the next message encoded as protobuf, or undefined at the end of the body. Calls must not overlap.
    *
    * @throws JsonError if the message is malformed.
-   * @throws RequestTooLargeError if it exceeds a limit.
+   * @throws ServerError `RESOURCE_EXHAUSTED` if it exceeds a limit.
    */
   async next(): Promise<Uint8Array | undefined> {
     const json = await this.#nextValue();
@@ -248,9 +239,7 @@ class JsonRequest {
     }
     const message = step.value;
     if (message.length > maxMessageBytes) {
-      throw new RequestTooLargeError(
-        `grpc: received message larger than max (${message.length} vs. ${maxMessageBytes})`,
-      );
+      throw overLimit(`grpc: received message larger than max (${message.length} vs. ${maxMessageBytes})`);
     }
     return message;
   }
@@ -283,12 +272,11 @@ class JsonRequest {
 
   #hold(bytes: number): void {
     if (this.#heldBytes + bytes > this.#maxTextBytes) throw this.#tooLarge();
-    if (!this.#options.budget.tryReserve(bytes))
-      throw new RequestTooLargeError("too many request bytes waiting to be processed");
+    if (!this.#options.budget.tryReserve(bytes)) throw overLimit("too many request bytes waiting to be processed");
     this.#heldBytes += bytes;
   }
 
-  #tooLarge(): RequestTooLargeError {
-    return new RequestTooLargeError(`request body larger than ${this.#maxTextBytes} bytes`);
+  #tooLarge(): ServerError {
+    return overLimit(`request body larger than ${this.#maxTextBytes} bytes`);
   }
 }

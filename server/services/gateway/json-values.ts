@@ -169,11 +169,8 @@ export class JsonValues {
         else this.#beginValue(character);
         return;
       case "first-key":
-        if (character === "}") {
-          this.#close();
-          return;
-        }
-        this.#beginKey(character);
+        if (character === "}") this.#close();
+        else this.#beginKey(character);
         return;
       case "key":
         this.#beginKey(character);

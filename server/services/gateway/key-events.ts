@@ -3,15 +3,16 @@
 // nothing.
 import { isUtf8 } from "node:buffer";
 import { ServerError, Status } from "nice-grpc-common";
-import { RangeRequest, RangeStreamResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import { asBuffer, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
+import { LocalStore } from "../local-store.ts";
 import { clientStatusOf, errorJson, httpStatusOf } from "./gateway-status.ts";
 
 export interface KeyEventsOptions {
@@ -120,13 +121,10 @@ async function* streamKeys(
   { key, rangeEnd }: Subscription,
   caller: LocalCaller,
 ): AsyncGenerator<string, bigint, undefined> {
-  const request = RangeRequest.encode(RangeRequest.fromPartial({ key, rangeEnd })).finish();
   let revision = 0n;
   let count = 0;
-  for await (const bytes of calls.stream("/etcdserverpb.KV/RangeStream", request, caller)) {
-    const { rangeResponse } = RangeStreamResponse.decode(bytes);
-    const kvs = rangeResponse?.kvs ?? [];
-    revision = rangeResponse?.header?.revision ?? revision;
+  for await (const { header, kvs } of new LocalStore(calls).rangeInParts({ key, rangeEnd }, caller)) {
+    revision = header?.revision ?? revision;
     count += kvs.length;
     if (kvs.length > 0) yield keysText(kvs);
   }
@@ -226,6 +224,6 @@ function toData({ key, value, createRevision, modRevision, version, lease }: Key
 
 /** Returns `{ [name]: string }` for valid UTF-8, and otherwise base64 under `<name>_base64`. */
 function textOf(name: string, bytes: Uint8Array): object {
-  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const buffer = asBuffer(bytes);
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}_base64`]: buffer.toString("base64") };
 }

@@ -6,7 +6,6 @@ import {
   type ResponseHeader,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import type { Replica } from "../../replica/replica.ts";
 import type { AuthCommand } from "../../state/auth/auth-command.ts";
 import { rootName } from "../../state/auth/auth-store.ts";
 import {
@@ -19,19 +18,15 @@ import {
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../state/key-range.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
 import type { TokenProvider } from "../auth/tokens.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { expectResult } from "./kv-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface AuthServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface AuthServiceOptions extends ServiceOptions {
   readonly tokens: TokenProvider;
   readonly passwords: Passwords;
 }
@@ -43,7 +38,7 @@ const maxLoginPasswordLength = 4096;
 
 const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`;
 
-export function createAuthService(options: AuthServiceOptions): ServiceImplementation<typeof AuthDefinition> {
+export function createAuthService(options: AuthServiceOptions): BoundService {
   const { replica, header, interceptor, passwords } = options;
   const { auth } = replica.machine;
 
@@ -56,7 +51,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
   const changing = <Request>(method: string, toCommand: (request: Request) => AuthCommand) =>
     interceptor.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
 
-  return {
+  return bindService(AuthDefinition, {
     authEnable: changing("AuthEnable", () => ({ kind: "auth-enable" })),
     authDisable: changing("AuthDisable", () => ({ kind: "auth-disable" })),
     authStatus: interceptor.unary(path("AuthStatus"), async () => {
@@ -139,7 +134,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       name: nameOfText(role),
       range: keyRangeOf(byteStringFrom(key), byteStringFrom(rangeEnd)),
     })),
-  };
+  });
 }
 
 async function authenticate(

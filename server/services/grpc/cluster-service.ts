@@ -5,21 +5,16 @@ import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen
 import type { Clock } from "../../lib/clock.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { isValidPeerUrl } from "../../replica/membership/peer-urls.ts";
-import type { Replica } from "../../replica/replica.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../state/command.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { toErrorAfterWrite } from "./errors.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface ClusterServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface ClusterServiceOptions extends ServiceOptions {
   readonly clock: Clock;
   /** Used to derive the IDs of new members. */
   readonly initialClusterToken: string;
@@ -30,7 +25,7 @@ export interface ClusterServiceOptions {
 
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;
 
-export function createClusterService(options: ClusterServiceOptions): ServiceImplementation<typeof ClusterDefinition> {
+export function createClusterService(options: ClusterServiceOptions): BoundService {
   const { replica, header, interceptor, clock } = options;
   // As in etcd, Cluster responses have no revision in their header.
   const fields = () => header.fields(0);
@@ -41,7 +36,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     expectResult(result, "membership");
   }
 
-  return {
+  return bindService(ClusterDefinition, {
     memberList: interceptor.unary(path("MemberList"), async ({ linearizable }) => {
       await (linearizable ? replica.readBarrier() : replica.localBarrier());
       return { header: fields(), members: members() };
@@ -71,7 +66,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
       await replica.readBarrier()?.catch((error: unknown) => Promise.reject(toErrorAfterWrite(error)));
       return { header: fields(), members: members() };
     }),
-  };
+  });
 }
 
 function toWireMember(member: Member): WireMember {

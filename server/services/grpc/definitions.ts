@@ -63,17 +63,14 @@ export const watchWireDefinition = {
   } as const,
 };
 
-/** A request is decoded to its lease ID. */
-export const keepAliveWireDefinition = {
+export const leaseWireDefinition = {
+  /** A request is decoded to its lease ID. */
   leaseKeepAlive: {
     path: `/${LeaseDefinition.fullName}/LeaseKeepAlive`,
     requestStream: true,
     responseStream: true,
     requestDeserialize: (bytes: Uint8Array) => readInt64Field(new WireReader(bytes), 8),
   } as const,
-};
-
-export const leaseTimeToLiveWireDefinition = {
   leaseTimeToLive: {
     path: `/${LeaseDefinition.fullName}/LeaseTimeToLive`,
     requestStream: false,

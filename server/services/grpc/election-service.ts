@@ -8,12 +8,12 @@ import {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
-import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import { toConcurrencyError, withConcurrencyErrors } from "../concurrency/errors.ts";
+import { type Queue, queueOf } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { compareKey, type LocalStore, operation } from "../local-store.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
 const path = (method: string): string => `/${ElectionDefinition.fullName}/${method}`;
@@ -22,11 +22,9 @@ const path = (method: string): string => `/${ElectionDefinition.fullName}/${meth
 const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
-export function createElectionService(
-  options: ConcurrencyServiceOptions,
-): ServiceImplementation<typeof ElectionDefinition> {
+export function createElectionService(options: ConcurrencyServiceOptions): BoundService {
   const { interceptor, store, queues } = options;
-  return {
+  return bindService(ElectionDefinition, {
     campaign: interceptor.unary(path("Campaign"), async ({ name, lease, value }, context) => {
       const claim = { name, leaseId: lease, value, lostText: notLeader };
       const { header, key, token, leaseId } = await withConcurrencyErrors(queues.own(claim, context));
@@ -61,17 +59,7 @@ export function createElectionService(
     observe: interceptor.stream(path("Observe"), ({ name }, context) =>
       observe(store, queueOf(name), callerOf(context, "read")),
     ),
-  };
-}
-
-interface Queue {
-  readonly key: Uint8Array;
-  readonly rangeEnd: Uint8Array;
-}
-
-function queueOf(name: Uint8Array): Queue {
-  const prefix = `${byteStringFrom(name)}/`;
-  return { key: bytesOf(prefix), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") };
+  });
 }
 
 function expectLeader(leader: LeaderKey | undefined): LeaderKey {

@@ -8,7 +8,7 @@ import {
 } from "../../../proto/gen/health/v1/health.ts";
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import type { Interceptor } from "./interceptor.ts";
 
 const path = (method: string): string => `/${HealthDefinition.fullName}/${method}`;
@@ -35,16 +35,13 @@ export class ServingState {
   }
 }
 
-export function createHealthService(
-  serving: ServingState,
-  interceptor: Interceptor,
-): ServiceImplementation<typeof HealthDefinition> {
+export function createHealthService(serving: ServingState, interceptor: Interceptor): BoundService {
   const response = (): HealthCheckResponse => ({
     status: serving.isServing
       ? HealthCheckResponse_ServingStatus.SERVING
       : HealthCheckResponse_ServingStatus.NOT_SERVING,
   });
-  return {
+  return bindService(HealthDefinition, {
     check: interceptor.unary(path("Check"), async ({ service }) => {
       if (service !== "") throw new ServerError(Status.NOT_FOUND, "unknown service");
       return response();
@@ -59,5 +56,5 @@ export function createHealthService(
       }
       throw new AbortError();
     }),
-  };
+  });
 }

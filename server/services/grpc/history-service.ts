@@ -9,20 +9,12 @@ import {
 } from "../../../proto/gen/quoratepb/history.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
-import type { Replica } from "../../replica/replica.ts";
 import { textOfName } from "../../state/auth/user-role-codec.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { RevisionCause } from "../../state/mvcc/revision-block.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { RequestError } from "./checks.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
-
-export interface HistoryServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
-}
+import type { ServiceOptions } from "./service-options.ts";
 
 /** Each change may decode one block of the revision log, and the request runs without yielding. */
 const maxChanges = 100;
@@ -35,10 +27,10 @@ const causes: { readonly [C in RevisionCause]: RevisionMetadata_Cause } = {
 
 const path = (method: string): string => `/${HistoryDefinition.fullName}/${method}`;
 
-export function createHistoryService(options: HistoryServiceOptions): ServiceImplementation<typeof HistoryDefinition> {
+export function createHistoryService(options: ServiceOptions): BoundService {
   const { replica, header, interceptor } = options;
   const { mvcc, revisionLog } = replica.machine;
-  return {
+  return bindService(HistoryDefinition, {
     revisionAt: interceptor.unary(path("RevisionAt"), async ({ timeMs }) => {
       await replica.readBarrier();
       return { header: header.fields(), revision: BigInt(revisionLog.revisionAt(clampToSafeInteger(timeMs))) };
@@ -70,7 +62,7 @@ export function createHistoryService(options: HistoryServiceOptions): ServiceImp
         if (changes.some(({ key }) => key.length === 0)) throw new RequestError("empty-key");
       },
     ),
-  };
+  });
 }
 
 /** Whether a put or delete of `key` at `revision` can still be read. A delete needs the revision before it. */

@@ -25,9 +25,9 @@ import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../state/range-read.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import { HeldResponse } from "../held-response.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import {
   checkDeleteRangeRequest,
   checkPutRequest,
@@ -37,7 +37,7 @@ import {
 } from "./checks.ts";
 import { kvWireDefinition, type WireRequest } from "./definitions.ts";
 import type { Header } from "./header.ts";
-import type { Interceptor, Reply } from "./interceptor.ts";
+import type { Reply } from "./interceptor.ts";
 import type { RangeReads } from "./range-reads.ts";
 import {
   encodeRangeStreamResponse,
@@ -46,11 +46,9 @@ import {
   toRangeResponse,
   toTxnResponse,
 } from "./response-encoder.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface KvServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface KvServiceOptions extends ServiceOptions {
   readonly reads: RangeReads;
   readonly clock: Clock;
   readonly metrics: Metrics;
@@ -66,14 +64,14 @@ const reducedChunkBytes = 32_000;
 /** etcd reports duplicate keys before it authenticates. Larger txns are authenticated first, since the check sorts keys. */
 const maxPreAuthTxnBytes = 16 * 1024;
 
-export function createKvService(options: KvServiceOptions): ServiceImplementation<typeof kvWireDefinition> {
+export function createKvService(options: KvServiceOptions): BoundService {
   const { replica, header, interceptor } = options;
   const { range, readTxn } = createReads(options);
   const encodePut = (result: CommandResult): EncodedMessage => toPutResponse(header, expectResult(result, "put"));
   const toDeletionResponse = (result: CommandResult): EncodedMessage =>
     toDeleteRangeResponse(header, expectResult(result, "delete-range"));
 
-  return {
+  return bindService(kvWireDefinition, {
     range: interceptor.unaryCallback<WireRequest<RangeOperation>, EncodedMessage>(
       kvWireDefinition.range.path,
       ({ operation }, reply, context, caller) => range(operation, reply, context, caller),
@@ -142,7 +140,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
       return toPutResponse(header, { kind: "put", revision, previous: undefined });
     }),
-  };
+  });
 }
 
 /** Creates the handlers of Range and of read-only txns, which are served without a proposal. */

@@ -8,21 +8,17 @@ import { StateError } from "../../state/errors.ts";
 import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
-import { keepAliveWireDefinition, leaseDefinition, type leaseTimeToLiveWireDefinition } from "./definitions.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
+import { leaseDefinition, leaseWireDefinition } from "./definitions.ts";
 import { expectResult } from "./kv-service.ts";
 import type { RangeReads } from "./range-reads.ts";
 import { RequestStream } from "./request-stream.ts";
 import { toKeepAliveResponse, toLeaseTimeResponse } from "./response-encoder.ts";
 import { ResponseStream } from "./response-stream.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface LeaseServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface LeaseServiceOptions extends ServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly reads: RangeReads;
@@ -31,16 +27,6 @@ export interface LeaseServiceOptions {
 }
 
 const path = (method: string): string => `/${leaseDefinition.fullName}/${method}`;
-
-export function createKeepAliveService(
-  options: LeaseServiceOptions,
-): ServiceImplementation<typeof keepAliveWireDefinition> {
-  return {
-    leaseKeepAlive: options.interceptor.stream(keepAliveWireDefinition.leaseKeepAlive.path, (ids, context) =>
-      keepAlive(options, ids, context),
-    ),
-  };
-}
 
 /** Maximum in-flight renewals and unsent responses per stream. Above it, the stream stops reading requests. */
 const maxKeepAlives = 1000;
@@ -154,12 +140,12 @@ function tryRenewSync(replica: Replica, id: bigint): number | undefined {
   return undefined;
 }
 
-export function createLeaseTimeToLiveService(
-  options: LeaseServiceOptions,
-): ServiceImplementation<typeof leaseTimeToLiveWireDefinition> {
+export function createLeaseWireService(options: LeaseServiceOptions): BoundService {
   const { replica, header, interceptor, reads } = options;
   const { machine, leaderForwarder } = replica;
-  return {
+  return bindService(leaseWireDefinition, {
+    leaseKeepAlive: interceptor.stream(path("LeaseKeepAlive"), (ids, context) => keepAlive(options, ids, context)),
+
     leaseTimeToLive: interceptor.unary(path("LeaseTimeToLive"), async ({ ID, keys }, context, caller) => {
       await replica.readBarrier();
       if (keys) caller.check({ kind: "lease-keys", id: ID });
@@ -172,14 +158,14 @@ export function createLeaseTimeToLiveService(
       if (exists) caller.check({ kind: "lease-keys", id: ID });
       return toLeaseTimeResponse(header, ID, exists ? time : undefined, exists ? found : undefined);
     }),
-  };
+  });
 }
 
-export function createLeaseService(options: LeaseServiceOptions): ServiceImplementation<typeof leaseDefinition> {
+export function createLeaseService(options: LeaseServiceOptions): BoundService {
   const { replica, header, interceptor } = options;
   const { lessor } = replica;
 
-  return {
+  return bindService(leaseDefinition, {
     leaseGrant: interceptor.unary(path("LeaseGrant"), async ({ ID, TTL }, _context, { principal }) => {
       replica.checkQuota({ kind: "lease-grant", id: ID, ttlSeconds: 0 });
       if (TTL > maxLeaseTtlSeconds) throw new StateError("lease-ttl-too-large");
@@ -209,7 +195,7 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
       if (caller.principal !== undefined) await checkAll(ids, caller, options);
       return { header: header.fields(), leases: ids.map((ID) => ({ ID })) };
     }),
-  };
+  });
 }
 
 /** Number of leases to authorize before yielding to the event loop. */

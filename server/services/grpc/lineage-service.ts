@@ -1,22 +1,15 @@
 // Reports the cluster's lineage ID, which the SDK reads in its connection handshake.
 
-import type { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
-import type { Replica } from "../../replica/replica.ts";
+import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { lineageOf } from "../../state/cluster/lineage.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export function createLineageService(options: {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
-}): ServiceImplementation<typeof LineageDefinition> {
-  const { replica, header, interceptor } = options;
-  return {
+export function createLineageService({ replica, header, interceptor }: ServiceOptions): BoundService {
+  return bindService(LineageDefinition, {
     get: interceptor.unary("/quoratepb.Lineage/Get", async () => ({
       header: header.fields(),
       lineageId: lineageOf(replica.machine.historyId),
     })),
-  };
+  });
 }

@@ -8,36 +8,29 @@ import {
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Snapshots } from "../../backup/snapshots.ts";
-import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
 import type { CallContext } from "../../transport/call-context.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface MaintenanceServiceOptions {
+export interface MaintenanceServiceOptions extends ServiceOptions {
   readonly snapshots: Snapshots;
   readonly apiVersion: string;
-  readonly replica: Replica;
   /** Returns the database's size on disk and the part of it that is in use. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
   /** Returns whether a running member has a history that has diverged from this member's. */
   readonly hasDivergedPeer: () => boolean;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
   readonly quotaBytes: number;
 }
 
 const path = (method: string): string => `/${MaintenanceDefinition.fullName}/${method}`;
 
-export function createMaintenanceService(
-  options: MaintenanceServiceOptions,
-): ServiceImplementation<typeof MaintenanceDefinition> {
+export function createMaintenanceService(options: MaintenanceServiceOptions): BoundService {
   const { replica, header, interceptor } = options;
-  return {
+  return bindService(MaintenanceDefinition, {
     status: interceptor.unary(path("Status"), async () => {
       const size = options.storeSizeBytes();
       const raft = replica.raftStatus();
@@ -112,7 +105,7 @@ export function createMaintenanceService(
       const version = await downgrade(replica, options.apiVersion, request, caller);
       return { header: header.fields(), version };
     }),
-  };
+  });
 }
 
 const wireTypes: { readonly [T in Alarm["type"]]: AlarmType } = {

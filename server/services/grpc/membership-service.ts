@@ -2,19 +2,13 @@
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { configuredSize, sizeSetting } from "../../replica/membership/records.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
-import type { ClusterServiceOptions } from "./cluster-service.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { expectResult } from "./kv-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export function createMembershipService({
-  replica,
-  header,
-  interceptor,
-}: Pick<ClusterServiceOptions, "replica" | "header" | "interceptor">): ServiceImplementation<
-  typeof MembershipDefinition
-> {
+export function createMembershipService({ replica, header, interceptor }: ServiceOptions): BoundService {
   const { settings, members } = replica.machine;
-  return {
+  return bindService(MembershipDefinition, {
     resize: interceptor.unary(`/${MembershipDefinition.fullName}/Resize`, async ({ size }, _context, caller) => {
       if (size === 0) {
         await replica.readBarrier();
@@ -26,5 +20,5 @@ export function createMembershipService({
       const voters = members.list().filter(({ isLearner }) => !isLearner).length;
       return { header: header.fields(0), size: configuredSize(settings) ?? 0, voters };
     }),
-  };
+  });
 }

@@ -10,18 +10,14 @@ import type { UserPermissions } from "../../state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../state/auth/user-role-codec.ts";
 import { visitPage } from "../../state/quota/measure.ts";
 import { WorkBudget } from "../../state/work-budget.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { expectResult } from "./kv-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface QuotaServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface QuotaServiceOptions extends ServiceOptions {
   readonly quotaMonitor: QuotaMonitor;
   readonly clock: Clock;
 }
@@ -31,7 +27,7 @@ const path = (method: string): string => `/${QuotaDefinition.fullName}/${method}
 /** Keys per page of TopPrefixes. A page is read synchronously, and costs about as much as the first step of a Range. */
 const topPageKeys = 1000;
 
-export function createQuotaService(options: QuotaServiceOptions): ServiceImplementation<typeof QuotaDefinition> {
+export function createQuotaService(options: QuotaServiceOptions): BoundService {
   const { replica, header, interceptor, quotaMonitor, clock } = options;
   const { machine } = replica;
 
@@ -44,7 +40,7 @@ export function createQuotaService(options: QuotaServiceOptions): ServiceImpleme
     return permissions?.isRoot === true ? undefined : permissions;
   }
 
-  return {
+  return bindService(QuotaDefinition, {
     quotaSet: interceptor.unary(path("QuotaSet"), async (request, _context, { principal }) => {
       const prefix = byteStringFrom(request.prefix);
       const limits = { maxKeys: toLimit(request.maxKeys), maxBytes: toLimit(request.maxBytes) };
@@ -127,7 +123,7 @@ export function createQuotaService(options: QuotaServiceOptions): ServiceImpleme
         windowMs: BigInt(Math.ceil(quotaMonitor.clients.windowMs(clock.nowMs()))),
       };
     }),
-  };
+  });
 }
 
 function warningAbout({ machine }: Replica, user: string): string {

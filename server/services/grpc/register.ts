@@ -1,14 +1,5 @@
 // Creates and wires all gRPC services of a member.
 
-import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
-import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
-import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
-import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
-import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
-import { JoinTokensDefinition } from "../../../proto/gen/quoratepb/token.ts";
-import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
-import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Metrics } from "../../lib/metrics.ts";
@@ -23,15 +14,8 @@ import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { createAuthService } from "./auth-service.ts";
-import { type BoundService, bindService } from "./bound-service.ts";
+import type { BoundService } from "./bound-service.ts";
 import { type ClusterServiceOptions, createClusterService } from "./cluster-service.ts";
-import {
-  keepAliveWireDefinition,
-  kvWireDefinition,
-  leaseDefinition,
-  leaseTimeToLiveWireDefinition,
-  watchWireDefinition,
-} from "./definitions.ts";
 import { createElectionService } from "./election-service.ts";
 import { withFieldLimits } from "./field-limits.ts";
 import { Header } from "./header.ts";
@@ -39,7 +23,7 @@ import { createHealthService, type ServingState } from "./health-service.ts";
 import { createHistoryService } from "./history-service.ts";
 import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
-import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
+import { createLeaseService, createLeaseWireService } from "./lease-service.ts";
 import { createLineageService } from "./lineage-service.ts";
 import { createLockService } from "./lock-service.ts";
 import { createMaintenanceService, type MaintenanceServiceOptions } from "./maintenance-service.ts";
@@ -106,36 +90,36 @@ export function createServices(options: ServicesOptions): BoundService[] {
     electionTimeoutMs,
   });
   const reads = new RangeReads(clock, options.responsePool);
-  const kv = bindService(
-    kvWireDefinition,
-    createKvService({ replica, header, interceptor, reads, clock, metrics, maxTxnOps }),
-  );
-  const watch = bindService(
-    watchWireDefinition,
-    createWatchService({
-      hub,
-      header,
-      interceptor,
-      logger,
-      clock,
-      metrics,
-      random: random.fork("watch"),
-      progressIntervalMs: config.watchProgressIntervalMs,
-      fragmentBytes: config.maxRequestBytes + grpcOverheadBytes,
-    }),
-  );
+  const kv = createKvService({ replica, header, interceptor, reads, clock, metrics, maxTxnOps });
+  const watch = createWatchService({
+    hub,
+    header,
+    interceptor,
+    logger,
+    clock,
+    metrics,
+    random: random.fork("watch"),
+    progressIntervalMs: config.watchProgressIntervalMs,
+    fragmentBytes: config.maxRequestBytes + grpcOverheadBytes,
+  });
   // As in etcd, the minimum lease TTL is 1.5 election timeouts.
   const minTtlSeconds = Math.ceil((electionTimeoutMs * 1.5) / 1000);
   const leaseOptions = { replica, header, interceptor, reads, clock, random: random.fork("lease"), minTtlSeconds };
-  const lease = bindService(leaseDefinition, createLeaseService(leaseOptions));
-  const leaseTimeToLive = bindService(leaseTimeToLiveWireDefinition, createLeaseTimeToLiveService(leaseOptions));
-  const keepAlive = bindService(keepAliveWireDefinition, createKeepAliveService(leaseOptions));
-  const cluster = bindService(
-    ClusterDefinition,
+  const lease = createLeaseService(leaseOptions);
+  const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
+  const queues = new WaitQueues({
+    store,
+    clock,
+    calls: options.waitingCalls,
+    principalOf: (context) => access.principalOf(context),
+    currentRevision: () => header.currentRevision,
+  });
+  const all = [
+    kv,
+    watch,
+    lease,
+    createLeaseWireService(leaseOptions),
     createClusterService({ replica, header, interceptor, clock, initialClusterToken, maxLearners, checkPeerUrls }),
-  );
-  const maintenance = bindService(
-    MaintenanceDefinition,
     createMaintenanceService({
       replica,
       header,
@@ -146,26 +130,15 @@ export function createServices(options: ServicesOptions): BoundService[] {
       storeSizeBytes,
       hasDivergedPeer,
     }),
-  );
-  const auth = bindService(AuthDefinition, createAuthService({ replica, header, interceptor, tokens, passwords }));
-  const health = bindService(HealthDefinition, createHealthService(options.serving, interceptor));
-  const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
-  const queues = new WaitQueues({
-    store,
-    clock,
-    calls: options.waitingCalls,
-    principalOf: (context) => access.principalOf(context),
-    currentRevision: () => header.currentRevision,
-  });
-  const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
-  const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
-  const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
-  all.push(bindService(MembershipDefinition, createMembershipService({ replica, header, interceptor })));
-  all.push(
-    bindService(JoinTokensDefinition, createTokenService({ replica, header, interceptor, clock, tokenAuthority })),
-  );
-  all.push(bindService(HistoryDefinition, createHistoryService({ replica, header, interceptor })));
-  all.push(bindService(QuotaDefinition, createQuotaService({ replica, header, interceptor, quotaMonitor, clock })));
-  all.push(bindService(LineageDefinition, createLineageService({ replica, header, interceptor })));
+    createAuthService({ replica, header, interceptor, tokens, passwords }),
+    createHealthService(options.serving, interceptor),
+    createLockService({ interceptor, store, queues }),
+    createElectionService({ interceptor, store, queues }),
+    createMembershipService({ replica, header, interceptor }),
+    createTokenService({ replica, header, interceptor, clock, tokenAuthority }),
+    createHistoryService({ replica, header, interceptor }),
+    createQuotaService({ replica, header, interceptor, quotaMonitor, clock }),
+    createLineageService({ replica, header, interceptor }),
+  ];
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

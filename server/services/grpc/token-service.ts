@@ -15,15 +15,10 @@ import {
   type TokenRecord,
 } from "../../pki/join-token.ts";
 import { registerJoinToken, revokeJoinToken } from "../../pki/token-store.ts";
-import type { Replica } from "../../replica/replica.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
-import type { Header } from "./header.ts";
-import type { Interceptor } from "./interceptor.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
+import type { ServiceOptions } from "./service-options.ts";
 
-export interface TokenServiceOptions {
-  readonly replica: Replica;
-  readonly header: Header;
-  readonly interceptor: Interceptor;
+export interface TokenServiceOptions extends ServiceOptions {
   readonly clock: Clock;
   /** Undefined without managed certificates. */
   readonly tokenAuthority?: (() => TokenAuthority) | undefined;
@@ -54,7 +49,7 @@ function describe(id: string, record: TokenRecord): TokenInfo {
   };
 }
 
-export function createTokenService(options: TokenServiceOptions): ServiceImplementation<typeof JoinTokensDefinition> {
+export function createTokenService(options: TokenServiceOptions): BoundService {
   const { replica, header, interceptor, clock } = options;
   const hasManagedCertificates = options.tokenAuthority !== undefined;
   const scope = () => ({
@@ -71,7 +66,7 @@ export function createTokenService(options: TokenServiceOptions): ServiceImpleme
   };
   const failure = (status: Status, cause: string) => new ServerError(status, `failed to create the token: ${cause}`);
 
-  return {
+  return bindService(JoinTokensDefinition, {
     tokenCreate: interceptor.unary(path("TokenCreate"), async ({ ttlMs, description, token: text }, _, caller) => {
       const given = text === "" ? generateJoinToken() : parseJoinToken(text);
       if (given === undefined) throw failure(Status.INVALID_ARGUMENT, "it is malformed; use `quorate token generate`");
@@ -117,5 +112,5 @@ export function createTokenService(options: TokenServiceOptions): ServiceImpleme
       const info = last === undefined ? { ...describe(id, before), isUseCountExact: false } : describe(id, last);
       return { header: header.fields(0), info, hasManagedCertificates };
     }),
-  };
+  });
 }

@@ -6,17 +6,17 @@ import {
   type WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Random } from "../../lib/random.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { clampToSafeInteger } from "../../lib/wire-reader.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import type { ServiceImplementation } from "../../transport/grpc/grpc-method.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
-import type { WatchStream } from "../../watch/watch-stream.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
 import type { Interceptor } from "./interceptor.ts";
@@ -40,14 +40,14 @@ export interface WatchServiceOptions {
   readonly fragmentBytes: number;
 }
 
-export function createWatchService(options: WatchServiceOptions): ServiceImplementation<typeof watchWireDefinition> {
+export function createWatchService(options: WatchServiceOptions): BoundService {
   const { header, fragmentBytes } = options;
   const sending = { header, fragmentBytes, sendMetrics: new WatchSendMetrics(options.metrics, options.clock) };
-  return {
+  return bindService(watchWireDefinition, {
     watch: options.interceptor.stream(watchWireDefinition.watch.path, (requests, context) =>
       serveStream(options, sending, requests, context),
     ),
-  };
+  });
 }
 
 function serveStream(
@@ -59,7 +59,8 @@ function serveStream(
   const { hub } = options;
   const { signal } = context;
   const stream = hub.openStream(() => responseStream.wake());
-  const progress = startProgress(options, stream);
+  const progressIntervalMs = options.progressIntervalMs * (1 + options.random.next() / 10);
+  let progress: Timer | undefined;
   const authorizer = new WatchAuthorizer(options, stream, context);
   let requestStream: RequestStream<WatchRequest> | undefined;
   /** Further requests are paused while a create request is being authorized. */
@@ -71,7 +72,7 @@ function serveStream(
       return;
     }
     hub.create(stream, create);
-    if (create.wantsProgress) progress.start();
+    if (create.wantsProgress) progress ??= repeat(options.clock, progressIntervalMs, () => hub.notifyProgress(stream));
   };
   const sender = new WatchSender(sending, stream, authorizer, context, () => responseStream.wake());
   const responseStream: ResponseStream<EncodedMessage> = new ResponseStream({
@@ -82,7 +83,7 @@ function serveStream(
       if (!stream.isOverrun && !isAuthorizing) requestStream?.resume();
     },
     onEnd: () => {
-      progress.stop();
+      progress?.cancel();
       authorizer.close();
       hub.closeStream(stream);
       requestStream?.stop();
@@ -134,26 +135,5 @@ function toWatchCreate(request: WatchCreateRequest): WatchCreate {
     wantsPrevious: request.prevKv,
     wantsProgress: request.progressNotify,
     allowsFragments: request.fragment,
-  };
-}
-
-interface ProgressTimer {
-  /** Starts periodic progress notifications. Idempotent. */
-  start(): void;
-  stop(): void;
-}
-
-function startProgress(options: WatchServiceOptions, stream: WatchStream): ProgressTimer {
-  const intervalMs = options.progressIntervalMs * (1 + options.random.next() / 10);
-  let timer: { cancel(): void } | undefined;
-  const tick = (): void => {
-    options.hub.notifyProgress(stream);
-    timer = options.clock.setTimer(intervalMs, tick);
-  };
-  return {
-    start: () => {
-      timer ??= options.clock.setTimer(intervalMs, tick);
-    },
-    stop: () => timer?.cancel(),
   };
 }

@@ -5,6 +5,7 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
@@ -35,7 +36,7 @@ export class QuotaMonitor {
   readonly clients: ClientTable;
   readonly #options: QuotaMonitorOptions;
   readonly #limiter: RateLimiter;
-  #timer: Timer;
+  readonly #timer: Timer;
   #gauges: readonly Gauge[] = [];
   #isCounting = false;
   #hasLoggedWriters = false;
@@ -45,7 +46,7 @@ export class QuotaMonitor {
     this.#options = { ...options, logger: logger.child("services/quota") };
     this.clients = new ClientTable(clock.nowMs());
     this.#limiter = new RateLimiter(replica.machine.settings, clock);
-    this.#timer = clock.setTimer(tickMs, this.#tick);
+    this.#timer = repeat(clock, tickMs, this.#tick);
     metrics.beforeScrape?.(() => this.#refreshGauges());
   }
 
@@ -122,7 +123,6 @@ export class QuotaMonitor {
 
   readonly #tick = (): void => {
     const { replica, clock } = this.#options;
-    this.#timer = clock.setTimer(tickMs, this.#tick);
     this.clients.rotate(clock.nowMs());
     if (replica.machine.alarms.isRaised("no-space")) this.#logWriters();
     else this.#hasLoggedWriters = false;

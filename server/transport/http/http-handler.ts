@@ -43,19 +43,13 @@ export class HttpError extends Error {
   }
 }
 
-export const bodyBytesMaxDefault = 4 * 1024 * 1024;
-
 /**
  * Reads the whole request body.
  *
  * @param pool The memory pool that is charged while the body is being received.
  * @throws HttpError 413 as soon as the body exceeds `maxBytes`, or 429 if the pool is exhausted.
  */
-export async function readBody(
-  request: HttpRequest,
-  maxBytes = bodyBytesMaxDefault,
-  pool?: MemoryBudget,
-): Promise<Buffer> {
+export async function readBody(request: HttpRequest, maxBytes: number, pool?: MemoryBudget): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   const budget = new MemoryBudget(maxBytes, pool, guaranteedConnectionBytes);
   try {
@@ -71,7 +65,7 @@ export async function readBody(
 }
 
 /** Reads and discards the request body. Throws {@link HttpError} 413 as soon as it exceeds `maxBytes`. */
-export async function discardBody(request: HttpRequest, maxBytes = bodyBytesMaxDefault): Promise<void> {
+export async function discardBody(request: HttpRequest, maxBytes = 4 * 1024 * 1024): Promise<void> {
   let sizeBytes = 0;
   for await (const chunk of request.body) {
     sizeBytes += chunk.length;

@@ -10,7 +10,7 @@ import { Access } from "../../../server/services/auth/access.ts";
 import { noTokens } from "../../../server/services/auth/auth-components.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
 import { Interceptor } from "../../../server/services/grpc/interceptor.ts";
-import { createKeepAliveService } from "../../../server/services/grpc/lease-service.ts";
+import { createLeaseWireService } from "../../../server/services/grpc/lease-service.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { createWatchService } from "../../../server/services/grpc/watch-service.ts";
@@ -160,10 +160,10 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
     leaderForwarder: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
   } as unknown as Replica;
   const reads = new RangeReads(new VirtualClock());
-  const service = createKeepAliveService({ replica, header, interceptor, clock, random, reads, minTtlSeconds: 1 });
+  const service = createLeaseWireService({ replica, header, interceptor, clock, random, reads, minTtlSeconds: 1 });
   return {
     requests: Array.from({ length: 4500 }, (_, index) => BigInt(index + 1)),
-    serve: service.leaseKeepAlive as never,
+    serve: Reflect.get(service.implementation, "leaseKeepAlive") as never,
     answerSome: (count: number) => {
       for (const answer of waiting.splice(0, count)) answer();
     },
@@ -190,7 +190,7 @@ function watchers(random: Random) {
   } as unknown as WatchRequest;
   return {
     requests: Array.from({ length: 24_000 }, () => request),
-    serve: service.watch as never,
+    serve: Reflect.get(service.implementation, "watch") as never,
     answerSome: () => undefined,
   };
 }
