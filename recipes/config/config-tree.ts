@@ -174,6 +174,13 @@ export function maskSecrets(value: unknown, secrets: PathPatterns, at: Path = []
   return copy;
 }
 
+/** Describes how the value at `path` has changed, with secrets masked. */
+export const differenceAt = (path: Path, before: unknown, after: unknown, secrets: PathPatterns) => ({
+  path: pathText(path),
+  before: maskSecrets(valueAt(before, path), secrets, path),
+  after: maskSecrets(valueAt(after, path), secrets, path),
+});
+
 /** Shorter strings occur in messages by chance, and masking them there would reveal them. */
 const minRedactedLength = 4;
 /** Shorter secrets are part of unrelated values by chance. */

@@ -19,6 +19,7 @@ import { ConfigSlice } from "./config-slice.ts";
 import type { ConfigSourceState, LiveFeed, StaticConfigSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
+  differenceAt,
   differingPaths,
   findPaths,
   freezeDeep,
@@ -245,8 +246,9 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       return undefined;
     }
     if (reason.code === "CONFIG_INVALID" && (await this.#beginWithEarlier(reason))) return undefined;
-    const failure =
-      saved === undefined ? await this.#beginWithout(states, reason) : await this.#beginWith(saved, reason);
+    // A file that has none of the sources was written for another configuration, such as that of another namespace.
+    const isOwn = saved && this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source));
+    const failure = await (isOwn ? this.#beginWith(saved, reason) : this.#beginWithout(states, reason));
     if (failure === undefined) this.#report(reason);
     return failure;
   }
@@ -274,13 +276,6 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   async #beginWith(saved: SavedConfig, reason: ConfigError): Promise<ConfigError | undefined> {
-    // A file that has none of the sources was written for another configuration, such as that of another namespace.
-    const isOwn = this.#slots.some(({ source }) => source.kind === "live" && findSaved(saved, source) !== undefined);
-    if (!isOwn)
-      return this.#beginWithout(
-        this.#slots.map(({ state }) => state),
-        reason,
-      );
     const states = await Promise.all(
       this.#slots.map(async ({ source, state }) =>
         source.kind === "static" ? state : ((await restoreState(saved, source)) ?? silence),
@@ -490,22 +485,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   #notify(next: DeepReadonly<T>, previous: DeepReadonly<T>, paths: readonly Path[], cause: Slot | undefined): void {
-    const differences = paths.map((path) => ({
-      path: pathText(path),
-      before: maskSecrets(valueAt(previous, path), this.#secrets, path),
-      after: maskSecrets(valueAt(next, path), this.#secrets, path),
-    }));
+    const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
+    const changed = paths.map(pathText);
     const restartRequired = this.#needingRestart(paths);
     const revision = cause?.state?.revision ?? 0n;
-    this.#options.logger?.info(
-      { paths: differences.map(({ path }) => path), revision: String(revision) },
-      "configuration changed",
-    );
-    this.#publish(
-      "applied",
-      revision,
-      differences.map(({ path }) => path),
-    );
+    this.#options.logger?.info({ paths: changed, revision: String(revision) }, "configuration changed");
+    this.#publish("applied", revision, changed);
     const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences, restartRequired };
     for (const reader of this.#readers) reader.offer(next);
     safeEmit(() => this.emit("change", next, previous, change));

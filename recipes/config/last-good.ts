@@ -29,14 +29,7 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
   const stored = {
     version: formatVersion,
     savedAt: new Date(systemClock.wallMs()).toISOString(),
-    sources: sources.map(({ name, namespace, clusterId, revision, tree, texts }) => ({
-      name,
-      namespace,
-      clusterId: String(clusterId),
-      revision: String(revision),
-      tree,
-      texts,
-    })),
+    sources: sources.map((source) => ({ ...source, clusterId: `${source.clusterId}`, revision: `${source.revision}` })),
   };
   await writeFileAtomic(path, `${JSON.stringify(stored, null, 2)}\n`);
 }

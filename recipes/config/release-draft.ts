@@ -6,11 +6,11 @@ import type { ConfigDifference } from "./config-options.ts";
 import type { SourceProblem } from "./config-sources.ts";
 import {
   type ConfigTree,
+  differenceAt,
   differingPaths,
   findPaths,
   isTree,
   masked,
-  maskSecrets,
   mergeTrees,
   type Path,
   PathPatterns,
@@ -263,9 +263,5 @@ export function differencesOf(
 ): readonly ConfigDifference[] {
   const flatten = (tree: ConfigTree): ConfigTree =>
     encryptedPaths(tree).reduce((flat, path) => withValueAt(flat, path, valueAt(tree, [...path, "$jwe"])), tree);
-  return differingPaths(flatten(before), flatten(after)).map((path) => ({
-    path: pathText(path),
-    before: maskSecrets(valueAt(before, path), secrets, path),
-    after: maskSecrets(valueAt(after, path), secrets, path),
-  }));
+  return differingPaths(flatten(before), flatten(after)).map((path) => differenceAt(path, before, after, secrets));
 }

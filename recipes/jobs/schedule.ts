@@ -7,6 +7,7 @@ import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
 import { type Client, compare, type Duration, op } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import { sleep } from "../../sdk/internal/clock.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
@@ -195,7 +196,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     }
     for (let after = last !== undefined && last.slot > since ? last.slot : since; !signal.aborted; ) {
       const slot = this.#nextSlot(after);
-      if (slot === undefined || this.#closing !== undefined) return await untilAbort(signal);
+      if (slot === undefined || this.#closing !== undefined) return new Promise((resolve) => onAbort(signal, resolve));
       while (slot.getTime() > this.#client.clock.wallMs() && !signal.aborted) {
         await sleep(this.#client.clock, Math.min(slot.getTime() - this.#client.clock.wallMs(), sleepMs), signal, {
           ref: false,
@@ -310,12 +311,6 @@ function parsed(pattern: string, timeZone: string): Cron {
     );
   }
 }
-
-const untilAbort = (signal: AbortSignal): Promise<void> =>
-  new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener("abort", () => resolve(), { once: true });
-  });
 
 /**
  * Runs `body` on a cron schedule, once per slot, on one of the instances that call this function. The pattern has five

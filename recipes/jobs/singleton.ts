@@ -3,6 +3,7 @@
 
 import { EventEmitter } from "node:events";
 import type { Client, Duration } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
@@ -121,11 +122,11 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
         await this.#lead(leadership);
         failures = 0;
       } catch (error) {
-        if ((signal.aborted || this.#client.isClosing) && !isFailureOfBody(error)) break;
+        if ((signal.aborted || this.#client.isClosing) && !(error instanceof BodyFailure)) break;
         failures += 1;
         // A fixed session cannot be replaced, so retrying is pointless.
         if (this.#session instanceof Session && this.#session.lost !== undefined) this.#closing.abort();
-        this.#reportFailure(isFailureOfBody(error) ? error.cause : error);
+        this.#reportFailure(error instanceof BodyFailure ? error.cause : error);
       }
       if (signal.aborted) break;
       this.#report("backoff");
@@ -151,9 +152,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     });
     const onLost = (): void => deadlineSignal.abort(leadership.lost!);
     const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
-    leadership.signal.addEventListener("abort", onLost, { once: true });
-    this.#closing.signal.addEventListener("abort", onClosing, { once: true });
-    if (this.#closing.signal.aborted) onClosing();
+    const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
     this.#report("running");
     try {
       await this.#body({ signal: deadlineSignal.signal, leadership });
@@ -161,8 +160,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
       // An error caused by the abort is not a task failure.
       if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
     } finally {
-      leadership.signal.removeEventListener("abort", onLost);
-      this.#closing.signal.removeEventListener("abort", onClosing);
+      for (const remove of listeners) remove();
       // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.
       await leadership.resign().catch(() => undefined);
     }
@@ -186,8 +184,6 @@ class BodyFailure extends Error {
     super("task failed", { cause });
   }
 }
-
-const isFailureOfBody = (error: unknown): error is BodyFailure => error instanceof BodyFailure;
 
 /** Returns whether an error is only a consequence of `signal` aborting. */
 export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {

@@ -2,7 +2,7 @@
 
 import { EventEmitter, setMaxListeners } from "node:events";
 import { ClosedError, type Duration } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
+import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { callOptionNames, checkOptions } from "../../sdk/internal/options.ts";
 import { toMs } from "../../sdk/internal.ts";
@@ -60,7 +60,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   readonly #items = new Set<QueueItem<T>>();
   /** Resolves when all workers have returned, or their items were released. */
   readonly #stopped: Promise<void>;
-  #onStopped!: () => void;
+  readonly #onStopped: () => void;
   #isInterrupted = false;
 
   /** @internal */
@@ -77,15 +77,13 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     this.name = name;
     this.#source = source;
     this.#body = body;
-    const onAbort = (): void => void this.close();
-    this.#stopped = new Promise<void>((resolve) => {
-      this.#onStopped = resolve;
-    }).then(() => {
-      signal?.removeEventListener("abort", onAbort);
+    const stopped = createDeferred<void>();
+    this.#onStopped = stopped.resolve;
+    this.#stopped = stopped.promise.then(() => {
+      stopListening();
       source.onStopped();
     });
-    if (signal?.aborted) onAbort();
-    else signal?.addEventListener("abort", onAbort, { once: true });
+    const stopListening = onAbort(signal, () => void this.close());
     const workers = Array.from({ length: concurrency }, () => this.#work());
     void Promise.all(workers)
       .then(() => source.close())

@@ -20,7 +20,6 @@ import { RecipeError, reasonOf } from "../errors.ts";
 import { isChildKey, lenientText } from "../internal/ownership/contenders.ts";
 import {
   backoff,
-  connectionError,
   isRetryable,
   retry,
   retryRead,
@@ -167,16 +166,10 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       throw error;
     });
     const pending = this.#pending;
-    const getError = () => connectionError(this.#client);
+    const subject = `a message in topic ${this.#name}`;
     const result = await (options === undefined
       ? keepAliveDuring(pending)
-      : waitForOthers(
-          this.#client,
-          `a message in topic ${this.#name}`,
-          options,
-          ({ signal }) => raceAbort(pending, signal),
-          getError,
-        ));
+      : waitForOthers(this.#client, subject, options, ({ signal }) => raceAbort(pending, signal)));
     this.#pending = undefined;
     return result;
   }
@@ -241,20 +234,15 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     const { onMissed, name } = this.#options;
     if (onMissed !== undefined) return void (await onMissed(count));
     const reader = name === undefined ? "a reader" : `reader ${name}`;
-    process.emitWarning(
+    warn(
       `${reader} of topic ${this.#name} missed ${count} expired message(s); increase the retention, or handle onMissed`,
-      "QuorateTopicWarning",
     );
   }
 
   #reportInvalid(error: unknown, position: bigint): void {
     const { onInvalid } = this.#options;
     if (onInvalid !== undefined) onInvalid(error, position);
-    else
-      process.emitWarning(
-        `failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`,
-        "QuorateTopicWarning",
-      );
+    else warn(`failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`);
   }
 
   #keyOf(kind: "readers" | "counts"): string {
@@ -427,9 +415,11 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     if (this.#hasSaveFailed) return;
     this.#hasSaveFailed = true;
     const text = `failed to save the position of reader ${this.#options.name} of topic ${this.#name}: ${reasonOf(error)}`;
-    process.emitWarning(`${text}; messages will be redelivered after a restart`, "QuorateTopicWarning");
+    warn(`${text}; messages will be redelivered after a restart`);
   }
 }
+
+const warn = (text: string): void => process.emitWarning(text, "QuorateTopicWarning");
 
 /** Estimates the count at a position that was saved without one. It is never too low, which would report a false loss. */
 function maxCountAt(position: bigint, published: KeyValue<unknown> | undefined): number {

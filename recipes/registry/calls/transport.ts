@@ -87,16 +87,10 @@ export class Transport {
         if (failure === "connection" && response?.complete) return;
         (response ?? request).destroy(error instanceof Error ? error : new Error(String(error)));
       };
-      // After an event loop stall, a response that has already arrived is read before the immediate runs.
-      const onTimeout = (): void => {
-        systemClock.nextTurn(
-          () => response === undefined && fail("timeout", new Error(`no response within ${timeoutMs} ms`)),
-        );
-      };
+      const onTimeout = () => response ?? fail("timeout", new Error(`no response within ${timeoutMs} ms`));
       const restartTimer = (): void => {
         timer?.cancel();
-        if (response === undefined && !request.destroyed)
-          timer = systemClock.setTimer(timeoutMs, onTimeout, { ref: true });
+        if (response === undefined && !request.destroyed) timer = setIoTimer(timeoutMs, onTimeout);
       };
       restartTimer();
       request.on("error", (error) => fail("connection", error));
@@ -139,15 +133,8 @@ export class Transport {
         if (!isConnecting) return socket.destroyed ? undefined : onConnected();
         // Runs before the listeners that flush the request.
         socket.prependOnceListener(isSecure ? "secureConnect" : "connect", onConnected);
-        connectTimer = systemClock.setTimer(
-          connectTimeoutMs,
-          () => {
-            systemClock.nextTurn(
-              () => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`)),
-            );
-          },
-          { ref: true },
-        );
+        const onLate = () => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`));
+        connectTimer = setIoTimer(connectTimeoutMs, onLate);
         gate.connecting(cancel);
       });
       if (!(body instanceof StreamedBody)) request.end(body);
@@ -182,6 +169,10 @@ export class Transport {
       : http.request({ ...options, agent: this.#plain });
   }
 }
+
+/** After an event loop stall, a response that has already arrived is read before `callback` runs. */
+const setIoTimer = (delayMs: number, callback: () => void): Timer =>
+  systemClock.setTimer(delayMs, () => systemClock.nextTurn(callback), { ref: true });
 
 /** Sends a stream. Each chunk restarts the attempt timeout, so that it limits stalls and not the size of an upload. */
 function upload(body: StreamedBody, request: ClientRequest, onProgress: () => void, onError: (error: unknown) => void) {

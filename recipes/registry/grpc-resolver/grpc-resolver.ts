@@ -46,6 +46,8 @@ type ListenerFunction = (
   resolutionNote: string,
 ) => boolean;
 
+type Listener = ListenerObject | ListenerFunction;
+
 interface ChannelOptions {
   readonly "grpc.service_config"?: string;
 }
@@ -122,80 +124,30 @@ export function registerGrpcResolver(
   );
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
-  let schemes = bindings.get(experimental);
-  if (schemes === undefined) {
-    schemes = new Map();
-    bindings.set(experimental, schemes);
-  }
-  let authorities = schemes.get(scheme);
-  if (authorities === undefined) {
-    authorities = new Map();
-    schemes.set(scheme, authorities);
-    experimental.registerResolver(scheme, createResolverClass(grpc, authorities) as never);
-  }
+  const schemes = bindings.get(experimental) ?? new Map<string, Map<string, Binding>>();
+  const authorities = schemes.get(scheme) ?? new Map<string, Binding>();
+  if (!schemes.has(scheme)) experimental.registerResolver(scheme, createResolverClass(grpc, authorities) as never);
+  bindings.set(experimental, schemes.set(scheme, authorities));
   const binding: Binding = { registry, options };
   authorities.set(authority, binding);
-  const known = authorities;
   return () => {
-    if (known.get(authority) === binding) known.delete(authority);
+    if (authorities.get(authority) === binding) authorities.delete(authority);
   };
 }
 
 function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, Binding>) {
-  return class QuorateGrpcResolver {
-    readonly #resolution: ChannelResolution;
-
-    constructor(target: GrpcTarget, listener: ListenerObject | ListenerFunction, channelOptions: ChannelOptions = {}) {
-      this.#resolution = new ChannelResolution(
-        () => authorities.get(target.authority ?? ""),
-        serviceOf(target),
-        new Listener(listener, () => new grpc.Metadata()),
-        channelOptions["grpc.service_config"],
-      );
-    }
-
-    updateResolution(): void {
-      this.#resolution.start();
-    }
-
-    destroy(): void {
-      this.#resolution.stop();
-    }
-
-    static getDefaultAuthority(target: GrpcTarget): string {
-      return authorityOf(serviceOf(target));
+  return class extends ChannelResolver {
+    constructor(target: GrpcTarget, listener: Listener, channelOptions: ChannelOptions = {}) {
+      super(grpc, () => authorities.get(target.authority ?? ""), target, listener, channelOptions);
     }
   };
 }
 
 const serviceOf = ({ path }: GrpcTarget): string => path.replace(/^\//, "");
 
-/** Adapter over both listener forms of grpc-js. */
-class Listener {
-  readonly #listener: ListenerObject | ListenerFunction;
-  readonly #createMetadata: () => unknown;
-
-  constructor(listener: ListenerObject | ListenerFunction, createMetadata: () => unknown) {
-    this.#listener = listener;
-    this.#createMetadata = createMetadata;
-  }
-
-  show(endpoints: GrpcEndpoint[], serviceConfig: object): void {
-    if (typeof this.#listener === "function") {
-      this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
-    } else this.#listener.onSuccessfulResolution(endpoints, serviceConfig, null, null, {});
-  }
-
-  fail(details: string, serviceConfig: object): void {
-    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata: this.#createMetadata() };
-    if (typeof this.#listener === "function") {
-      this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
-    } else this.#listener.onError(error);
-  }
-}
-
-/** Resolves one service for one channel. */
-class ChannelResolution {
+/** Resolves one service for one channel. Implements the `Resolver` interface of grpc-js. */
+class ChannelResolver {
+  readonly #grpc: GrpcModule;
   readonly #binding: () => Binding | undefined;
   readonly #service: string;
   readonly #listener: Listener;
@@ -207,26 +159,32 @@ class ChannelResolution {
   #timer: Timer | undefined;
 
   constructor(
+    grpc: GrpcModule,
     binding: () => Binding | undefined,
-    service: string,
+    target: GrpcTarget,
     listener: Listener,
-    channelConfig: string | undefined,
+    channelOptions: ChannelOptions,
   ) {
-    this.#channelConfig = channelConfig;
+    this.#grpc = grpc;
     this.#binding = binding;
-    this.#service = service;
+    this.#service = serviceOf(target);
     this.#listener = listener;
+    this.#channelConfig = channelOptions["grpc.service_config"];
+  }
+
+  static getDefaultAuthority(target: GrpcTarget): string {
+    return authorityOf(serviceOf(target));
   }
 
   /**
    * Starts watching unless already started. grpc-js requests re-resolution after every connection failure, but updates
    * are pushed anyway. Never calls the listener synchronously.
    */
-  start(): void {
+  updateResolution(): void {
     if (this.#resolver !== undefined) return;
     const binding = this.#binding();
     if (binding === undefined) {
-      process.nextTick(() => this.#listener.fail("no registry is registered for this target", toServiceConfig({})));
+      process.nextTick(() => this.#fail("no registry is registered for this target", toServiceConfig({})));
       return;
     }
     const { registry, options } = binding;
@@ -236,7 +194,7 @@ class ChannelResolution {
       resolver = registry.createResolver(this.#service, options);
     } catch (error) {
       // For example, a target without a service name. Throwing here would crash the process.
-      process.nextTick(() => this.#listener.fail((error as Error).message, serviceConfig));
+      process.nextTick(() => this.#fail((error as Error).message, serviceConfig));
       return;
     }
     this.#resolver = resolver;
@@ -252,7 +210,7 @@ class ChannelResolution {
         resolver.on("change", show);
       },
       (error) => {
-        if (this.#resolver === resolver) this.#listener.fail(`${this.#service}: ${error.message}`, serviceConfig);
+        if (this.#resolver === resolver) this.#fail(`${this.#service}: ${error.message}`, serviceConfig);
       },
     );
     // When the timer fires, calls fail with UNAVAILABLE instead of waiting, and can be retried.
@@ -260,12 +218,12 @@ class ChannelResolution {
       // If a cached list exists, it reaches the channel through `whenReady`.
       if ((await resolver.useSaved()) || this.#resolver !== resolver) return;
       const reason = connectionError(registry.client)?.message ?? "no response from the cluster";
-      this.#listener.fail(`failed to resolve ${this.#service}: ${reason}`, serviceConfig);
+      this.#fail(`failed to resolve ${this.#service}: ${reason}`, serviceConfig);
     });
   }
 
-  /** Stops watching. `start` may be called again, which happens when an idle channel is reused. */
-  stop(): void {
+  /** Stops watching. `updateResolution` is called again when an idle channel is reused. */
+  destroy(): void {
     this.#timer?.cancel();
     const resolver = this.#resolver;
     this.#resolver = undefined;
@@ -284,9 +242,22 @@ class ChannelResolution {
     const isChanged = text !== this.#lastSent;
     const hadSome = this.#lastSent !== undefined && this.#lastSent !== emptyList;
     this.#lastSent = text;
-    if (isChanged && (text !== emptyList || hadSome)) this.#listener.show([...endpoints], serviceConfig);
+    if (isChanged && (text !== emptyList || hadSome)) this.#send(endpoints, serviceConfig);
     // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
-    if (text === emptyList) this.#listener.fail(`${this.#service} has no instances`, serviceConfig);
+    if (text === emptyList) this.#fail(`${this.#service} has no instances`, serviceConfig);
+  }
+
+  #send(endpoints: GrpcEndpoint[], serviceConfig: object): void {
+    if (typeof this.#listener === "function") {
+      this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
+    } else this.#listener.onSuccessfulResolution(endpoints, serviceConfig, null, null, {});
+  }
+
+  #fail(details: string, serviceConfig: object): void {
+    const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata: new this.#grpc.Metadata() };
+    if (typeof this.#listener === "function") {
+      this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
+    } else this.#listener.onError(error);
   }
 }
 

@@ -3,12 +3,9 @@
 import type { Client } from "../../../sdk/index.ts";
 import { type Check, type CheckStatus, maxProbeTimeoutMs } from "../records/check-options.ts";
 import { type CheckResult, failureOutput, type PersistentRecord, truncateOutput } from "../records/state-record.ts";
-import { HealthProbe } from "../registration/health-probe.ts";
+import { HealthProbe, type Limiter } from "../registration/health-probe.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 import { createProbe } from "./probes.ts";
-
-/** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */
-export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
 
 export interface RunnerContext {
   readonly client: Client;
@@ -50,7 +47,7 @@ export class CheckRunner {
       this.#result = (failure === undefined ? this.#onSuccess(warning) : this.#onFailure(failure)) ?? this.#result;
       onProbed();
     };
-    this.#probe = new HealthProbe(context.client.clock, options, onResult, { limit: context.limitProbes });
+    this.#probe = new HealthProbe(context.client.clock, options, onResult, context.limitProbes);
     this.#probe.start();
   }
 

@@ -15,8 +15,8 @@ import type { SessionInit } from "../../session/session-source.ts";
 import { Catalog } from "../catalog/catalog.ts";
 import type { CheckState } from "../catalog/service-instance.ts";
 import { checkerElection, encodeState } from "../records/state-record.ts";
+import type { Limiter } from "../registration/health-probe.ts";
 import { ProbeAllowList } from "./allow-list.ts";
-import type { Limiter } from "./check-runner.ts";
 import { HostProbes } from "./host-probes.ts";
 import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 

@@ -1,6 +1,5 @@
 // The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
 // key, and removes it after `deregisterAfter`.
-import type { Client } from "../../../sdk/index.ts";
 import { maxTimerMs, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
@@ -13,11 +12,11 @@ import {
   type StoredState,
 } from "../records/persistent-store.ts";
 import { missingOutput, outputIntervalMs, type PersistentRecord, resultsOf } from "../records/state-record.ts";
-import { CheckRunner, definitionOf, type Limiter, type RunnerContext } from "./check-runner.ts";
+import type { Limiter } from "../registration/health-probe.ts";
+import { CheckRunner, definitionOf, type RunnerContext } from "./check-runner.ts";
 import { isDenial } from "./probes.ts";
 
 export interface CheckerContext extends RunnerContext {
-  readonly client: Client;
   readonly limitWrites: Limiter;
   readonly onError: (error: unknown) => void;
 }

@@ -1,6 +1,7 @@
 // Runs an instance's health check periodically and decides whether the instance is healthy.
 
 import type { Duration } from "../../../sdk/index.ts";
+import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
@@ -19,17 +20,15 @@ export interface HealthCheck {
   readonly failureThreshold?: number;
 }
 
-export interface HealthProbeOptions {
-  /** Delays a check until it may run. The delay does not count towards its timeout. */
-  readonly limit?: (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
-}
+/** Runs `work` once there is capacity, or returns without running it if `signal` aborts first. */
+export type Limiter = (work: () => Promise<void>, signal: AbortSignal) => Promise<void>;
 
 /** Runs a check until closed. `onResult` is called after each run. */
 export class HealthProbe {
   readonly #clock: Clock;
   readonly #check: HealthCheck;
   readonly #onResult: (isHealthy: boolean) => void;
-  readonly #limit: NonNullable<HealthProbeOptions["limit"]>;
+  readonly #limit: Limiter;
   readonly #ending = new AbortController();
   readonly #intervalMs: number;
   readonly #timeoutMs: number;
@@ -37,18 +36,14 @@ export class HealthProbe {
   #isHealthy = false;
   #failure: unknown;
 
-  constructor(
-    clock: Clock,
-    check: HealthCheck,
-    onResult: (isHealthy: boolean) => void,
-    options: HealthProbeOptions = {},
-  ) {
+  /** @param limit Delays a check until it may run. The delay does not count towards its timeout. */
+  constructor(clock: Clock, check: HealthCheck, onResult: (isHealthy: boolean) => void, limit?: Limiter) {
     checkOptions(check, ["run", "interval", "timeout", "failureThreshold"], "check");
     this.#clock = clock;
     this.#check = check;
     checkFailureThreshold(check.failureThreshold);
     this.#onResult = onResult;
-    this.#limit = options.limit ?? ((work) => work());
+    this.#limit = limit ?? ((work) => work());
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
     this.#timeoutMs = toMs(check.timeout ?? "2s", "check.timeout");
     this.#failureThreshold = check.failureThreshold ?? 2;
@@ -89,18 +84,12 @@ export class HealthProbe {
       late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
     );
     const scope = anySignal(late.signal, this.#ending.signal);
-    const aborted = new Promise<unknown>((resolve) =>
-      scope.signal.addEventListener("abort", () => resolve(scope.signal.reason), { once: true }),
-    );
-    const running = (async () => {
-      if ((await this.#check.run({ signal: scope.signal })) === false) throw new Error("health check returned false");
-    })();
     try {
-      return await Promise.race([running, aborted]);
+      const result = await raceAbort(Promise.resolve(this.#check.run({ signal: scope.signal })), scope.signal);
+      return result === false ? new Error("health check returned false") : undefined;
     } catch (error) {
       return error ?? new Error("health check failed without an error");
     } finally {
-      running.catch(() => undefined);
       timer?.cancel();
       scope.stop();
     }

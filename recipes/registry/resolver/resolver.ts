@@ -12,14 +12,13 @@ import {
   type StandardSchema,
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../../errors.ts";
 import { LiveValue } from "../../internal/live-value.ts";
 import { safeEmit } from "../../internal/safe-emit.ts";
-import { connectionError, WaitDeadline, type WaitOptions } from "../../internal/waiting.ts";
+import { connectionError, WaitDeadline, type WaitOptions, waitForOthers } from "../../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "../catalog/endpoint.ts";
 import { InstanceList, type InstanceState } from "../catalog/instance-list.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "../records/endpoint-record.ts";
@@ -190,10 +189,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     const isFailure = options.isFailure?.bind(options);
     this.#classify = isFailure === undefined ? errorVerdict : (error) => (isFailure(error) ? "failure" : "success");
     this.#filter = options.filter?.bind(options);
-    const codec = (options.metadata === undefined ? endpointCodec() : endpointCodec(options.metadata)) as Codec<
-      EndpointRecord<M>,
-      never
-    >;
+    const codec = endpointCodec(options.metadata) as Codec<EndpointRecord<M>, never>;
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
       const isFresh = (): boolean => this.#hasAnswer && this.staleForMs() === 0;
@@ -369,20 +365,18 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * @throws {ClosedError} The resolver was closed.
    */
   async waitForEndpoints(options: WaitOptions = {}): Promise<readonly Endpoint<M>[]> {
-    const deadline = new WaitDeadline(this.client, `an instance of ${this.service}`, options, () =>
-      connectionError(this.client),
-    );
-    const lists = this.changes();
-    try {
-      for (;;) {
-        const { done, value } = await keepAliveDuring(raceAbort(lists.next(), deadline.signal));
-        if (done) throw new ClosedError("resolver is closed");
-        if (value.length > 0) return value;
+    return waitForOthers(this.client, `an instance of ${this.service}`, options, async ({ signal }) => {
+      const lists = this.changes();
+      try {
+        for (;;) {
+          const { done, value } = await raceAbort(lists.next(), signal);
+          if (done) throw new ClosedError("resolver is closed");
+          if (value.length > 0) return value;
+        }
+      } finally {
+        await lists.return?.();
       }
-    } finally {
-      deadline.dispose();
-      await lists.return?.();
-    }
+    });
   }
 
   /** Yields the current endpoints and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
