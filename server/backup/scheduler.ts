@@ -1,3 +1,5 @@
+// Saves one verified backup per period and prunes old ones. Every member runs a scheduler, and the leader's is active.
+// See "Scheduled backups" in DESIGN.md.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";

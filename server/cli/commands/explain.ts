@@ -1,3 +1,4 @@
+// `explain lock|election|queue|service|lease|key`: describes the state and recent history of an object.
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import { explain, type Kind } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";

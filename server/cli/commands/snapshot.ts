@@ -1,3 +1,4 @@
+// `snapshot save`: streams a snapshot from one member to a file.
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isS3Url } from "../../backup/location.ts";

@@ -1,3 +1,4 @@
+// Arguments, flags and errors that the `config` commands share.
 import { ConfigError, RecipeError } from "../../../recipes/index.ts";
 import { ClientError, InvalidArgumentError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";

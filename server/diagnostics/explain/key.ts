@@ -1,3 +1,4 @@
+// Explains a key: its value, its history and the recipe that it belongs to.
 import { type Finding, finding } from "../finding.ts";
 import { readHistory } from "../history.ts";
 import type { KeyVersion, StoredValue } from "../history-types.ts";
