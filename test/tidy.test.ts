@@ -29,7 +29,6 @@ const rules: readonly Rule[] = [
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
   { prefix: "server/lib/foreign-requests.ts", may: ["node:net"] },
-  { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/raft/", may: ["server/lib/"] },
   { prefix: "server/storage/lmdb-", may: ["server/storage/", "server/lib/", "node:", "package:lmdb"] },

@@ -1,7 +1,15 @@
 // Waits and periodic timers on an injected clock.
-import type { Clock } from "./clock.ts";
+import type { Clock, Timer } from "./clock.ts";
 
-export { repeat } from "../../sdk/internal/clock.ts";
+/** Calls `callback` every `intervalMs` until the timer is canceled, like `setInterval`. */
+export function repeat(clock: Clock, intervalMs: number, callback: () => void): Timer {
+  const tick = (): void => {
+    timer = clock.setTimer(intervalMs, tick);
+    callback();
+  };
+  let timer = clock.setTimer(intervalMs, tick);
+  return { cancel: () => timer.cancel() };
+}
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */
 export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
