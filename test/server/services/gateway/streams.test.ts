@@ -85,6 +85,13 @@ test("gateway streams", async (t) => {
     assert.equal((await ask("kv/put", `{"a":"${"A".repeat(3_000_000)}"}`)).status, 429);
   });
 
+  await t.test("an oversized later message ends a request stream with RESOURCE_EXHAUSTED", async () => {
+    const create = (key: string) => JSON.stringify({ create_request: { key } });
+    const body = create(base64("a")) + create("A".repeat(2_800_000));
+    const response = await fetch(`${url}/v3/watch`, { method: "POST", body });
+    assert.match(await response.text(), /"error":\{"code":8,\s*"message":"grpc: received message larger than max/);
+  });
+
   await t.test("/events starts with the current keys and resumes after a disconnect", async () => {
     await put("follow/a", "1");
     const first = open(url, "/events?prefix=follow/", undefined);
