@@ -2,11 +2,11 @@
 
 export type JsonFields = { readonly [name: string]: unknown };
 
-/** Returns the fields of an object. Any other value has none. */
+/** Returns the fields of an object, or `{}` for any other value. */
 export const fieldsOf = (value: unknown): JsonFields =>
   typeof value === "object" && value !== null && !Array.isArray(value) ? (value as JsonFields) : {};
 
-/** Returns the fields of a JSON object. Any other text has none. */
+/** Returns the fields of a JSON object, or `{}` for any other string. */
 export function parseFields(text: string): JsonFields {
   try {
     return fieldsOf(JSON.parse(text));

@@ -25,7 +25,11 @@ const maxListedUses = 32;
 /** Attempts to change a record that other members change at the same time. */
 const maxAttempts = 32;
 
-/** Resolves to whether the command changed a setting. @throws ReplicaError, StateError */
+/**
+ * Resolves to whether the command changed a setting, so it is `false` for a command of another kind.
+ *
+ * @throws ReplicaError, StateError
+ */
 export async function propose(replica: TokenReplica, command: InternalCommand, principal: Principal): Promise<boolean> {
   const { result } = await replica.proposeInternal(command, principal);
   if (result.kind === "rejected") throw result.error;

@@ -133,8 +133,9 @@ export class Transport {
         if (!isConnecting) return socket.destroyed ? undefined : onConnected();
         // Runs before the listeners that flush the request.
         socket.prependOnceListener(isSecure ? "secureConnect" : "connect", onConnected);
-        const onLate = () => isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`));
-        connectTimer = setIoTimer(connectTimeoutMs, onLate);
+        const onConnectTimeout = () =>
+          isConnecting && fail("timeout", new Error(`no connection within ${connectTimeoutMs} ms`));
+        connectTimer = setIoTimer(connectTimeoutMs, onConnectTimeout);
         gate.connecting(cancel);
       });
       if (!(body instanceof StreamedBody)) request.end(body);

@@ -159,7 +159,7 @@ function isSatisfiedBy({ value, leaseId }: Change, current: Version): boolean {
  */
 export type Outcome = "undone" | "conflict" | "expired" | "tooLarge";
 
-/** Leaves room for the nested operations within etcd's default `--max-txn-ops` of 128, and in its request size limit. */
+/** Below etcd's default limits on operations (128) and request size, to leave room for nested operations. */
 const batchLimits = { maxItems: 120, maxBytes: 512 * 1024 };
 
 /** Groups changes into batches that fit into one txn, where a key occurs in the comparison and in both branches. */

@@ -91,11 +91,11 @@ export class TcpGateway implements AsyncDisposable {
     this.#remotes.close();
     this.#server.close();
     for (const socket of this.#waiting) socket.destroy();
-    const isEmpty = new Promise<void>((resolve) => (this.#onEmpty = resolve));
+    const drained = new Promise<void>((resolve) => (this.#onEmpty = resolve));
     const endMs = clock.nowMs() + timeoutMs;
     while (this.#links.size > 0 && clock.nowMs() < endMs) {
       for (const link of this.#links) if (clock.nowMs() - link.passedMs >= drainIdleMs) link.end();
-      await raceTimeout(clock, drainIdleMs / 4, isEmpty);
+      await raceTimeout(clock, drainIdleMs / 4, drained);
     }
     for (const link of this.#links) link.destroy();
   }

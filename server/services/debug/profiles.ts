@@ -82,8 +82,8 @@ function cpuProfile({ nodes, startTime, endTime }: Profiler.Profile): Promise<Bu
 function heapProfile({ head }: HeapProfiler.SamplingHeapProfile): Promise<Buffer> {
   const samplesOf = (node: HeapProfiler.SamplingHeapProfileNode, callers: readonly Frame[]): Sample[] => {
     const stack = [frameOf(node.callFrame), ...callers];
-    const below = node.children.flatMap((child) => samplesOf(child, stack));
-    return node.selfSize > 0 ? [{ stack, values: [node.selfSize] }, ...below] : below;
+    const calleeSamples = node.children.flatMap((child) => samplesOf(child, stack));
+    return node.selfSize > 0 ? [{ stack, values: [node.selfSize] }, ...calleeSamples] : calleeSamples;
   };
   return encodeProfile({ types: [["inuse_space", "bytes"]], samples: samplesOf(head, []) });
 }

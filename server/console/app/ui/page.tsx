@@ -25,7 +25,7 @@ export function Page({ title, actions, children }: PageProps): JSX.Element {
 }
 
 /** The title of a detail page: a link to its list, then the name. */
-export function Trail({ to, list, name }: { to: string; list: string; name: string }): JSX.Element {
+export function Breadcrumb({ to, list, name }: { to: string; list: string; name: string }): JSX.Element {
   return (
     <>
       <span class="trail">

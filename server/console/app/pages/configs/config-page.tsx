@@ -9,7 +9,7 @@ import { useLoaded } from "../../lib/load.ts";
 import { Command } from "../../ui/command.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
-import { Page, Section, Trail } from "../../ui/page.tsx";
+import { Breadcrumb, Page, Section } from "../../ui/page.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
 import { type Action, ActionDialog } from "./action-dialog.tsx";
 import { History } from "./history.tsx";
@@ -72,7 +72,7 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
     reload();
   };
   return (
-    <Page title={<Trail to="/configs" list={t.configs} name={name} />} actions={publish}>
+    <Page title={<Breadcrumb to="/configs" list={t.configs} name={name} />} actions={publish}>
       <Progress error={detail.error} loadedAtMs={detail.loadedAtMs} />
       {value?.history.length === 0 && (
         <EmptyState

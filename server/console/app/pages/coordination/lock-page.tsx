@@ -12,7 +12,7 @@ import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Progress } from "../../ui/notice.tsx";
-import { Badge, Page, Section, Trail } from "../../ui/page.tsx";
+import { Badge, Breadcrumb, Page, Section } from "../../ui/page.tsx";
 import { ContenderName, HeldFor, kindName, WaitsFor } from "./contender.tsx";
 import { ReleaseDialog } from "./release-dialog.tsx";
 
@@ -114,7 +114,7 @@ const shownLive =
 export function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly string[] }): JSX.Element {
   return (
     <>
-      <Trail to="/coordination" list={text().coordination} name={name} />{" "}
+      <Breadcrumb to="/coordination" list={text().coordination} name={name} />{" "}
       {kinds.map((kind) => (
         <Badge key={kind}>{kind}</Badge>
       ))}

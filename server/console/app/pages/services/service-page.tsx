@@ -13,7 +13,7 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
 import { type Level, Notice, Progress } from "../../ui/notice.tsx";
-import { Badge, Page, Section, Stat, Stats, Trail } from "../../ui/page.tsx";
+import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
@@ -141,7 +141,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   const elapsedMs = Math.max(0, now.value - atMs);
   const t = text();
   return (
-    <Page title={<Trail to="/services" list={t.services} name={name} />}>
+    <Page title={<Breadcrumb to="/services" list={t.services} name={name} />}>
       <Progress error={error} loadedAtMs={atMs} />
       {update !== undefined && update.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
