@@ -45,7 +45,7 @@ export function renderChart(results: Results): string {
   for (const [i, { name, title: label, target }] of rows.entries()) {
     const top = plot.top + i * rowHeight + 3;
     shapes.push(text(plot.left - 10, top + 15, label, ' text-anchor="end"'));
-    const targetX = target === undefined || target.against !== undefined ? undefined : xOf(target.minRatio);
+    const targetX = target === undefined ? undefined : xOf(target.minRatio);
     for (const [j, mode] of modes.entries()) {
       const ratio = ratioOf(results, mode, name, "etcd");
       if (Number.isNaN(ratio)) continue;

@@ -22,12 +22,6 @@ test("a target is met only if the medians satisfy all its conditions", () => {
   assert.equal(verdict("get", times), "not measured");
 });
 
-test("a target against an earlier build ignores etcd", () => {
-  const times = { "plain/startup/quorate/value": [100], "plain/startup/etcd/value": [1000] };
-  assert.equal(verdict("startup", times), "not measured");
-  assert.equal(verdict("startup", { ...times, "plain/startup/541d338/value": [150] }), "missed");
-});
-
 test("saving replaces the series that were measured again and keeps the others", (t) => {
   const path = join(tempDir(t), "results.recorded.json");
   saveResults(path, resultsOf({ kept: [1, 2], replaced: [3, 4] }));

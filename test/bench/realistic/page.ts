@@ -63,14 +63,14 @@ function setupText({ machine, servers }: Results): string {
 /** The conditions of a row's target: a label, the measured ratio and its minimum. */
 function conditionsOf(results: Results, mode: Mode, { name, target }: Row) {
   if (target === undefined) return [];
-  const { against = "etcd", minRatio, minCpuRatio, minP99Ratio } = target;
+  const { minRatio, minCpuRatio, minP99Ratio } = target;
   const candidates = [
-    ["value", against === "etcd" ? "" : `against ${against} `, minRatio],
+    ["value", "", minRatio],
     ["cpuMs", "CPU ", minCpuRatio],
     ["p99Ms", "p99 ", minP99Ratio],
   ] as const;
   return candidates.flatMap(([figure, label, min]) =>
-    min === undefined ? [] : [{ label, min, ratio: ratioOf(results, mode, name, against, figure) }],
+    min === undefined ? [] : [{ label, min, ratio: ratioOf(results, mode, name, "etcd", figure) }],
   );
 }
 

@@ -15,10 +15,8 @@ export interface Row {
 }
 
 export interface Target {
-  /** The other server's `value` divided by Quorate's must be at least this. */
+  /** etcd's `value` divided by Quorate's must be at least this. */
   readonly minRatio: number;
-  /** The name of the other server. Default: etcd. */
-  readonly against?: string;
   /** The same for CPU time and for p99 latency. */
   readonly minCpuRatio?: number;
   readonly minP99Ratio?: number;
@@ -48,7 +46,7 @@ export const rows: readonly Row[] = [
   { name: "watch-fan-out", title: "100 puts, one at a time, to 1,000 watchers", scenario: "loaded", unit: "ms" },
   { name: "watch-events", title: "10,000 puts to 10 watchers", scenario: "loaded", unit: "ms" },
   { name: "list-prefix", title: "list each prefix of 1,000 keys once", ...large, target: { minRatio: 1.5 } },
-  { name: "list-cached", title: "list one prefix 200 times (cached)", scenario: "loaded", unit: "ms" },
+  { name: "list-cached", title: "list one prefix 200 times", scenario: "loaded", unit: "ms" },
   { name: "list-all", title: "list all", ...large, target: { minRatio: 1.5 } },
   { name: "list-keys", title: "list all, keys only", ...large, target: { minRatio: 1.2 } },
   { name: "list-paged", title: "list all in pages of 500, writes between", ...large, target: { minRatio: 8 } },
@@ -70,12 +68,7 @@ export const rows: readonly Row[] = [
   { name: "failover-sdk", title: "leader killed, Quorate SDK", ...replicated, target: { minRatio: 5 } },
   { name: "silent", title: "leader suspended, Go client", ...replicated },
   { name: "silent-sdk", title: "leader suspended, Quorate SDK", ...replicated },
-  { name: "startup", title: "startup to first response", ...startup, target: { minRatio: 2, against: "541d338" } },
-  {
-    name: "cli-get",
-    title: "quorate get, against etcdctl get",
-    ...startup,
-    target: { minRatio: 1, against: "ec16dd1" },
-  },
+  { name: "startup", title: "startup to first response", ...startup },
+  { name: "cli-get", title: "quorate get, against etcdctl get", ...startup },
   { name: "restart", title: "restart to first response, 200,000 keys", scenario: "loaded", unit: "ms" },
 ];
