@@ -73,7 +73,7 @@ export class SegmentPool {
     this.#preparing = this.#makeSpare().finally(() => {
       this.#preparing = undefined;
     });
-    // `take` awaits this promise and reports the error.
+    // `take` tries again, and reports the error if it persists.
     this.#preparing.catch(() => undefined);
   }
 
@@ -86,8 +86,10 @@ export class SegmentPool {
         this.#isShort = false;
         return;
       } catch (error) {
-        if (!isNoSpaceError(error) || this.#isClosed) throw error;
-        this.#isShort = true;
+        // Only this loop clears the flag. If it stayed set after another error, the member would reject writes, and
+        // so never need the segment and never try again.
+        this.#isShort = isNoSpaceError(error);
+        if (!this.#isShort || this.#isClosed) throw error;
         if (!isWarned) logger.log("error", "failed to preallocate the next WAL segment: the disk is full", { path });
         isWarned = true;
         await this.#pause();
