@@ -20,6 +20,12 @@ export interface SimProcessOptions {
 /** The source of a callback: a timer or I/O. */
 type Kind = "timer" | "input";
 
+/**
+ * A shorter delay can be lost to floating-point rounding. Code that sleeps for the rest of a deadline would then loop
+ * at one instant, which cannot happen on a real clock.
+ */
+const minDelayMs = 1e-6;
+
 export class SimProcess {
   readonly clock: Clock;
   readonly #options: SimProcessOptions;
@@ -37,7 +43,8 @@ export class SimProcess {
     this.clock = {
       nowMs: () => startMs + (scheduler.nowMs - this.#bornMs) * rate,
       wallMs: () => 1_700_000_000_000 + Math.floor(this.wallOffsetMs + this.clock.nowMs()),
-      setTimer: (delayMs, callback): Timer => this.#enqueue("timer", Math.max(0, delayMs) / rate, callback),
+      setTimer: (delayMs, callback): Timer =>
+        this.#enqueue("timer", delayMs > 0 ? Math.max(minDelayMs, delayMs) / rate : 0, callback),
       nextTurn: (callback) => {
         this.#enqueue("timer", 0, callback);
       },

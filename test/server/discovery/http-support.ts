@@ -8,6 +8,7 @@ import { discoveryDescriptions } from "../../../server/services/metric-descripti
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { waitFor } from "../../support/wait.ts";
 
 export interface Reply {
   readonly status: number;
@@ -43,7 +44,11 @@ export async function startDiscovery(
   const losses = { share: 1, keepMs: 0 };
   const common = { clock: systemClock, logger: silentLogger };
   const view = new RegistryView(client, { prefix: "", losses, ...common, ...settings });
-  if (isWaitedFor) await view.ready;
+  if (isWaitedFor) {
+    await view.ready;
+    // The view is ready after its list, but counts as stale until the server has created its watch.
+    await waitFor("the view's watch is created", () => view.staleForMs() === 0);
+  }
   const metrics = new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions });
   const address = { host: "127.0.0.1", port: 0 };
   const http = await DiscoveryHttp.start({ view, address, datacenter: "dc1", metrics, ...common, ...settings });
