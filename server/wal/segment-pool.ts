@@ -74,7 +74,10 @@ export class SegmentPool {
       this.#preparing = undefined;
     });
     // `take` tries again, and reports the error if it persists.
-    this.#preparing.catch(() => undefined);
+    this.#preparing.catch((error: Error) => {
+      const { dir, logger } = this.#options;
+      if (!this.#isClosed) logger.log("warn", `failed to preallocate the next WAL segment: ${error.message}`, { dir });
+    });
   }
 
   async #makeSpare(): Promise<void> {

@@ -54,6 +54,12 @@ export function memoryOf({ events, bytes }: EncodedEvents): number {
   return bytes + events.length * eventOverheadBytes;
 }
 
+/**
+ * Once this much of a revision is encoded, the rest is measured first. Encoding is synchronous, so no garbage is collected
+ * meanwhile, and no pool is charged for events that turn out not to fit.
+ */
+const maxUnmeasuredBytes = 1024 * 1024;
+
 export class WatchedBatch {
   readonly revision: number;
   readonly events: readonly Event[];
@@ -61,6 +67,8 @@ export class WatchedBatch {
   readonly #floor: number | undefined;
   readonly #encoded: (Uint8Array | undefined)[] = [];
   readonly #encodedWithPrevious: (Uint8Array | undefined)[] = [];
+  /** The measured sizes of previous values, so that further watchers do not read them again. */
+  readonly #previousBytes: (number | undefined)[] = [];
   /**
    * The last results of `encode`, without and with `prev_kv`, because watchers of the same range request the same events.
    */
@@ -86,12 +94,29 @@ export class WatchedBatch {
     for (let i = 0; i < indexes.length; i++) {
       const event = this.#encodeOne(indexes[i] as number, wantsPrevious);
       events[i] = event;
+      const mustMeasure = bytes <= maxUnmeasuredBytes && bytes + event.length > maxUnmeasuredBytes;
       bytes += event.length;
       if (bytes > maxBytes) return undefined;
+      if (mustMeasure && this.#exceeds(indexes.slice(i + 1), wantsPrevious, maxBytes - bytes)) return undefined;
     }
     const encoded = { events, bytes, holders: 0, fields: undefined };
     this.#last[Number(wantsPrevious)] = { indexes, encoded };
     return encoded;
+  }
+
+  /** Whether the events' KeyValues alone exceed `maxBytes`. It copies nothing. */
+  #exceeds(indexes: readonly number[], wantsPrevious: boolean, maxBytes: number): boolean {
+    let bytes = 0;
+    return indexes.some((index) => {
+      const event = this.events[index] as Event;
+      bytes += event.keyValue.length;
+      if (wantsPrevious) bytes += this.#previousBytes[index] ??= this.#previousOf(event)?.length ?? 0;
+      return bytes > maxBytes;
+    });
+  }
+
+  #previousOf(event: Event): Uint8Array | undefined {
+    return this.#source.previousKeyValueOf(event, this.revision, this.#floor);
   }
 
   #encodeOne(index: number, wantsPrevious: boolean): Uint8Array {
@@ -99,8 +124,7 @@ export class WatchedBatch {
     const cached = cache[index];
     if (cached !== undefined) return cached;
     const event = this.events[index] as Event;
-    const previous = wantsPrevious ? this.#source.previousKeyValueOf(event, this.revision, this.#floor) : undefined;
-    const encoded = encodeEvent(event, previous);
+    const encoded = encodeEvent(event, wantsPrevious ? this.#previousOf(event) : undefined);
     cache[index] = encoded;
     return encoded;
   }

@@ -330,7 +330,8 @@ export class MvccStore implements ScanSource {
 
   /**
    * Returns the encoded `prev_kv` of an event: the key's version before the event's revision. Returns undefined if the
-   * key did not exist, or if the preceding revision is compacted.
+   * key did not exist, or if the preceding revision is compacted. The result is a view that is valid only until the
+   * next call to the store.
    * @param floor A lower compact revision to assume, for callers that have pinned it.
    */
   previousKeyValueOf(event: Event, eventRevision: number, floor = this.#compactRevision): Uint8Array | undefined {
@@ -338,9 +339,9 @@ export class MvccStore implements ScanSource {
     let { previous } = event;
     while (previous !== undefined) {
       const eventKey = eventKeyOf(previous.main, previous.sub);
-      const row = this.backend.get("events", eventKey);
+      const row = this.backend.locate("events", eventKey);
       if (row === undefined) throw new CorruptRecordError("events", eventKey);
-      const stored = decodeEventRow(eventKey, row);
+      const stored = decodeEventRow(eventKey, row.bytes.subarray(row.at, row.at + row.length));
       if (previous.main < eventRevision) return stored.keyValue;
       // The previous version was written by the same transaction; follow the chain to the one before it.
       previous = stored.previous;

@@ -1,7 +1,7 @@
 // Tests the preallocation of WAL segments on a failing disk.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../../server/lib/logger.ts";
+import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import { SegmentPool } from "../../../server/wal/segment-pool.ts";
@@ -15,7 +15,9 @@ test("an I/O error while preallocation waits for space does not leave the disk r
   });
   disk.makeDir("/log");
   const clock = new VirtualClock();
-  const pool = new SegmentPool({ disk, dir: "/log", clock, logger: silentLogger, segmentBytes: 4096 });
+  const logged: string[] = [];
+  const logger: Logger = { ...silentLogger, log: (_level, message) => logged.push(message) };
+  const pool = new SegmentPool({ disk, dir: "/log", clock, logger, segmentBytes: 4096 });
   pool.prepare();
   await clock.advance(100);
   assert.equal(pool.isOutOfSpace, true);
@@ -23,6 +25,7 @@ test("an I/O error while preallocation waits for space does not leave the disk r
   fault = "EIO";
   await clock.advance(1000);
   assert.equal(pool.isOutOfSpace, false);
+  assert.match(logged.join("\n"), /failed to preallocate the next WAL segment: .*EIO/);
   // An error that persists is reported when the segment is needed, and one that has passed does no harm.
   await assert.rejects(pool.take(Buffer.from("header"), 2, 0), { code: "EIO" });
   fault = undefined;

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
+import { WireWriter } from "../../../server/lib/wire-writer.ts";
 import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../server/watch/watch-stream.ts";
 import { StoreBench } from "../state/store-bench.ts";
@@ -106,6 +107,29 @@ test("watchers receive all of a revision that exceeds the memory limit, in sever
   }
   assert.deepEqual(received, Array(40).fill(2000));
   assert(passes > 1);
+});
+
+test("previous values that cannot fit are read once and not copied", (t) => {
+  const scene = new Scene({ maxRevisionBytes: 20_000_000 });
+  for (let i = 0; i < 30; i++) scene.put(`k/${i}`, "v".repeat(1_000_000));
+  const range = { kind: "interval", from: "k/", to: "k0" } as const;
+  const streams = Array.from({ length: 10 }, () => {
+    const stream = scene.hub.openStream(() => undefined);
+    const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: true, wantsProgress: false };
+    scene.hub.create(stream, { range, startRevision: 0, watchId: 0n, allowsFragments: false, ...wants });
+    assert.equal(stream.take()?.kind, "created");
+    return stream;
+  });
+  const { events } = scene.bench.apply({ kind: "delete-range", range, wantsPrevious: false });
+  const encoded = t.mock.method(WireWriter.prototype, "finish");
+  const read = t.mock.method(scene.bench.machine.mvcc, "previousKeyValueOf");
+  scene.hub.notify(events!);
+  assert.equal(encoded.mock.callCount(), 2);
+  assert(read.mock.callCount() <= 30);
+  for (const stream of streams) {
+    const message = stream.take();
+    assert.match(message?.kind === "canceled" ? message.reason : "", /memory budget/);
+  }
 });
 
 test("large events wait while the shared pool is full, and are delivered once it drains", () => {
