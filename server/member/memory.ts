@@ -68,8 +68,9 @@ export class MemberMemory {
       ),
       requests: pool(
         "requests",
-        share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * maxMessageBytes),
-        minRequestBytes,
+        // A write counts twice, because of its log entry.
+        share(1 / 8, defaultLimits.maxServerRequestBytes, 3 * maxMessageBytes),
+        Math.max(minRequestBytes, 3 * maxMessageBytes),
       ),
       headers: pool("streams", streamsBytes, streamsBytes),
       sendQuota: new ServerSendQuota(

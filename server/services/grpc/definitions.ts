@@ -42,14 +42,18 @@ function countOperations({ compares, success, failure }: TxnOperation): number {
   return count;
 }
 
+/** A write is copied into its log entry, and both stay in memory until it is applied. */
+const entryBytesOf = ({ bytes }: WireRequest<unknown>): number => bytes.length;
+
 export const kvWireDefinition = {
   range: kvMethod("Range", decodeRange),
   rangeStream: { ...kvMethod("RangeStream", decodeRange), responseStream: true as const },
-  put: kvMethod("Put", decodePut),
-  deleteRange: kvMethod("DeleteRange", decodeDeleteRange),
+  put: { ...kvMethod("Put", decodePut), requestDecodedBytes: entryBytesOf },
+  deleteRange: { ...kvMethod("DeleteRange", decodeDeleteRange), requestDecodedBytes: entryBytesOf },
   txn: {
     ...kvMethod("Txn", (reader) => decodeTxn(reader)),
-    requestDecodedBytes: ({ operation }: WireRequest<TxnOperation>) => countOperations(operation) * operationBytes,
+    requestDecodedBytes: (request: WireRequest<TxnOperation>) =>
+      entryBytesOf(request) + countOperations(request.operation) * operationBytes,
   },
   compact: kvMethod("Compact", decodeCompaction),
 };

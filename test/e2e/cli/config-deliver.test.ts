@@ -1,6 +1,8 @@
 // `quorate config render` and `quorate config exec`, with auth enabled.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { existsSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import { generateConfigKey } from "../../../recipes/index.ts";
@@ -168,6 +170,23 @@ for (const target of targets()) {
       const script = "trap 'exit 42' TERM; kill -TERM $PPID; while :; do sleep 0.05; done";
       const child = cluster.start(t, "app", ["exec", name, "--restart", "--", "/bin/sh", "-c", script]);
       assert.deepEqual(await child.closed, [42, null], child.stderr);
+    });
+
+    test("a signal ends render and exec while --keys-file is a pipe that blocks", async (t) => {
+      const { dir, flags } = createFiles(t, "");
+      for (const [command, ...rest] of [
+        ["render", ...flags],
+        ["exec", "--", "/bin/true"],
+      ] as const) {
+        const pipe = join(dir, command);
+        execFileSync("mkfifo", [pipe]);
+        const child = cluster.start(t, "app", [command, "config/once", `--keys-file=${pipe}`, ...rest]);
+        // Opening a pipe for writing waits until the command has opened it for reading.
+        const writer = await open(pipe, "w");
+        child.signal("SIGTERM");
+        await writer.close();
+        assert.deepEqual(await child.closed, [null, "SIGTERM"], child.stderr);
+      }
     });
 
     test("a program that crashes later does not deregister, so a rollout sees its instance disappear", async (t) => {

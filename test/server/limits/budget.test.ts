@@ -103,6 +103,23 @@ test("2,000 unread watchers and a delete of 50,000 keys stay within the budget",
   }
 });
 
+test("a pending write is charged for its log entry as well as its request", linuxOnly, async (t) => {
+  const [member, ...others] = await startLimited(t, 3);
+  using raw = new RawGrpc(member.endpoint);
+  const put = Buffer.concat([field(1, "put"), field(2, Buffer.alloc(1_000_000))]);
+  let isPending = false;
+  let chargedBytes = 0;
+  for (const { pid } of others) process.kill(pid!, "SIGKILL");
+  await waitFor("the write is charged", async () => {
+    // Without a quorum, the write stays pending until it times out.
+    if (!isPending) void raw.call("/etcdserverpb.KV/Put", frame(put)).then(() => (isPending = false));
+    isPending = true;
+    chargedBytes = await metric(member, 'quorate_memory_pool_used_bytes{pool="requests"}');
+    return chargedBytes > 0;
+  });
+  assert.equal(chargedBytes, 2 * put.length);
+});
+
 test("large responses stay within the budget", linuxOnly, async (t) => {
   const [member] = await startLimited(t);
   await using client = await clientOf(member);
