@@ -270,7 +270,8 @@ async function openStorage({ env, config, logger, metrics, parts }: MemberContex
   parts.add(() => store.close());
   const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
-  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.maxBytes / 2));
+  const { total } = memory;
+  if (env.hasOwnProcess) parts.add(limitGarbage(total.maxBytes / 2, () => total.maxBytes - total.availableBytes));
   return { dirs, store, memory };
 }
 

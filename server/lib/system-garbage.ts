@@ -2,10 +2,10 @@
 // lets well over 100 MiB of unreachable off-heap buffers accumulate.
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { repeat } from "./sleep.ts";
 import { systemClock } from "./system-clock.ts";
 
-const checkIntervalMs = 25;
+/** A large read allocates about 1 MB per millisecond, so checks are more frequent while buffers take much memory. */
+const checkIntervalMs = { normal: 25, urgent: 2 } as const;
 
 /**
  * V8 collects when the heap and new buffers have grown by a factor of 1.1 to 4, and picks a small one for a heap of a
@@ -22,22 +22,34 @@ const heapGrowthDelayMs = 1000;
  *
  * They are limited separately, because the C library keeps the most memory that buffers ever took, and the heap cannot
  * use it. A minor collection comes first: with thousands of connections, a full one takes thirty times as long.
+ *
+ * A large response that is discarded becomes garbage without any growth, and the next one would be built on top of it.
+ * While buffers alone exceed `maxBytes`, growth of the part that the pools do not count triggers a collection too.
+ * @param countedBytes Returns the memory that the pools count as in use.
  * @returns A function that stops the checks.
  */
-export function limitGarbage(maxBytes: number): () => void {
+export function limitGarbage(maxBytes: number, countedBytes: () => number): () => void {
   const growth = systemClock.setTimer(heapGrowthDelayMs, () => setFlagsFromString(heapGrowthFlag));
   const limitYoungGeneration = createYoungGenerationLimit(maxBytes / 8);
   let collect: Collector | undefined;
-  let lowest: Usage = { heapBytes: 0, bufferBytes: 0 };
-  const exceeds = ({ heapBytes, bufferBytes }: Usage, allowance: number): boolean =>
+  let lowest: Usage = { heapBytes: 0, bufferBytes: 0, uncountedBytes: 0 };
+  const measure = (): Usage => {
+    const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
+    return { heapBytes, bufferBytes, uncountedBytes: bufferBytes - countedBytes() };
+  };
+  const exceeds = ({ heapBytes, bufferBytes, uncountedBytes }: Usage, allowance: number): boolean =>
     heapBytes + bufferBytes > maxBytes &&
-    (heapBytes > lowest.heapBytes * (1 + allowance) || bufferBytes > lowest.bufferBytes * (1 + allowance));
+    (heapBytes > lowest.heapBytes * (1 + allowance) ||
+      bufferBytes > lowest.bufferBytes * (1 + allowance) ||
+      (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
   const check = (): void => {
     limitYoungGeneration();
     const used = measure();
+    timer = systemClock.setTimer(used.bufferBytes > maxBytes ? checkIntervalMs.urgent : checkIntervalMs.normal, check);
     lowest = {
       heapBytes: Math.min(lowest.heapBytes, used.heapBytes),
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),
+      uncountedBytes: Math.min(lowest.uncountedBytes, used.uncountedBytes),
     };
     if (!exceeds(used, 1 / 4)) return;
     collect ??= exposeCollector();
@@ -50,7 +62,7 @@ export function limitGarbage(maxBytes: number): () => void {
     collect({ type: "minor" });
     lowest = measure();
   };
-  const timer = repeat(systemClock, checkIntervalMs, check);
+  let timer = systemClock.setTimer(checkIntervalMs.normal, check);
   return () => {
     growth.cancel();
     timer.cancel();
@@ -77,11 +89,8 @@ function createYoungGenerationLimit(maxBytes: number): () => void {
 interface Usage {
   readonly heapBytes: number;
   readonly bufferBytes: number;
-}
-
-function measure(): Usage {
-  const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
-  return { heapBytes, bufferBytes };
+  /** `bufferBytes` minus what the pools count. Only its changes are meaningful, because the pools count objects too. */
+  readonly uncountedBytes: number;
 }
 
 type Collector = (options?: { readonly type: "minor" }) => void;

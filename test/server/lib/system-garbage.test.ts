@@ -1,9 +1,10 @@
-// Tests of the V8 flags that adapt the heap to the memory budget.
+// Tests of how garbage collection adapts to the memory budget.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mustRun } from "../../support/process.ts";
 
 const mebibyte = 1024 * 1024;
+const moduleUrl = new URL("../../../server/lib/system-garbage.js", import.meta.url);
 
 test("the young generation stays in proportion to the budget, also after a thread has started", async () => {
   const script = `
@@ -11,8 +12,8 @@ test("the young generation stays in proportion to the budget, also after a threa
     import { setTimeout } from "node:timers/promises";
     import { getHeapSpaceStatistics } from "node:v8";
     import { Worker } from "node:worker_threads";
-    import { limitGarbage } from "${new URL("../../../server/lib/system-garbage.js", import.meta.url)}";
-    limitGarbage(64 * ${mebibyte});
+    import { limitGarbage } from "${moduleUrl}";
+    limitGarbage(64 * ${mebibyte}, () => 0);
     const kept = [];
     let maxBytes = 0;
     for (let round = 0; round < 30; round++) {
@@ -25,4 +26,19 @@ test("the young generation stays in proportion to the budget, also after a threa
     console.log(maxBytes);`;
   const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
   assert(Number(stdout) > 0 && Number(stdout) <= 8 * mebibyte, stdout);
+});
+
+test("a large response is collected once it is released, before anything else is allocated", async () => {
+  const script = `
+    import { setTimeout } from "node:timers/promises";
+    import { limitGarbage } from "${moduleUrl}";
+    const response = Array.from({ length: 100 }, () => Buffer.allocUnsafe(${mebibyte}));
+    limitGarbage(64 * ${mebibyte}, () => response.length * ${mebibyte});
+    // Timers fire in order, so a check runs during each wait.
+    await setTimeout(30);
+    response.length = 0;
+    await setTimeout(30);
+    console.log(process.memoryUsage().arrayBuffers);`;
+  const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
+  assert(Number(stdout) > 0 && Number(stdout) < 10 * mebibyte, stdout);
 });
