@@ -10,6 +10,8 @@ const loopDelayResolutionMs = 10;
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
 
+const maxPendingObservations = 64;
+
 type Series = Counter | Gauge | Histogram;
 type AnyMetric = prometheus.Counter | prometheus.Gauge | prometheus.Histogram;
 
@@ -26,6 +28,11 @@ export class PrometheusMetrics implements Metrics {
   readonly #series = new Map<string, number>();
   readonly #described: typeof descriptions;
   readonly #refreshers: (() => void)[] = [];
+  /**
+   * Pass pending values to prom-client. It hashes a series' labels on every update, which took 5 to 10% of the CPU time of a
+   * single put. Counters are therefore updated once per scrape, and histograms in batches.
+   */
+  readonly #flushers: (() => void)[] = [];
   readonly #loopDelay: IntervalHistogram | undefined;
 
   /**
@@ -58,7 +65,12 @@ export class PrometheusMetrics implements Metrics {
       const child = shown === undefined ? metric : metric.labels(shown);
       // Export 0 from the start, so that `rate()` detects the first increment.
       child.inc(0);
-      return { add: (amount: number) => child.inc(amount) };
+      let pending = 0;
+      this.#flushers.push(() => {
+        child.inc(pending);
+        pending = 0;
+      });
+      return { add: (amount: number) => void (pending += amount) };
     });
   }
 
@@ -93,7 +105,13 @@ export class PrometheusMetrics implements Metrics {
   histogram(name: string, labels?: MetricLabels): Histogram {
     return this.#seriesOf(name, labels, (metric: prometheus.Histogram, shown) => {
       metric.zero(shown ?? {});
-      return shown === undefined ? metric : metric.labels(shown);
+      const child = shown === undefined ? metric : metric.labels(shown);
+      const pending: number[] = [];
+      const flush = (): void => {
+        for (const value of pending.splice(0)) child.observe(value);
+      };
+      this.#flushers.push(flush);
+      return { observe: (value: number) => void (pending.push(value) === maxPendingObservations && flush()) };
     });
   }
 
@@ -122,6 +140,7 @@ export class PrometheusMetrics implements Metrics {
 
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
+    for (const flush of this.#flushers) flush();
     return this.#registry.metrics();
   }
 

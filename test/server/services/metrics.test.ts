@@ -26,6 +26,29 @@ test("series beyond 1,000 are aggregated", async () => {
   }
 });
 
+test("a scrape includes every earlier update exactly once", async () => {
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false });
+  const counter = metrics.counter("etcd_mvcc_put_total");
+  const histogram = metrics.histogram("etcd_disk_wal_fsync_duration_seconds");
+  metrics.beforeScrape(() => metrics.counter("etcd_mvcc_range_total").add(1));
+  let total = 0;
+  for (const [round, count] of [1, 0, 64, 1000].entries()) {
+    for (let i = 0; i < count; i++, total++) {
+      counter.add(2);
+      histogram.observe(0.5);
+    }
+    const lines = (await metrics.scrape()).split("\n");
+    for (const expected of [
+      `etcd_mvcc_put_total ${2 * total}`,
+      `etcd_mvcc_range_total ${round + 1}`,
+      `etcd_disk_wal_fsync_duration_seconds_count ${total}`,
+      `etcd_disk_wal_fsync_duration_seconds_sum ${total / 2}`,
+    ]) {
+      assert(lines.includes(expected), expected);
+    }
+  }
+});
+
 /** Metrics that etcd's alert rules, dashboards or third-party tools require. */
 const wanted = `
 etcd_cluster_version etcd_debugging_mvcc_keys_total etcd_debugging_snap_save_total_duration_seconds
