@@ -4,8 +4,12 @@ import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "n
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
 
-/** A large read allocates about 1 MB per millisecond, so checks are more frequent while buffers take much memory. */
 const checkIntervalMs = { normal: 25, urgent: 2 } as const;
+/**
+ * A large read allocates about 1 MB per millisecond, so checks are urgent while buffers take much memory. They return to
+ * normal once the buffers have not changed by `minChangeBytes` for `durationMs`, so that an idle member rarely wakes up.
+ */
+const urgency = { minChangeBytes: 1024 * 1024, durationMs: 250 } as const;
 
 /**
  * V8 collects when the heap and new buffers have grown by a factor of 1.1 to 4, and picks a small one for a heap of a
@@ -42,10 +46,17 @@ export function limitGarbage(maxBytes: number, countedBytes: () => number): () =
     (heapBytes > lowest.heapBytes * (1 + allowance) ||
       bufferBytes > lowest.bufferBytes * (1 + allowance) ||
       (bufferBytes > maxBytes && uncountedBytes > lowest.uncountedBytes + maxBytes * allowance));
+  let lastChange = { bufferBytes: 0, atMs: 0 };
+  const isUrgent = ({ bufferBytes }: Usage): boolean => {
+    const nowMs = systemClock.nowMs();
+    if (Math.abs(bufferBytes - lastChange.bufferBytes) >= urgency.minChangeBytes)
+      lastChange = { bufferBytes, atMs: nowMs };
+    return bufferBytes > maxBytes && nowMs - lastChange.atMs < urgency.durationMs;
+  };
   const check = (): void => {
     limitYoungGeneration();
     const used = measure();
-    timer = systemClock.setTimer(used.bufferBytes > maxBytes ? checkIntervalMs.urgent : checkIntervalMs.normal, check);
+    timer = systemClock.setTimer(isUrgent(used) ? checkIntervalMs.urgent : checkIntervalMs.normal, check);
     lowest = {
       heapBytes: Math.min(lowest.heapBytes, used.heapBytes),
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),

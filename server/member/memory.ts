@@ -68,9 +68,9 @@ export class MemberMemory {
       ),
       requests: pool(
         "requests",
-        // A write counts twice, because of its log entry.
-        share(1 / 8, defaultLimits.maxServerRequestBytes, 3 * maxMessageBytes),
-        Math.max(minRequestBytes, 3 * maxMessageBytes),
+        // A write counts twice, because of its log entry, and must fit in the half that waiting calls cannot take.
+        share(1 / 8, defaultLimits.maxServerRequestBytes, 4 * maxMessageBytes),
+        Math.max(minRequestBytes, 4 * maxMessageBytes),
       ),
       headers: pool("streams", streamsBytes, streamsBytes),
       sendQuota: new ServerSendQuota(

@@ -67,8 +67,10 @@ export class PrometheusMetrics implements Metrics {
       child.inc(0);
       let pending = 0;
       this.#flushers.push(() => {
-        child.inc(pending);
+        // Reset first, so that a value that prom-client rejects fails only one scrape.
+        const amount = pending;
         pending = 0;
+        child.inc(amount);
       });
       return { add: (amount: number) => void (pending += amount) };
     });

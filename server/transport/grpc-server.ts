@@ -164,7 +164,7 @@ export class GrpcServer {
         this.#pools.receive,
         guaranteedConnectionBytes,
       ),
-      requestBudget: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.requests, guaranteedConnectionBytes),
+      requestBudget: new MemoryBudget(this.#pools.requests.maxBytes, this.#pools.requests, guaranteedConnectionBytes),
       observer: this.#options.observer,
       compression: this.#compression,
       onError:

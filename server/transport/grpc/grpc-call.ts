@@ -167,11 +167,13 @@ export abstract class GrpcCall implements StreamOwner, TransportCallContext, Obs
   protected runHandler(request: unknown, requestBytes: number): void {
     const { stream, method, environment } = this;
     if (requestBytes >= minCountedRequestBytes) {
-      if (!environment.requestBudget.tryReserve(requestBytes)) {
+      // A request that is estimated to exceed the whole budget runs alone. Otherwise no retry could ever succeed.
+      const chargedBytes = Math.min(requestBytes, environment.requestBudget.maxBytes);
+      if (!environment.requestBudget.tryReserve(chargedBytes)) {
         this.reject(noReceiveMemory);
         return;
       }
-      this.#requestBytes = requestBytes;
+      this.#requestBytes = chargedBytes;
     }
     stream.isBusy = true;
     let result: unknown;

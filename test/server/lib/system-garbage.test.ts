@@ -42,3 +42,20 @@ test("a large response is collected once it is released, before anything else is
   const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
   assert(Number(stdout) > 0 && Number(stdout) < 10 * mebibyte, stdout);
 });
+
+test("checks return to the normal interval while large buffers do not change", async () => {
+  const script = `
+    import { setTimeout } from "node:timers/promises";
+    import { limitGarbage } from "${moduleUrl}";
+    const kept = Buffer.allocUnsafe(100 * ${mebibyte});
+    let checks = 0;
+    limitGarbage(64 * ${mebibyte}, () => (checks++, kept.length));
+    for (const delayMs of [30, 30, 300, 30]) await setTimeout(delayMs);
+    checks = 0;
+    const startMs = performance.now();
+    await setTimeout(250);
+    console.log((performance.now() - startMs) / checks);`;
+  const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
+  // A busy machine only lengthens the interval.
+  assert(Number(stdout) > 15, stdout);
+});

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, ClientError, op } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
-import { defaultMemoryBudgetBytes } from "../../../server/member/memory.ts";
+import { defaultMemoryBudgetBytes, MemberMemory, minMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { fill } from "../../support/fill.ts";
-import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, budgetBytes, clientOf, enableAuth, startLimited } from "./limited-member.ts";
 import { linuxOnly } from "./process-usage.ts";
@@ -36,6 +36,28 @@ test("the budget comes from the flag, the cgroup limit or the machine's RAM", as
   assert.equal((await resolveConfig(["--memory-budget-bytes=256"], {})).kind, "problems");
   const budgets = [4 * gibibyte, 0, 2 ** 64, 1000].map((limit) => defaultMemoryBudgetBytes(limit, 16 * gibibyte));
   assert.deepEqual(budgets, [3 * gibibyte, 8 * gibibyte, 8 * gibibyte, gibibyte / 8]);
+});
+
+test("waiting calls leave room for a write of the maximum size", () => {
+  for (const maxMessageBytes of [2_000_000, 5_000_000, 50_000_000]) {
+    const { transportPools, waitingCallsBytes } = new MemberMemory(minMemoryBudgetBytes, maxMessageBytes);
+    // Calls within their connection's guarantee may hold as much again.
+    transportPools.requests.reserve(2 * waitingCallsBytes);
+    assert(transportPools.requests.tryReserve(2 * maxMessageBytes), String(maxMessageBytes));
+  }
+});
+
+test("a valid txn whose estimated memory exceeds the pool is served by an idle member", async (t) => {
+  const member = await targets()[0]!.start({ args: [`--memory-budget-bytes=${minMemoryBudgetBytes}`] });
+  t.after(() => member.dispose());
+  using raw = new RawGrpc(member.endpoint);
+  let count = 0;
+  const times = (length: number, make: () => Buffer): Buffer[] => Array.from({ length }, make);
+  const put = (): Buffer => field(2, field(2, field(1, String(count++).padStart(40, "0"))));
+  const nested = (length: number, make: () => Buffer) => () => field(2, field(4, ...times(length, make)));
+  const txn = Buffer.concat(times(18, nested(40, nested(42, put))));
+  const { status, message } = await raw.call("/etcdserverpb.KV/Txn", frame(txn));
+  assert.equal(status, 0, message);
 });
 
 test("a client is served while anonymous clients fill the pools with unfinished calls", linuxOnly, async (t) => {

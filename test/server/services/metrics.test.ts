@@ -49,6 +49,13 @@ test("a scrape includes every earlier update exactly once", async () => {
   }
 });
 
+test("an invalid amount fails only one scrape", async () => {
+  const metrics = new PrometheusMetrics({ hasOwnProcess: false });
+  metrics.counter("etcd_mvcc_put_total").add(Number.POSITIVE_INFINITY);
+  await assert.rejects(metrics.scrape(), /not a valid number/);
+  assert.match(await metrics.scrape(), /^etcd_mvcc_put_total 0$/m);
+});
+
 /** Metrics that etcd's alert rules, dashboards or third-party tools require. */
 const wanted = `
 etcd_cluster_version etcd_debugging_mvcc_keys_total etcd_debugging_snap_save_total_duration_seconds
