@@ -55,6 +55,8 @@ export class MemberMemory {
       this.#usage.set(name, () => budget.usedBytes);
       return budget;
     };
+    // A write counts twice, because of its log entry, and must fit in the half that waiting calls cannot take.
+    const minWriteBytes = 4 * maxMessageBytes;
     const minRequestBytes = share(1 / 16, 64 * mebibyte, 2 * maxMessageBytes);
     const streamsBytes = share(1 / 8, defaultLimits.maxServerHeadersHeldBytes);
     this.budgetBytes = budgetBytes;
@@ -68,9 +70,8 @@ export class MemberMemory {
       ),
       requests: pool(
         "requests",
-        // A write counts twice, because of its log entry, and must fit in the half that waiting calls cannot take.
-        share(1 / 8, defaultLimits.maxServerRequestBytes, 4 * maxMessageBytes),
-        Math.max(minRequestBytes, 4 * maxMessageBytes),
+        share(1 / 8, defaultLimits.maxServerRequestBytes, minWriteBytes),
+        Math.max(minRequestBytes, minWriteBytes),
       ),
       headers: pool("streams", streamsBytes, streamsBytes),
       sendQuota: new ServerSendQuota(

@@ -1,6 +1,6 @@
 // Loads that exceed a 256 MiB memory budget many times over, against real members.
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, ClientError, op } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
@@ -21,6 +21,12 @@ async function metric({ endpoint }: ServerUnderTest, prefix: string): Promise<nu
     .split("\n")
     .filter((line) => line.startsWith(prefix));
   return lines.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
+}
+
+/** Makes a call on a connection of its own. */
+async function callAlone({ endpoint }: ServerUnderTest, path: string, request: Buffer): Promise<RawResponse> {
+  using raw = new RawGrpc(endpoint);
+  return await raw.call(path, frame(request));
 }
 
 /** Writes `megabytes` values of 1 MB. */
@@ -147,10 +153,7 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
   await using client = await clientOf(member);
   await fillLarge(client, "large/", 100);
   const range = Buffer.concat([field(1, "large/"), field(2, "large0")]);
-  const call = async (path: string, request: Buffer) => {
-    using raw = new RawGrpc(member.endpoint);
-    return await raw.call(path, frame(request));
-  };
+  const call = (path: string, request: Buffer) => callAlone(member, path, request);
 
   // While other lists wait, the member drops a response that has been read at less than 10 MB/s for two seconds. On a busy
   // machine this client can be that slow, and then it asks again once the others are done. Any earlier drop is a failure.
@@ -212,22 +215,44 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
     }),
   );
 
-  await t.test("128 concurrent puts of 1.5 MB are applied or rejected", (subtest) =>
-    assertWithinBudget(subtest, [member], client, async () => {
-      const put = Buffer.concat([field(1, "put"), field(2, Buffer.alloc(1_500_000))]);
-      const responses = await Promise.all(Array.from({ length: 128 }, () => call("/etcdserverpb.KV/Put", put)));
-      for (const { status, message } of responses) assert(status === 0 || status === 8, message);
-      assert.equal(
-        Number((await client.kv.get("put"))?.version),
-        responses.filter(({ status }) => status === 0).length,
-      );
-    }),
-  );
-
   await t.test("the pools are empty afterwards", async () => {
     assert.equal(await metric(member, "quorate_memory_budget_bytes"), budgetBytes);
     assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="large_responses"}'), 0);
     assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="write_responses"}'), 0);
     assert((await metric(member, "quorate_memory_pool_used_bytes")) > 0);
   });
+});
+
+async function assertFloodWithinBudget(t: TestContext, member: ServerUnderTest, client: Client): Promise<void> {
+  const put = Buffer.concat([field(1, "put"), field(2, Buffer.alloc(1_500_000))]);
+  await assertWithinBudget(t, [member], client, async () => {
+    const responses = await Promise.all(
+      Array.from({ length: 128 }, () => callAlone(member, "/etcdserverpb.KV/Put", put)),
+    );
+    for (const { status, message } of responses) assert(status === 0 || status === 8, message);
+    assert.equal(Number((await client.kv.get("put"))?.version), responses.filter(({ status }) => status === 0).length);
+  });
+  assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="requests"}'), 0);
+  assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="receive_buffers"}'), 0);
+}
+
+test("128 concurrent puts of 1.5 MB are applied or rejected", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
+  await using client = await clientOf(member);
+  await assertFloodWithinBudget(t, member, client);
+});
+
+// With its default threshold, glibc keeps the 1 MB blocks of the response, and whether it can merge them for larger
+// requests depends on timing. See "What the budget does not limit" in docs/operations/memory.md.
+test("with a fixed mmap threshold, large puts stay within the budget after a large list", linuxOnly, async (t) => {
+  const [member] = await startLimited(t, 1, [], { MALLOC_MMAP_THRESHOLD_: "524288" });
+  await using client = await clientOf(member);
+  await fillLarge(client, "large/", 100);
+  const { status, message } = await callAlone(
+    member,
+    rangePath,
+    Buffer.concat([field(1, "large/"), field(2, "large0")]),
+  );
+  assert.equal(status, 0, message);
+  await assertFloodWithinBudget(t, member, client);
 });

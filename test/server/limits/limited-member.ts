@@ -13,11 +13,12 @@ export async function startLimited(
   t: { after(cleanup: () => unknown): void },
   size = 1,
   args: readonly string[] = [],
+  env: { readonly [name: string]: string } = {},
 ): Promise<[ServerUnderTest, ...ServerUnderTest[]]> {
   const members = await targets()[0]!.startCluster(size, {
     args: ["--bcrypt-cost=4", ...args],
     // A variable rather than a flag, so that builds without the setting start too.
-    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes) },
+    env: { QUORATE_MEMORY_BUDGET_BYTES: String(budgetBytes), ...env },
   });
   t.after(() => Promise.all(members.map((member) => member.dispose())));
   return members as [ServerUnderTest];
