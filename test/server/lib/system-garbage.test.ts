@@ -8,8 +8,7 @@ const moduleUrl = new URL("../../../server/lib/system-garbage.js", import.meta.u
 
 test("the young generation stays in proportion to the budget, also after a thread has started", async () => {
   const script = `
-    import { once } from "node:events";
-    import { setTimeout } from "node:timers/promises";
+    import { setImmediate, setTimeout } from "node:timers/promises";
     import { getHeapSpaceStatistics } from "node:v8";
     import { Worker } from "node:worker_threads";
     import { limitGarbage } from "${moduleUrl}";
@@ -17,14 +16,24 @@ test("the young generation stays in proportion to the budget, also after a threa
     const kept = [];
     let maxBytes = 0;
     for (let round = 0; round < 30; round++) {
-      if (round === 10) await once(new Worker("", { eval: true, execArgv: [] }), "exit");
+      if (round === 10) {
+        // A collection between the start of the thread and the next check would double the young generation once. So it is
+        // emptied first, and this thread blocks until a check is due. Timers run right after immediates.
+        await setImmediate();
+        gc({ type: "minor" });
+        const workerData = new Int32Array(new SharedArrayBuffer(4));
+        const code = "const { workerData } = require('node:worker_threads'); workerData[0] = 1; Atomics.notify(workerData, 0)";
+        new Worker(code, { eval: true, execArgv: [], workerData });
+        Atomics.wait(workerData, 0, 0);
+        Atomics.wait(workerData, 0, 1, 30);
+      }
       // Timers fire in order, so a check runs before every round.
       await setTimeout(30);
       kept.push(Array.from({ length: 20_000 }, (_, index) => ({ index })));
       maxBytes = Math.max(maxBytes, getHeapSpaceStatistics().find((space) => space.space_name === "new_space").space_size);
     }
     console.log(maxBytes);`;
-  const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", script]);
+  const { stdout } = await mustRun(process.execPath, ["--expose-gc", "--input-type=module", "--eval", script]);
   assert(Number(stdout) > 0 && Number(stdout) <= 8 * mebibyte, stdout);
 });
 
