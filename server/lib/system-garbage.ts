@@ -4,7 +4,9 @@ import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "n
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
 
-const checkIntervalMs = { normal: 25, urgent: 2 } as const;
+const checkIntervalMs = { max: 1000, normal: 25, urgent: 2 } as const;
+/** Faster than a member can allocate. Far below the limit, checks wait until this rate would reach it. */
+const maxBytesPerMs = 4 * 1024 * 1024;
 /**
  * A large read allocates about 1 MB per millisecond, so checks are urgent while buffers take much memory. They return to
  * normal once the buffers have not changed by `minChangeBytes` for `durationMs`, so that an idle member rarely wakes up.
@@ -56,7 +58,9 @@ export function limitGarbage(maxBytes: number, countedBytes: () => number): () =
   const check = (): void => {
     limitYoungGeneration();
     const used = measure();
-    timer = systemClock.setTimer(isUrgent(used) ? checkIntervalMs.urgent : checkIntervalMs.normal, check);
+    const safeMs = Math.min(checkIntervalMs.max, (maxBytes - used.heapBytes - used.bufferBytes) / maxBytesPerMs);
+    const delayMs = isUrgent(used) ? checkIntervalMs.urgent : Math.max(checkIntervalMs.normal, safeMs);
+    timer = systemClock.setTimer(delayMs, check);
     lowest = {
       heapBytes: Math.min(lowest.heapBytes, used.heapBytes),
       bufferBytes: Math.min(lowest.bufferBytes, used.bufferBytes),

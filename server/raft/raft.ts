@@ -28,6 +28,17 @@ export function tick(raft: RaftState): void {
   if (campaign(raft, false) !== undefined) raft.becomeFollower(raft.term, undefined);
 }
 
+/** Returns how many ticks from now the next one is that sends a message or ends a wait, if no input arrives. At least 1. */
+export function ticksUntilDue(raft: RaftState): number {
+  const { leadership, options } = raft;
+  if (leadership !== undefined) {
+    return leadership.transferee === undefined ? options.heartbeatTicks - leadership.heartbeatElapsed : 1;
+  }
+  if (raft.suspicion !== undefined) return 1;
+  const untilRetry = options.heartbeatTicks - (raft.nowTicks % options.heartbeatTicks);
+  return Math.max(1, Math.min(untilRetry, raft.electionTimeoutTicks - raft.electionElapsed));
+}
+
 /** Handles a message from another member. Misaddressed and malformed messages are counted and ignored. */
 export function step(raft: RaftState, message: Message): void {
   if (message.to !== raft.id || message.from === raft.id || message.from === 0n || !isWellFormed(message)) {

@@ -8,7 +8,7 @@ import { suspectLeader } from "./early-election.ts";
 import { Inflights } from "./inflights.ts";
 import { applyConfChange } from "./membership.ts";
 import type { Message, Proposal, ProposalRejection } from "./message.ts";
-import { saved, step, tick } from "./raft.ts";
+import { saved, step, tick, ticksUntilDue } from "./raft.ts";
 import { RaftState } from "./raft-state.ts";
 import type { Ready, Save } from "./ready.ts";
 import {
@@ -69,6 +69,15 @@ export class RawNode {
   tick(): void {
     this.#applyBlocked = false;
     tick(this.#raft);
+  }
+
+  /**
+   * How many ticks from now the next one is that has work to do, from 1 to `heartbeatTicks`. The earlier ones only count
+   * time, so they may be delayed until then or until the next input. Any input can lower this number. A leader without a
+   * quorum then steps down up to one heartbeat interval later.
+   */
+  get ticksUntilDue(): number {
+    return this.#applyBlocked ? 1 : ticksUntilDue(this.#raft);
   }
 
   /** Handles a message from another member. Messages may arrive at any time, duplicated or delayed. */

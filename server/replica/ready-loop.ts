@@ -50,6 +50,9 @@ export class ReadyLoop {
   #beginning: { readonly saveId: number; readonly snapshot: SnapshotMeta } | undefined;
   #isScheduled = false;
   #timer: Timer | undefined;
+  /** The ticks up to and including the one at `#dueMs`, when the timer fires. */
+  #pendingTicks = 0;
+  #dueMs = 0;
   #commitTimer: Timer | undefined;
   #isClosed = false;
 
@@ -63,19 +66,31 @@ export class ReadyLoop {
   }
 
   /**
+   * Sleeps until the next tick that has work to do, because waking up for each one is most of an idle member's CPU time.
+   *
    * Timers fire late, which would add up over the 100 or more ticks of an election timeout. Each tick is therefore timed
    * from when the previous one was due. Ticks that a stall has missed are dropped: the leader's messages may be unread.
    */
   #scheduleTick(previousDueMs: number): void {
     const { clock, node, tickMs } = this.#options;
     const nowMs = clock.nowMs();
-    const delayMs = Math.max(previousDueMs + tickMs - nowMs, tickMs / 2);
+    this.#pendingTicks = node.ticksUntilDue;
+    const delayMs = Math.max(previousDueMs + this.#pendingTicks * tickMs - nowMs, tickMs / 2);
+    this.#dueMs = nowMs + delayMs;
     this.#timer = clock.setTimer(delayMs, () => {
       if (this.#isClosed) return;
-      node.tick();
-      this.#scheduleTick(nowMs + delayMs);
+      for (; this.#pendingTicks > 0; this.#pendingTicks--) node.tick();
+      this.#scheduleTick(this.#dueMs);
       this.run();
     });
+  }
+
+  /** Performs the ticks that have passed during the sleep. Call it before input, whose effects are timed in ticks. */
+  catchUp(): void {
+    if (this.#pendingTicks <= 1) return;
+    const { clock, node, tickMs } = this.#options;
+    const futureTicks = Math.max(1, Math.ceil((this.#dueMs - clock.nowMs()) / tickMs));
+    for (; this.#pendingTicks > futureTicks; this.#pendingTicks--) node.tick();
   }
 
   /**
@@ -122,6 +137,9 @@ export class ReadyLoop {
       if (rejections.length > 0) this.#options.onRejections(rejections);
     }
     if (this.#commitTimer === undefined) this.#watchHeldCommit();
+    if (this.#pendingTicks <= node.ticksUntilDue || this.#isClosed) return;
+    this.#timer?.cancel();
+    this.#scheduleTick(this.#dueMs - this.#pendingTicks * this.#options.tickMs);
   }
 
   /** Ensures that followers receive a held commit index even if no append follows. */

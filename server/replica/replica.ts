@@ -326,6 +326,7 @@ export class Replica {
       logger,
       step: (message) => {
         if (this.#isClosed) return;
+        this.#readyLoop.catchUp();
         this.#node.step(message);
         this.#readyLoop.run();
       },
@@ -410,6 +411,7 @@ export class Replica {
       onMessage: (message) => {
         if (this.#isClosed) return;
         try {
+          this.#readyLoop.catchUp();
           this.#node.step(message);
         } catch (error) {
           this.fail(error);
@@ -433,7 +435,9 @@ export class Replica {
         if (!this.#isClosed) this.#node.reportUnreachable(id);
       },
       onRefused: (id) => {
-        if (this.#isClosed || !this.#node.reportExited(id)) return;
+        if (this.#isClosed) return;
+        this.#readyLoop.catchUp();
+        if (!this.#node.reportExited(id)) return;
         suspicions.add(1);
         logger.log("warn", "leader refused a connection; allowing an early election", { leader: id.toString(16) });
         this.#readyLoop.schedule();

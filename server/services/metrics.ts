@@ -5,7 +5,8 @@ import prometheus from "prom-client";
 import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "../lib/metrics.ts";
 import { type Description, descriptions } from "./metric-descriptions.ts";
 
-const loopDelayResolutionMs = 10;
+/** Each sample wakes an idle process. A stall is measured as up to this much shorter than it was. */
+const loopDelayResolutionMs = 50;
 
 /** Default cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const defaultMaxSeries = 1000;
@@ -46,7 +47,7 @@ export class PrometheusMetrics implements Metrics {
       this.#metrics.set(name, this.#create(name, description));
     }
     if (!hasOwnProcess) return;
-    prometheus.collectDefaultMetrics({ register: this.#registry });
+    prometheus.collectDefaultMetrics({ register: this.#registry, eventLoopMonitoringPrecision: loopDelayResolutionMs });
     const loopDelay = monitorEventLoopDelay({ resolution: loopDelayResolutionMs });
     loopDelay.enable();
     this.beforeScrape(() => this.#refreshLoopDelay(loopDelay));

@@ -345,10 +345,10 @@ export const singleMember: Scenario<Context> = {
       async cause() {
         // A scrape resets the monitor, which needs a sample before and after the block. Its native timer is due before
         // these, but Node.js runs all overdue JavaScript timers in one batch, so wait for the end of the timers phase.
-        await sleep(20);
+        await sleep(60);
         await setImmediate();
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-        await sleep(20);
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 240);
+        await sleep(60);
       },
       changes: { 'quorate_event_loop_delay_seconds{quantile="1"}': (seconds) => seconds > 0.15 },
     },

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { ReadyLoop, type ReadyLoopOptions } from "../../../server/replica/ready-loop.ts";
+import { ManualClock } from "../transport/support/memory-link.ts";
 
 const tickMs = 10;
 
@@ -18,7 +19,7 @@ function tickTimes(latenessMs: readonly number[]): number[] {
     },
   };
   const timesMs: number[] = [];
-  const node = { tick: () => timesMs.push(nowMs), hasReady: () => false };
+  const node = { tick: () => timesMs.push(nowMs), hasReady: () => false, ticksUntilDue: 1 };
   new ReadyLoop({ node, clock, tickMs, beforeReady: () => undefined } as unknown as ReadyLoopOptions).start();
   for (const lateMs of latenessMs) {
     const { dueMs, callback } = timers.shift()!;
@@ -34,4 +35,29 @@ test("the lateness of timers does not add up", () => {
 
 test("a stall counts as one tick", () => {
   assert.deepEqual(tickTimes([0, 5000, 0, 0, 0]), [10, 5020, 5025, 5035, 5045]);
+});
+
+test("ticks without work wait for the next one with work, or for input", () => {
+  const clock = new ManualClock();
+  const startMs = clock.nowMs();
+  const timesMs: number[] = [];
+  let dueTick = 5;
+  const node = {
+    tick: () => timesMs.push(clock.nowMs() - startMs),
+    hasReady: () => false,
+    get ticksUntilDue(): number {
+      if (timesMs.length >= dueTick) dueTick += 5;
+      return dueTick - timesMs.length;
+    },
+  };
+  const loop = new ReadyLoop({ node, clock, tickMs, beforeReady: () => undefined } as unknown as ReadyLoopOptions);
+  loop.start();
+  clock.advance(72);
+  assert.deepEqual(timesMs, [50, 50, 50, 50, 50]);
+  loop.catchUp();
+  // The input makes the next tick due, as when the leader is suspected.
+  dueTick = 8;
+  loop.run();
+  clock.advance(10);
+  assert.deepEqual(timesMs.slice(5), [72, 72, 80]);
 });
