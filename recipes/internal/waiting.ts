@@ -80,7 +80,7 @@ export async function retry<T>(
 ): Promise<T> {
   let unconfirmed: unknown;
   for (let attempt = 1; ; attempt++) {
-    if (deadline.signal.aborted) throw expiryError(unconfirmed, deadline);
+    if (deadline.isOver) throw expiryError(unconfirmed, deadline);
     try {
       const response = await call(limit);
       deadline.onError(undefined);
@@ -163,6 +163,7 @@ export class WaitDeadline {
   readonly #onAbort = (): void => this.#end();
   #timer: Timer | undefined;
   #warningTimer: Timer | undefined;
+  #isOver = false;
   #isTimeout = false;
   #lastError: unknown;
   readonly #getError: () => unknown;
@@ -198,6 +199,11 @@ export class WaitDeadline {
     return this.#settled.signal;
   }
 
+  /** The same as `signal.aborted`. Node.js creates a signal on first use, which takes longer than a pipelined call. */
+  get isOver(): boolean {
+    return this.#isOver;
+  }
+
   /** `true` if the caller's signal aborted, as opposed to a timeout. */
   get isCanceled(): boolean {
     return this.#given?.aborted ?? false;
@@ -212,7 +218,7 @@ export class WaitDeadline {
 
   /** Records the last attempt's error for the timeout message; `undefined` clears it. */
   readonly onError = (error: unknown): void => {
-    if (!this.#over.signal.aborted) this.#lastError = error;
+    if (!this.#isOver) this.#lastError = error;
   };
 
   /** The last attempt's error, if it failed. */
@@ -246,7 +252,8 @@ export class WaitDeadline {
   }
 
   #end(): void {
-    if (this.#over.signal.aborted) return;
+    if (this.#isOver) return;
+    this.#isOver = true;
     this.dispose();
     this.#over.abort(this.error);
     this.#timer = this.timing.clock.setTimer(cleanupTimeoutMs, () => this.#settled.abort(this.error), { ref: true });

@@ -15,6 +15,8 @@ type OnError = (error: unknown) => void;
 /** Provides sessions to a recipe. */
 export interface Sessions {
   readonly client: Client;
+  /** What `get` would return without waiting, if that is known. */
+  readonly current?: Session | undefined;
   /**
    * Returns a live session. Retries while the cluster is unavailable, until `signal` aborts, and passes each failure to
    * `onError`.

@@ -1,6 +1,6 @@
 // Codecs convert between stored bytes and application values.
 import { CodecError } from "../errors.ts";
-import { isWellFormed } from "./keys.ts";
+import { encodeText, isWellFormed } from "./keys.ts";
 
 /**
  * Converts values to bytes and back. `decode` may return a promise, for asynchronous schemas. The SDK wraps errors from
@@ -17,7 +17,6 @@ export interface Codec<Out, In = Out> {
 /** The type that a codec decodes to. */
 export type DecodedValue<C> = C extends Codec<infer Out, infer _In> ? Out : never;
 
-const encoder = new TextEncoder();
 const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
@@ -31,7 +30,7 @@ export const stringCodec: Codec<string> = {
     // A lone surrogate would be stored as U+FFFD and would not round-trip.
     if (!isWellFormed(value))
       throw new TypeError("the string contains a lone surrogate and cannot be encoded as UTF-8");
-    return encoder.encode(value);
+    return encodeText(value);
   },
   decode: (bytes) => strictDecoder.decode(bytes),
 };

@@ -5,7 +5,7 @@ import {
   type Compare as WireCompare,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
-import { copyOfKeys, isRange, type KeyOrRange, keyBytes, keyText, toWireRange } from "./keys.ts";
+import { copyOfKeys, isRange, type KeyOrRange, keyName, toWireRange } from "./keys.ts";
 import type { OpContext } from "./op.ts";
 
 /** The comparison operators that etcd supports. */
@@ -62,18 +62,16 @@ export function compare(keys: KeyOrRange): CompareBuilder {
     operator: CompareOperator,
     targetUnion: NonNullable<WireCompare["targetUnion"]>,
   ): Compare =>
-    new Compare((context) => ({
-      ...toWireRange(own, context.namespace),
-      result: results[operator],
-      target,
-      targetUnion,
-    }));
+    new Compare((context) => {
+      const { key, rangeEnd } = toWireRange(own, context.namespace);
+      return { key, rangeEnd, result: results[operator], target, targetUnion };
+    });
   const createRevision: CompareBuilder["createRevision"] = (operator, value) =>
     make(Compare_CompareTarget.CREATE, operator, { $case: "createRevision", value });
   return {
     createRevision,
     value: <In>(operator: CompareOperator, value: In, options?: { readonly codec: Codec<unknown, In> }) => {
-      const name = isRange(keys) ? "a range" : keyText(keyBytes(keys));
+      const name = isRange(keys) ? "a range" : keyName(keys);
       const bytes = encodeValue(options?.codec ?? (stringCodec as Codec<unknown>), value, name);
       return make(Compare_CompareTarget.VALUE, operator, { $case: "value", value: bytes });
     },

@@ -48,7 +48,7 @@ const emptyHeader: Header = { clusterId: 0n, memberId: 0n, revision: 0n, raftTer
 export const toHeader = (header: ResponseHeader | undefined): Header => header ?? emptyHeader;
 
 export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo {
-  const keyBytes = Uint8Array.from(wire.key.subarray(namespaceLength));
+  const keyBytes = new Uint8Array(namespaceLength === 0 ? wire.key : wire.key.subarray(namespaceLength));
   return {
     key: keyText(keyBytes),
     keyBytes,
@@ -60,9 +60,10 @@ export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo 
 
 /** Decodes one key-value pair. Returns a promise only if the codec does. */
 export function toKeyValue<T>(wire: WireKeyValue, context: ReadContext<T>): KeyValue<T> | Promise<KeyValue<T>> {
-  const info = toKeyInfo(wire, context.namespaceLength);
-  const value = decodeValue(context.codec, wire.value, info.key);
-  return mapMaybe(value, (decoded) => ({ ...info, leaseId: wire.lease, value: decoded }));
+  const { key, keyBytes, createRevision, modRevision, version } = toKeyInfo(wire, context.namespaceLength);
+  const leaseId = wire.lease;
+  const decoded = decodeValue(context.codec, wire.value, key);
+  return mapMaybe(decoded, (value) => ({ key, keyBytes, createRevision, modRevision, version, leaseId, value }));
 }
 
 export function toKeyValues<T>(

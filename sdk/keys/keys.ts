@@ -28,8 +28,23 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 export function keyBytes(key: Key): Uint8Array {
   if (typeof key !== "string") return key;
   if (!isWellFormed(key)) throw new InvalidArgumentError("invalid key: a lone surrogate cannot be encoded as UTF-8");
-  return encoder.encode(key);
+  return encodeText(key);
 }
+
+/** Encodes UTF-8. Short ASCII text is copied here, because V8 allocates up to 64 bytes much faster than TextEncoder does. */
+export function encodeText(text: string): Uint8Array {
+  if (text.length > 64) return encoder.encode(text);
+  const bytes = new Uint8Array(text.length);
+  for (let index = 0; index < text.length; index++) {
+    const code = text.charCodeAt(index);
+    if (code > 0x7f) return encoder.encode(text);
+    bytes[index] = code;
+  }
+  return bytes;
+}
+
+/** Returns a key as text, for error messages. */
+export const keyName = (key: Key): string => (typeof key === "string" ? key : keyText(key));
 
 /** Decodes a key for display. Invalid UTF-8 becomes U+FFFD. */
 export const keyText = (key: Uint8Array): string => decoder.decode(key);

@@ -12,7 +12,7 @@ import type { CallOptions } from "../options.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
-import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText } from "./keys.ts";
+import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName } from "./keys.ts";
 import {
   type DeleteOptions,
   type DeleteResult,
@@ -161,7 +161,7 @@ export class Kv {
     options: Partial<PutOptions<Out, In>> & CallOptions = {},
   ): Promise<PutResult<Out>> {
     const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
-    const encoded = encodeValue(codec, value, keyText(keyBytes(key)));
+    const encoded = encodeValue(codec, value, keyName(key));
     return this.#put(
       putRequest(key, encoded, options, this.#context),
       codec,
@@ -333,7 +333,7 @@ export class Kv {
   async #range(keys: KeyOrRange, options: RangeOptions<unknown>, names: readonly string[], flags: RangeFlags) {
     const call = checkCallOptions(options, names);
     const { serializable = false } = options;
-    const request = rangeRequest(keys, options, { ...flags, serializable }, this.#context);
+    const request = rangeRequest(keys, options, serializable ? { ...flags, serializable } : flags, this.#context);
     const revisionMin = this.#invoker.guard.revision;
     if (!serializable) return this.#invoker.unary(kvMethods.range, request, call, { isLinearizable: true });
     const response = await this.#invoker.unary(kvMethods.range, request, call);

@@ -14,7 +14,7 @@ import { ClientError, InvalidArgumentError } from "../errors.ts";
 import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeValue, stringCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
-import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, toWireRange } from "./keys.ts";
+import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName, toWireRange } from "./keys.ts";
 
 /** The codec option of reads. */
 export interface WithCodec<T> {
@@ -177,8 +177,11 @@ export function rangeRequest(
     throw new InvalidArgumentError(`invalid limit: expected a non-negative integer, got ${limit}`);
   }
   const order = sort?.order === "descending" ? RangeRequest_SortOrder.DESCEND : RangeRequest_SortOrder.ASCEND;
+  // Here and in the other hot paths: an object literal that starts with a spread and adds fields takes microseconds.
+  const { key, rangeEnd } = toWireRange(keys, context.namespace);
   return {
-    ...toWireRange(keys, context.namespace),
+    key,
+    rangeEnd,
     limit: BigInt(limit),
     revision: options.revision ?? 0n,
     sortOrder: sort === undefined ? RangeRequest_SortOrder.NONE : order,
@@ -210,7 +213,8 @@ export function deleteRequest(
   options: DeleteOptions<unknown>,
   context: OpContext,
 ): DeleteRangeRequest {
-  return { ...toWireRange(keys, context.namespace), prevKv: options.previous ?? false };
+  const { key, rangeEnd } = toWireRange(keys, context.namespace);
+  return { key, rangeEnd, prevKv: options.previous ?? false };
 }
 
 function putOp(key: Key, value: string, options?: PutFlags): Op<PutResult<string>>;
@@ -220,7 +224,7 @@ function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In
   const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);
   // Encode now, so that an invalid value throws here and later mutations have no effect.
-  const encoded = encodeValue(codec, value, keyText(keyBytes(key)));
+  const encoded = encodeValue(codec, value, keyName(key));
   return new Op(
     false,
     (context) => ({ request: { $case: "requestPut", value: putRequest(own, encoded, options, context) } }),
@@ -292,9 +296,9 @@ export function toPutResult<Out>(
   header: Header,
   context: OpContext,
 ): PutResult<Out> | Promise<PutResult<Out>> {
-  const base = { header, revision: header.revision };
-  if (previous === undefined) return { ...base, previous: undefined };
-  return mapMaybe(toKeyValue(previous, readContext(codec, context)), (kv) => ({ ...base, previous: kv }));
+  const { revision } = header;
+  if (previous === undefined) return { header, revision, previous: undefined };
+  return mapMaybe(toKeyValue(previous, readContext(codec, context)), (kv) => ({ header, revision, previous: kv }));
 }
 
 function rangeOp<Result>(

@@ -70,7 +70,12 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
 
   /** Adds conditions. The txn succeeds if all of them hold, or if there are none. */
   if(...compares: readonly Compare[]): Txn<Then, Else> {
-    return new Txn(this.#invoker, this.#context, { ...this.#parts, compares: [...this.#parts.compares, ...compares] });
+    const { success, failure } = this.#parts;
+    return new Txn(this.#invoker, this.#context, {
+      compares: [...this.#parts.compares, ...compares],
+      success,
+      failure,
+    });
   }
 
   /** Adds operations to run when every condition holds. They run in order and see each other's writes. */
@@ -81,12 +86,14 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
       reject(new InvalidArgumentError("a txn cannot be awaited; call commit() on it"));
       return undefined as never;
     }
-    return new Txn(this.#invoker, this.#context, { ...this.#parts, success: [...this.#parts.success, ...ops] });
+    const { compares, success, failure } = this.#parts;
+    return new Txn(this.#invoker, this.#context, { compares, success: [...success, ...ops], failure });
   }
 
   /** Adds operations to run if any condition fails. */
   else<const Added extends Ops>(...ops: Added): Txn<Then, [...Else, ...Added]> {
-    return new Txn(this.#invoker, this.#context, { ...this.#parts, failure: [...this.#parts.failure, ...ops] });
+    const { compares, success, failure } = this.#parts;
+    return new Txn(this.#invoker, this.#context, { compares, success, failure: [...failure, ...ops] });
   }
 
   /**

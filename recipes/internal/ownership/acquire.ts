@@ -8,7 +8,13 @@ import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { anySignal, WaitDeadline, type WaitOptions, withDefaultTimeout } from "../waiting.ts";
 import { explainSelfWait } from "./local-holders.ts";
-import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
+import {
+  acquireLocalLock,
+  isLocalLockTaken,
+  type LocalLimit,
+  type LocalLock,
+  tryAcquireLocalLock,
+} from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";
 import type { WaiterSpec } from "./waiter-spec.ts";
 
@@ -47,14 +53,13 @@ async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   const deadline = new WaitDeadline(claim.sessions.client, `${claim.kind} ${claim.name}`, options, () => explain?.());
   let entry: QueueEntry | undefined;
   try {
-    const session = await claim.sessions.get(deadline.signal, deadline.onError);
+    const session = await (claim.sessions.current ?? claim.sessions.get(deadline.signal, deadline.onError));
     claim.check?.(session);
     explain = explainSelfWait(session.client, claim.name, claim.localLimit?.count ?? 1);
-    const scope = anySignal(session.signal, deadline.signal);
     const place = claim.place(session.id);
-    const localLock = await acquireLocalLock(session, place.key, scope.signal, claim.localLimit).finally(() =>
-      scope.stop(),
-    );
+    const mustWait = isLocalLockTaken(session, place.key, claim.localLimit);
+    const scope = mustWait ? anySignal(session.signal, deadline.signal) : undefined;
+    const localLock = await acquireLocalLock(session, place.key, scope?.signal, claim.localLimit).finally(scope?.stop);
     await prepared(claim, session, localLock, deadline);
     entry = new QueueEntry(session, localLock, place, claim.value());
     let revision = await entry.waitForTurn(deadline);

@@ -97,15 +97,17 @@ export const agreedIn = (session: Session, line: string): number | undefined => 
 
 const takenOf = (session: Session, line: string): number => lines.get(session)?.get(line)?.taken ?? 0;
 
+/** Returns whether {@link acquireLocalLock} would have to wait. */
+export const isLocalLockTaken = (session: Session, key: string, localLimit: LocalLimit | undefined): boolean =>
+  takenOf(session, key) > 0 || (localLimit !== undefined && takenOf(session, localLimit.name) >= localLimit.count);
+
 /** Acquires the local lock without waiting. Returns `undefined` if it is held or `limit` is reached. */
 export async function tryAcquireLocalLock(
   session: Session,
   key: string,
   localLimit?: LocalLimit,
 ): Promise<LocalLock | undefined> {
-  const isFull =
-    takenOf(session, key) > 0 || (localLimit !== undefined && takenOf(session, localLimit.name) >= localLimit.count);
-  return isFull ? undefined : acquireLocalLock(session, key, undefined, localLimit);
+  return isLocalLockTaken(session, key, localLimit) ? undefined : acquireLocalLock(session, key, undefined, localLimit);
 }
 
 /**

@@ -13,7 +13,7 @@ import {
   type TxnResult,
 } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
-import { createDeadlineSignal } from "../../../sdk/internal.ts";
+import { createDeadlineSignal, type DeadlineSignal } from "../../../sdk/internal.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import {
   LeadershipLostError,
@@ -61,7 +61,8 @@ export abstract class Ownership implements AsyncDisposable {
   readonly session: Session;
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
-  readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
+  /** Created on first use, because most holders of a brief lock never read it. */
+  #deadlineSignal: DeadlineSignal | undefined;
   readonly #sinceMs: number;
   readonly #onSessionLost = (): void => this.#check();
   #watching: AbortController | undefined;
@@ -89,6 +90,10 @@ export abstract class Ownership implements AsyncDisposable {
    * Aborts with an {@link OwnershipLostError} when ownership ends. Reading `aborted` checks the session deadline first.
    */
   get signal(): AbortSignal {
+    if (this.#deadlineSignal === undefined) {
+      this.#deadlineSignal = createDeadlineSignal(() => this.#check());
+      if (this.#lost !== undefined) this.#deadlineSignal.abort(this.#lost);
+    }
     return this.#deadlineSignal.signal;
   }
 
@@ -186,7 +191,7 @@ export abstract class Ownership implements AsyncDisposable {
     this.#lost = lost;
     this.#removeLocalHolder();
     this.session.signal.removeEventListener("abort", this.#onSessionLost);
-    this.#deadlineSignal.abort(lost);
+    this.#deadlineSignal?.abort(lost);
     this.#watchTimer?.cancel();
     this.#watching?.abort(lost);
     if (reason === "deleted") void this.session.verifyLease();
