@@ -11,6 +11,7 @@
 // Options:
 //   --etcd 3.5,3.6   tests the client side on each of these etcd releases instead of Quorate; needs Go
 //   --node 22,24     runs on each of these Node.js majors, taken from the npm package `node`
+//   --unary          tests the client side without the SDK's pipeline
 //   --coverage       writes a report to coverage/
 //   --stalls         pauses every process at random, to expose tests that depend on timing
 //
@@ -22,7 +23,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const switches = ["slow", "stress", "browser", "long", "external", "coverage", "stalls"];
+const switches = ["slow", "stress", "browser", "long", "external", "coverage", "stalls", "unary"];
 const { values: flags, positionals } = parseArgs({
   options: {
     ...Object.fromEntries(switches.map((name) => [name, { type: "boolean" }])),
@@ -32,7 +33,7 @@ const { values: flags, positionals } = parseArgs({
   allowPositionals: true,
 });
 const clientSide = ["test/sdk/", "test/recipes/", "test/server/discovery/", "test/server/diagnostics/"];
-const words = flags.etcd !== undefined && positionals.length === 0 ? clientSide : positionals;
+const words = (flags.etcd !== undefined || flags.unary) && positionals.length === 0 ? clientSide : positionals;
 // More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
 // the files of a suite start, the fewer of them run at once.
 const isHeavy = flags.stress || flags.long || flags.browser || flags.etcd !== undefined;
@@ -98,6 +99,7 @@ function runTests(files, node, series) {
     node,
     // Source maps slow down the start of every test file, so whole suites report positions in dist/.
     ...(words.length > 0 ? ["--enable-source-maps"] : []),
+    ...(flags.unary ? ["--import=./dist/test/support/without-pipeline.js"] : []),
     "--test",
     `--test-concurrency=${concurrency}`,
     `--test-timeout=${flags.long ? 14_400_000 : 600_000}`,
@@ -111,7 +113,7 @@ if (flags.browser) {
   const { findChromium } = await import("../dist/test/server/console/pages/chromium.js");
   if (findChromium() === undefined) fail("failed to find Chromium; install it, or set QUORATE_CHROMIUM");
 }
-const files = selectTests();
+const files = selectTests().filter((file) => !flags.unary || file !== "sdk/pipeline.test.ts");
 for (const major of flags.node?.split(",") ?? [undefined]) {
   const node = major === undefined ? process.execPath : findNode(major);
   for (const series of flags.etcd?.split(",") ?? [undefined]) {

@@ -445,7 +445,7 @@ const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
   ...{ electionTimeout: true, maxReceiveBytes: true, middleware: true, channelOptions: true, proxy: true },
-  ...{ logger: true, clock: true, random: true, dial: true },
+  ...{ pipeline: true, logger: true, clock: true, random: true, dial: true },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -459,6 +459,9 @@ function checkNames(options: ClientOptions): void {
   const { middleware = [], channelOptions = {} } = options;
   if (!Array.isArray(middleware) || middleware.some((item) => typeof item !== "function")) {
     throw new InvalidArgumentError("invalid middleware: expected an array of nice-grpc client middleware functions");
+  }
+  if (options.pipeline !== undefined && typeof options.pipeline !== "boolean") {
+    throw new InvalidArgumentError(`invalid pipeline: expected true or false, got ${JSON.stringify(options.pipeline)}`);
   }
   const { clock = systemClock } = options;
   if (Object.keys(systemClock).some((name) => typeof clock?.[name as keyof Clock] !== "function")) {
@@ -515,6 +518,7 @@ function readSettings(options: ClientOptions) {
       probeAfterMs,
       deadAfterMs,
       maxReceiveBytes: options.maxReceiveBytes ?? 256 * 1024 * 1024,
+      pipeline: options.pipeline,
       proxy: options.proxy === undefined ? undefined : parseProxy(options.proxy),
       channelOptions: options.channelOptions,
       middleware: options.middleware,

@@ -104,6 +104,13 @@ export interface ClientOptions {
   /** Maximum size of a response in bytes. Default 256 MiB. */
   readonly maxReceiveBytes?: number;
   /**
+   * Whether key-value and lease calls share one gRPC stream if the member offers that, which takes a fraction of the CPU
+   * time. Each call keeps its own timeout, error and outcome. With `false`, on etcd and through a gRPC proxy, each call
+   * has its own stream. Default: `true`, unless `@opentelemetry/instrumentation-grpc` is active, because that creates
+   * spans for streams.
+   */
+  readonly pipeline?: boolean;
+  /**
    * nice-grpc client middleware, outermost first. Every unary and streaming call passes through it, once per attempt,
    * including the SDK's own handshakes and health checks. It must pass its options on to `call.next`.
    */

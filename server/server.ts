@@ -61,7 +61,7 @@ import { createDebugHandler } from "./services/debug/debug-handler.ts";
 import { Profiles } from "./services/debug/profiles.ts";
 import { debugVariables } from "./services/debug/variables.ts";
 import { ServingState } from "./services/grpc/health-service.ts";
-import { createServices, grpcOverheadBytes } from "./services/grpc/register.ts";
+import { createServices, grpcOverheadBytes, pipelinedPaths } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
 import { QuotaMonitor } from "./services/quota/quota-monitor.ts";
@@ -514,6 +514,7 @@ async function listenForClients(
     });
   const grpc = createGrpc(connections.clients);
   for (const { definition, implementation } of services.bound) grpc.add(definition, implementation as never);
+  grpc.addPipeline(pipelinedPaths);
 
   const allUrls = [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
   const certificates = await certificatesOf(config.clientTls, dirs.dir, "client", allUrls, env.clock);

@@ -88,6 +88,10 @@ const rules: readonly Rule[] = [
       "package:ipaddr.js",
     ],
   },
+  {
+    prefix: "server/transport/grpc/pipeline",
+    may: ["server/transport/", "server/lib/", "proto/gen/quoratepb/pipeline.ts", "package:nice-grpc-common"],
+  },
   { prefix: "server/transport/", may: ["server/lib/", "node:", "package:nice-grpc-common", "package:nice-grpc"] },
   { prefix: "server/services/debug/pprof-format.ts", may: ["node:", "package:pprof-format"] },
   { prefix: "server/services/metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },

@@ -582,6 +582,41 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"size","jsonName":"size","number":2,"type":"uint32"},
     {"name":"voters","jsonName":"voters","number":3,"type":"uint32"},
   ],
+  "quoratepb.PipelineRequest": [
+    {"name":"cancels","jsonName":"cancels","number":1,"type":"uint32","isRepeated":true},
+    {"name":"calls","jsonName":"calls","number":2,"type":"quoratepb.PipelineCall","isRepeated":true},
+  ],
+  "quoratepb.PipelineCall": [
+    {"name":"slot","jsonName":"slot","number":1,"type":"uint32"},
+    {"name":"method","jsonName":"method","number":2,"type":"uint32"},
+    {"name":"timeout_ms","jsonName":"timeoutMs","number":3,"type":"uint32"},
+    {"name":"metadata","jsonName":"metadata","number":4,"type":"quoratepb.PipelineMetadata"},
+    {"name":"message","jsonName":"message","number":5,"type":"bytes"},
+  ],
+  "quoratepb.PipelineMetadata": [
+    {"name":"headers","jsonName":"headers","number":1,"type":"quoratepb.PipelineHeader","isRepeated":true},
+  ],
+  "quoratepb.PipelineHeader": [
+    {"name":"name","jsonName":"name","number":1,"type":"string"},
+    {"name":"value","jsonName":"value","number":2,"type":"string"},
+  ],
+  "quoratepb.PipelineResponse": [
+    {"name":"settings","jsonName":"settings","number":1,"type":"quoratepb.PipelineSettings"},
+    {"name":"results","jsonName":"results","number":2,"type":"quoratepb.PipelineResult","isRepeated":true},
+    {"name":"is_last","jsonName":"isLast","number":3,"type":"bool"},
+  ],
+  "quoratepb.PipelineSettings": [
+    {"name":"slot_count","jsonName":"slotCount","number":1,"type":"uint32"},
+    {"name":"methods","jsonName":"methods","number":2,"type":"string","isRepeated":true},
+  ],
+  "quoratepb.PipelineResult": [
+    {"name":"slot","jsonName":"slot","number":1,"type":"uint32"},
+    {"name":"status","jsonName":"status","number":2,"type":"uint32"},
+    {"name":"details","jsonName":"details","number":3,"type":"string"},
+    {"name":"is_refused","jsonName":"isRefused","number":4,"type":"bool"},
+    {"name":"has_more","jsonName":"hasMore","number":5,"type":"bool"},
+    {"name":"message","jsonName":"message","number":6,"type":"bytes"},
+  ],
   "quoratepb.PrefixQuota": [
     {"name":"prefix","jsonName":"prefix","number":1,"type":"bytes"},
     {"name":"max_keys","jsonName":"maxKeys","number":2,"type":"uint64"},
@@ -811,6 +846,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Lineage/Get": {"request":"quoratepb.LineageRequest","response":"quoratepb.LineageResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Membership/Resize": {"request":"quoratepb.ResizeRequest","response":"quoratepb.ResizeResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Pipeline/Calls": {"request":"quoratepb.PipelineRequest","response":"quoratepb.PipelineResponse","requestStream":true,"responseStream":true},
   "/quoratepb.Quota/QuotaSet": {"request":"quoratepb.QuotaSetRequest","response":"quoratepb.QuotaSetResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Quota/RateLimitSet": {"request":"quoratepb.RateLimitSetRequest","response":"quoratepb.RateLimitSetResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Quota/QuotaList": {"request":"quoratepb.QuotaListRequest","response":"quoratepb.QuotaListResponse","requestStream":false,"responseStream":false},

@@ -16,7 +16,7 @@ import { callOptionNames, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
-import type { ResponseWithHeader, RpcMethod } from "./methods.ts";
+import { methodsByPath, type ResponseWithHeader, type RpcMethod } from "./methods.ts";
 import { permissionsOfRequest } from "./required-permissions.ts";
 import {
   abortError,
@@ -227,7 +227,8 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
     const { signal } = this.#options;
     this.#throwIfEnded();
     const ready = pool.ready ?? (await this.#acquire());
-    const token = await this.#tokens?.current({ signal, timeout: this.#timeoutMs() });
+    const tokens = this.#tokens;
+    const token = tokens && (tokens.known ?? (await tokens.current({ signal, timeout: this.#timeoutMs() })));
     this.#throwIfEnded();
     try {
       this.#endpoint = ready.endpoint;
@@ -375,10 +376,22 @@ class UnaryCall<Request, Response extends ResponseWithHeader> {
   }
 }
 
+/** Reused, because allocating a writer's buffer takes longer than encoding a small request. */
+let spareWriter: { finish(): Uint8Array } | undefined;
+const maxSpareWriterBytes = 16 * 1024;
+
 /** Encoding fails only for numbers outside the range of their protobuf type. */
 function encodeRequest<Request>(method: RpcMethod<Request, unknown>, request: Request): Uint8Array {
   try {
-    return method.request.encode(request).finish();
+    // The application's own message types may use another protobuf library.
+    if (methodsByPath.get(method.path)?.request !== method.request) return method.request.encode(request).finish();
+    const spare = spareWriter;
+    spareWriter = undefined;
+    const writer = method.request.encode(request, spare);
+    // `finish` returns a copy and resets the writer.
+    const message = writer.finish();
+    if (message.length <= maxSpareWriterBytes) spareWriter = writer;
+    return message;
   } catch (cause) {
     const text = cause instanceof Error ? cause.message : String(cause);
     throw new InvalidArgumentError(`${method.path}: ${text}`, { cause });

@@ -24,6 +24,7 @@ interface OpenCall {
 }
 
 const probePath = "/grpc.health.v1.Health/Check";
+const noMetadata: Metadata = {};
 const emptyMessage = new Uint8Array(0);
 
 /** Loads the gRPC packages. This is deferred because a server process imports the SDK, but may never connect. */
@@ -113,38 +114,42 @@ export class Connection {
     if (!this.isUsable) return Promise.reject(this.#notSent());
     return new Promise((resolve, reject) => {
       const sentMs = this.clock.nowMs();
-      const controller = new AbortController();
-      let stopListening = (): void => undefined;
+      const { metadata = noMetadata, timeoutMs, signal } = options;
+      const pending = this.#transport.unary({ path, message, metadata, timeoutMs });
+      let stopListening: (() => void) | undefined;
       const release = (): void => {
         timer.cancel();
-        stopListening();
+        stopListening?.();
         this.#remove(call);
       };
       const call: OpenCall = {
         end: (failure) => {
           release();
-          reject(failure);
-          controller.abort();
+          const isUnsent = pending.cancel() === "unsent";
+          reject(isUnsent ? new CallFailure(failure.status, failure.message, "unsent", failure) : failure);
         },
       };
       const onTimeout = (): void => {
-        const text = `request timed out after ${Math.round(options.timeoutMs)} ms`;
+        const text = `request timed out after ${Math.round(timeoutMs)} ms`;
         call.end(new CallFailure(grpcStatus.deadlineExceeded, text, "sent"));
       };
-      const timer = this.clock.setTimer(options.timeoutMs, onTimeout);
+      const timer = this.clock.setTimer(timeoutMs, onTimeout);
       this.#add(call);
-      stopListening = onAbort(options.signal, () => {
-        call.end(new CallFailure(grpcStatus.canceled, "request aborted", "sent"));
-      });
-      // nice-grpc has no deadline option, so the header is set directly.
-      const headers = { ...options.metadata, "grpc-timeout": grpcTimeout(options.timeoutMs) };
-      this.#transport.unary(path, message, headers, controller.signal).then(
+      if (signal !== undefined) {
+        stopListening = onAbort(signal, () =>
+          call.end(new CallFailure(grpcStatus.canceled, "request aborted", "sent")),
+        );
+      }
+      pending.response.then(
         (response) => {
           release();
           this.#aliveMs = Math.max(this.#aliveMs, sentMs);
           resolve(response);
         },
-        (failure: CallFailure) => call.end(this.#withCloseCause(failure)),
+        (failure: CallFailure) => {
+          release();
+          reject(this.#withCloseCause(failure));
+        },
       );
     });
   }
@@ -310,10 +315,4 @@ export class Connection {
         });
     }
   }
-}
-
-/** Formats a `grpc-timeout` header, which allows at most eight digits and a unit. */
-function grpcTimeout(timeoutMs: number): string {
-  const ms = Math.max(1, Math.ceil(timeoutMs));
-  return ms <= 99_999_999 ? `${ms}m` : `${Math.min(99_999_999, Math.ceil(ms / 1000))}S`;
 }

@@ -1,5 +1,6 @@
 // Makes calls on a channel through nice-grpc and the user's middleware. Messages are passed in and out as bytes, and
 // every error becomes a CallFailure. This module and dialer.ts load the gRPC packages, so they are imported on demand.
+import { Client } from "@grpc/grpc-js";
 import {
   type CallOptions,
   type Channel,
@@ -9,13 +10,14 @@ import {
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
 } from "nice-grpc";
-import { raceAbort } from "../internal/abort.ts";
-import type { Clock } from "../internal/clock.ts";
-import type { Connect, Headers, Transport } from "../internal/transport.ts";
+import { onAbort, raceAbort } from "../internal/abort.ts";
+import { type Clock, nextIoTurn } from "../internal/clock.ts";
+import type { Connect, Headers, PendingCall, Transport, UnaryRequest } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
-import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
+import { CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
+import { maxPipelineMessageBytes, Pipeline, pipelinePath } from "./pipeline.ts";
 import { readTls } from "./tls-source.ts";
 
 export async function connect(
@@ -32,6 +34,12 @@ interface CallRecord {
   readonly url: string;
   attempts: number;
   failure: CallFailure | undefined;
+  /** Offers an attempt to the pipeline. Resolves to the response, or to `undefined` if it needs a stream of its own. */
+  pipeline?: (request: unknown, options: CallOptions) => Promise<unknown>;
+  /** Middleware may retry with another signal, but the caller may have been told that nothing was sent. */
+  isCanceled?: boolean;
+  /** The latest attempt that was offered to the pipeline. */
+  pipelined?: PendingCall<unknown>;
 }
 
 const recordOption = "quorateCallRecord";
@@ -47,16 +55,33 @@ function toGrpcError(error: unknown, path: string): unknown {
   return isStatus ? new GrpcError(path, code, details) : error;
 }
 
+const abortError = (): Error => new DOMException("The operation has been aborted", "AbortError");
+
 /** The innermost middleware. It fills in the {@link CallRecord}. */
 const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
   const record = options[recordOption];
   if (record === undefined) throw new Error("middleware must pass its options to call.next()");
+  if (record.isCanceled) throw abortError();
   let trailers: GrpcMetadata | undefined;
   const onTrailer = (received: GrpcMetadata): void => {
     trailers = received;
     options.onTrailer?.(received);
   };
   record.attempts += 1;
+  if (record.pipeline !== undefined) {
+    const response = await record.pipeline(call.request, options).catch((failure: unknown) => {
+      if (!(failure instanceof CallFailure)) throw failure;
+      if (options.signal?.aborted) throw abortError();
+      record.failure = failure;
+      options.onTrailer?.(GrpcMetadata());
+      throw new GrpcError(call.method.path, failure.status, failure.message);
+    });
+    if (response !== undefined) {
+      options.onHeader?.(GrpcMetadata());
+      options.onTrailer?.(GrpcMetadata());
+      return response as never;
+    }
+  }
   try {
     return yield* call.next(call.request, { ...options, onTrailer });
   } catch (thrown) {
@@ -126,8 +151,10 @@ class GrpcClient implements Transport {
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
+  readonly #pipeline: Pipeline | undefined;
 
-  constructor({ channel, socket }: Dialed, url: string, { clock, middleware = [], messageTypes }: ConnectionOptions) {
+  constructor({ channel, socket }: Dialed, url: string, options: ConnectionOptions) {
+    const { clock, middleware = [], messageTypes } = options;
     this.#channel = channel;
     this.#socket = socket;
     this.#clock = clock;
@@ -136,6 +163,40 @@ class GrpcClient implements Transport {
     this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
     // Without middleware nothing reads the messages here, so they stay encoded.
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
+    this.#pipeline = this.#openPipeline(options);
+  }
+
+  #openPipeline({
+    pipeline = !isInstrumented(),
+    clock,
+    channelOptions = {},
+    ...options
+  }: ConnectionOptions): Pipeline | undefined {
+    const limitOf = (value: unknown): number => (typeof value === "number" && value >= 0 ? value : Infinity);
+    const maxReceiveBytes = limitOf(channelOptions["grpc.max_receive_message_length"] ?? options.maxReceiveBytes);
+    const maxSendBytes = limitOf(channelOptions["grpc.max_send_message_length"]);
+    if (!pipeline || Math.min(maxReceiveBytes, maxSendBytes) < maxPipelineMessageBytes) return undefined;
+    // Middleware sees the calls, not the stream that carries them.
+    const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
+    return new Pipeline({
+      start: (messages, signal) => {
+        let isProxied = false;
+        const onHeader = (headers: GrpcMetadata): void => {
+          isProxied = headers.has("server") || headers.has("via");
+        };
+        const responses = this.#stream(stub, messages, { signal, onHeader });
+        // The member recognizes the proxies that add request headers. Others, such as nginx, add only response headers.
+        const next = async (): Promise<IteratorResult<Uint8Array>> => {
+          const result = await responses.next();
+          if (isProxied) throw new CallFailure(grpcStatus.unimplemented, "the call went through a proxy", "answered");
+          return result;
+        };
+        return { next };
+      },
+      clock: { nowMs: () => clock.nowMs(), setTimer: (...args) => clock.setTimer(...args), nextTurn: nextIoTurn },
+      url: this.#url,
+      maxReceiveBytes,
+    });
   }
 
   get bytesRead(): number {
@@ -143,6 +204,7 @@ class GrpcClient implements Transport {
   }
 
   close(): void {
+    this.#pipeline?.close();
     this.#channel.close();
   }
 
@@ -151,27 +213,68 @@ class GrpcClient implements Transport {
     else this.#socket.once("close", onClosed).destroy();
   }
 
-  async unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array> {
+  unary(request: UnaryRequest): PendingCall {
+    // With middleware, the innermost one offers each attempt to the pipeline.
+    if (this.#pipeline === undefined || this.#messageTypes !== undefined) return this.#invoke(request);
+    return this.#pipeline.unary(request, this.#invoke);
+  }
+
+  /** Makes a call through nice-grpc. */
+  readonly #invoke = (request: UnaryRequest): PendingCall => {
+    const controller = new AbortController();
     const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
+    const cancel = (): "sent" | "unsent" => {
+      controller.abort();
+      const progress = record.attempts === 1 ? (record.pipelined?.cancel() ?? "sent") : "sent";
+      record.isCanceled = true;
+      return progress;
+    };
+    return { response: this.#unary(request, record, controller.signal), cancel };
+  };
+
+  async #unary(request: UnaryRequest, record: CallRecord, signal: AbortSignal): Promise<Uint8Array> {
+    const { types, invoke } = this.#stub(request.path, false);
+    const pipeline = this.#messageTypes === undefined ? undefined : this.#pipeline;
+    if (pipeline !== undefined) {
+      record.pipeline = async (message, options) => {
+        const metadata = pipelinedMetadataOf(options, request.timeoutMs);
+        if (metadata === undefined) return undefined;
+        const call = pipeline.unary({ ...request, message: types.request.encode(message).finish(), metadata }, decline);
+        record.pipelined = call;
+        const stops = [signal, options.signal].map((source) => onAbort(source, () => call.cancel()));
+        const response = await call.response.finally(() => {
+          for (const stop of stops) stop();
+        });
+        return response && types.response.decode(response);
+      };
+    }
     try {
-      const { types, invoke } = this.#stub(path, false);
-      const options = { metadata: GrpcMetadata(headers), signal, [recordOption]: record };
-      return types.response.encode(await invoke(types.request.decode(message), options)).finish();
+      // nice-grpc has no deadline option, so the header is set directly.
+      const metadata = GrpcMetadata({ ...request.metadata, "grpc-timeout": grpcTimeout(request.timeoutMs) });
+      const response = await invoke(types.request.decode(request.message), {
+        metadata,
+        signal,
+        [recordOption]: record,
+      });
+      return types.response.encode(response).finish();
     } catch (error) {
       throw failureOf(record, error, false);
     }
   }
 
-  async *stream(
-    path: string,
+  stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
+    return this.#stream(this.#stub(path, true), messages, { signal }, headers);
+  }
+
+  async *#stream(
+    { types, invoke }: Stub,
     messages: AsyncIterable<Uint8Array>,
-    headers: Headers,
-    signal: AbortSignal,
+    callOptions: CallOptions,
+    headers: Headers = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
     try {
-      const { types, invoke } = this.#stub(path, true);
-      const options = { metadata: GrpcMetadata(headers), signal, [recordOption]: record };
+      const options = { ...callOptions, metadata: GrpcMetadata(headers), [recordOption]: record };
       const responses = invoke(types === rawTypes ? messages : decodeEach(messages, types), options);
       for await (const response of responses as AsyncIterable<unknown>) yield types.response.encode(response).finish();
     } catch (error) {
@@ -183,7 +286,12 @@ class GrpcClient implements Transport {
     const stubs = isStream ? this.#streamStubs : this.#unaryStubs;
     const cached = stubs.get(path);
     if (cached !== undefined) return cached;
-    const types = this.#messageTypes?.get(path) ?? rawTypes;
+    const stub = this.#createStub(this.#factory, path, isStream, this.#messageTypes?.get(path) ?? rawTypes);
+    if (stubs.size < maxStubs) stubs.set(path, stub);
+    return stub;
+  }
+
+  #createStub(factory: ClientFactory<RecordOption>, path: string, isStream: boolean, types: MessageTypes): Stub {
     const method = {
       path,
       requestStream: isStream,
@@ -195,12 +303,32 @@ class GrpcClient implements Transport {
       options: {},
     };
     const channel = withResponseChecks(this.#channel, isStream);
-    const stub = { types, invoke: this.#factory.create({ method }, channel).method as Stub["invoke"] };
-    if (stubs.size < maxStubs) stubs.set(path, stub);
-    return stub;
+    return { types, invoke: factory.create({ method }, channel).method as Stub["invoke"] };
   }
+}
+
+/** OpenTelemetry's gRPC instrumentation sees only calls that have their own stream. It marks the methods that it wraps. */
+const isInstrumented = (): boolean => "__wrapped" in Client.prototype.makeUnaryRequest;
+
+const decline = (): PendingCall<undefined> => ({ response: Promise.resolve(undefined), cancel: () => "sent" });
+
+/** Returns the metadata that middleware has left, or `undefined` if a pipeline cannot carry it. */
+function pipelinedMetadataOf(options: CallOptions, timeoutMs: number): Headers | undefined {
+  const metadata: { [name: string]: string } = {};
+  for (const [name, [value, ...others]] of options.metadata ?? []) {
+    if (typeof value !== "string" || others.length > 0) return undefined;
+    if (name !== "grpc-timeout") metadata[name] = value;
+    else if (value !== grpcTimeout(timeoutMs)) return undefined;
+  }
+  return metadata;
 }
 
 async function* decodeEach(messages: AsyncIterable<Uint8Array>, types: MessageTypes): AsyncGenerator<unknown> {
   for await (const message of messages) yield types.request.decode(message);
+}
+
+/** Formats a `grpc-timeout` header, which allows at most eight digits and a unit. */
+function grpcTimeout(timeoutMs: number): string {
+  const ms = Math.max(1, Math.ceil(timeoutMs));
+  return ms <= 99_999_999 ? `${ms}m` : `${Math.min(99_999_999, Math.ceil(ms / 1000))}S`;
 }

@@ -24,7 +24,7 @@ export interface StreamCall {
   cancel(): void;
 }
 
-type Start = (requests: AsyncIterable<Uint8Array>, signal: AbortSignal) => AsyncIterator<Uint8Array>;
+export type StartStream = (requests: AsyncIterable<Uint8Array>, signal: AbortSignal) => AsyncIterator<Uint8Array>;
 
 export class CallbackStream implements StreamCall {
   readonly #handlers: StreamHandlers;
@@ -37,7 +37,7 @@ export class CallbackStream implements StreamCall {
   #paused: Deferred<void> | undefined;
 
   /** @param onClosed Called once, before `onEnd`, and also when the call is canceled. */
-  constructor(start: Start, handlers: StreamHandlers, onClosed: () => void) {
+  constructor(start: StartStream, handlers: StreamHandlers, onClosed: () => void) {
     this.#handlers = handlers;
     this.#onClosed = onClosed;
     void this.#read(start(this.#requests(), this.#controller.signal));

@@ -1,5 +1,6 @@
 // Time for the SDK and the recipes. They read it and set timers only through their client's clock, so that a test or the
 // simulator can replace it.
+import * as timers from "node:timers";
 
 /** A pending timer. */
 export interface Timer {
@@ -41,6 +42,9 @@ export const systemClock: Clock = {
   },
   nextTurn: (callback) => void setImmediate(callback),
 };
+
+/** Like `nextTurn`, for sending data. That is I/O, so it must not wait for a test to advance its clock or fake timers. */
+export const nextIoTurn: Clock["nextTurn"] = timers.setImmediate;
 
 /** Keeps the process alive until the returned timer is canceled. No time is measured, so it needs no client's clock. */
 export const keepProcessAlive = (): Timer => systemClock.setTimer(Infinity, () => undefined, { ref: true });

@@ -3,11 +3,27 @@
 
 export type Headers = { readonly [name: string]: string };
 
+export interface UnaryRequest {
+  readonly path: string;
+  readonly message: Uint8Array;
+  /** Must not change afterwards: a pipeline sends it only if it differs from that of the previous call. */
+  readonly metadata: Headers;
+  /** Sent to the member. The caller enforces it. */
+  readonly timeoutMs: number;
+}
+
+/** A unary call. It takes no AbortSignal, because creating one costs more than a pipelined call. */
+export interface PendingCall<Response = Uint8Array> {
+  readonly response: Promise<Response>;
+  /** Cancels the call unless it has ended, and returns whether the member may have started it. */
+  cancel(): "sent" | "unsent";
+}
+
 /** Carries gRPC calls to one member, as encoded messages. Calls fail with a `CallFailure`. */
 export interface Transport {
   /** Increases whenever data arrives. */
   readonly bytesRead: number;
-  unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array>;
+  unary(request: UnaryRequest): PendingCall;
   /** Opens a bidirectional stream. */
   stream(
     path: string,

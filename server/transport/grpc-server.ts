@@ -1,4 +1,5 @@
 import { Status } from "nice-grpc-common";
+import { assert } from "../lib/assert.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
@@ -7,11 +8,12 @@ import { systemClock } from "../lib/system-clock.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
 import type { CallObserver } from "./grpc/call-observer.ts";
-import type { CallEnvironment } from "./grpc/grpc-call.ts";
+import type { StreamEnvironment } from "./grpc/grpc-call.ts";
 import { type GrpcMethod, methodsOf, type ServiceDefinition, type ServiceImplementation } from "./grpc/grpc-method.ts";
 import { isGrpcContentType } from "./grpc/grpc-request.ts";
 import { encodeGrpcMessage } from "./grpc/grpc-status.ts";
 import { CompressionQueue } from "./grpc/message-compression.ts";
+import { type PipelineEnvironment, PipelineStream, pipelineDefinition } from "./grpc/pipeline-stream.ts";
 import { SingleRequestCall } from "./grpc/single-request-call.ts";
 import { StreamRequestCall } from "./grpc/stream-request-call.ts";
 import type { RequestHead } from "./hpack/request-head.ts";
@@ -66,6 +68,7 @@ export class GrpcServer {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #methods = new Map<string, GrpcMethod>();
+  #pipelinedMethods: readonly GrpcMethod[] = [];
   readonly #services = new Set<string>();
   readonly #connections = new Set<H2Connection>();
   readonly #slabs = new SlabPool();
@@ -126,6 +129,16 @@ export class GrpcServer {
     return this;
   }
 
+  /** Offers the Pipeline service for the given unary methods, which must have been registered. */
+  addPipeline(paths: readonly string[]): this {
+    this.#pipelinedMethods = paths.map((path) => {
+      const method = this.#methods.get(path);
+      if (method?.kind !== "unary") throw new Error(`failed to add the pipeline: ${path} is not a unary method`);
+      return method;
+    });
+    return this.add(pipelineDefinition, { calls: () => assert(false, "a pipeline has no handler") as never });
+  }
+
   /**
    * Serves an HTTP/2 connection. `received` holds the bytes already read during protocol detection, which may include
    * all or part of the client preface.
@@ -136,6 +149,7 @@ export class GrpcServer {
       return;
     }
     const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer);
+    const streams = new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes);
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.limits,
@@ -146,14 +160,17 @@ export class GrpcServer {
       sendQuota,
       socketPool: this.#pools.sockets,
       streamBudgets: {
-        streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
+        streams,
         headers: new MemoryBudget(this.limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
       },
       onRequest: (stream, head) => this.#onRequest(environment, stream, head),
       onClosed: (reason) => this.#onClosed(h2, connection, reason),
       ...(this.#options.onBytes === undefined ? {} : { onBytes: this.#options.onBytes }),
     });
-    const environment: CallEnvironment = {
+    const environment: PipelineEnvironment = {
+      h2,
+      streamsBudget: streams,
+      pipeline: undefined,
       connection,
       sendQuota,
       limits: this.limits,
@@ -212,7 +229,7 @@ export class GrpcServer {
     await this.close();
   }
 
-  #onRequest(environment: CallEnvironment, stream: H2Stream, head: RequestHead): StreamOwner {
+  #onRequest(environment: PipelineEnvironment, stream: H2Stream, head: RequestHead): StreamOwner {
     if (!isGrpcContentType(head.contentType)) {
       return this.#serveHttp(environment, stream, head);
     }
@@ -222,6 +239,11 @@ export class GrpcServer {
     }
     const method = this.#methods.get(head.path);
     if (method === undefined) return this.#rejectUnknownMethod(stream, head.path);
+    if (method.path === pipelineDefinition.calls.path) {
+      const call = new PipelineStream(environment, stream, method, head, this.#pools.receive);
+      if (call.begin()) call.start(this.#pipelinedMethods);
+      return call;
+    }
     if (method.requestStream) {
       const call = new StreamRequestCall(environment, stream, method, head);
       if (call.begin()) call.start();
@@ -232,7 +254,7 @@ export class GrpcServer {
     return call;
   }
 
-  #serveHttp(environment: CallEnvironment, stream: H2Stream, head: RequestHead): StreamOwner {
+  #serveHttp(environment: StreamEnvironment, stream: H2Stream, head: RequestHead): StreamOwner {
     const { http } = this.#options;
     if (http === undefined) {
       stream.sendHeaders(415, [], true);

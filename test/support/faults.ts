@@ -11,7 +11,7 @@ import { TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
-import type { Dial } from "../../sdk/internal/transport.ts";
+import type { Dial, PendingCall } from "../../sdk/internal/transport.ts";
 import type { World } from "../sdk/harness.ts";
 
 /** A fault that applies to the next matching unary call. The methods may be called before the call is made. */
@@ -111,23 +111,26 @@ export class Faults implements Disposable {
       onDisconnect("dropped by the test");
       transport.destroy(() => undefined);
     };
-    transport.unary = (path, message, headers, callSignal) => {
+    transport.unary = (request) => {
+      const { path, message } = request;
       const isRead = path.endsWith("KV/Txn") && this.#armed.length > 0 && !writes(TxnRequest.decode(message));
       const at = this.#armed.findIndex(({ method }) => (isRead ? `${path} (read)` : path).endsWith(`.${method}`));
-      if (at < 0) return send(path, message, headers, callSignal);
+      if (at < 0) return send(request);
       // On a connection of its own, because the client may have closed this one by then.
       const sendLate = async (): Promise<Uint8Array> => {
         const { signal } = new AbortController();
         const other = await connect(signal, () => undefined).catch((cause: Error) => {
           throw new CallFailure(grpcStatus.unavailable, cause.message, "sent");
         });
-        return other.unary(path, message, headers, signal).finally(() => other.destroy(() => other.close()));
+        return other.unary(request).response.finally(() => other.destroy(() => other.close()));
       };
-      return (this.#armed.splice(at, 1)[0] as Armed).run(
-        () => send(path, message, headers, callSignal),
+      let sent: PendingCall | undefined;
+      const response = (this.#armed.splice(at, 1)[0] as Armed).run(
+        () => (sent = send(request)).response,
         sendLate,
         drop,
       );
+      return { response, cancel: () => sent?.cancel() ?? "sent" };
     };
     const open = transport.stream.bind(transport);
     transport.stream = (path, ...rest) => {

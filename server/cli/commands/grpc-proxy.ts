@@ -109,6 +109,8 @@ async function run(context: CommandContext): Promise<void> {
       const client = await connect({
         ...clientOptionsOf(flags),
         endpoints: withScheme(endpoints, memberTls !== undefined),
+        // A pipeline sends calls in order, so one client's backlog would delay the proxy's other clients.
+        pipeline: false,
       });
       client.ref();
       const stopSyncing = keepEndpoints(client, flags.durationMs("endpoints-auto-sync-interval"));

@@ -64,6 +64,12 @@ export interface ServicesOptions
 /** Allowance for gRPC overhead on top of --max-request-bytes, as in etcd. */
 export const grpcOverheadBytes = 512 * 1024;
 
+/** The methods that the SDK may call through a pipeline: the frequent ones that do not wait for another client. */
+export const pipelinedPaths = [
+  ...["Range", "Put", "DeleteRange", "Txn"].map((name) => `/etcdserverpb.KV/${name}`),
+  ...["LeaseGrant", "LeaseRevoke", "LeaseTimeToLive"].map((name) => `/etcdserverpb.Lease/${name}`),
+];
+
 /** Returns the services for a GrpcServer and for local calls. */
 export function createServices(options: ServicesOptions): BoundService[] {
   const { config, replica, hub, snapshots, quotaMonitor, clock, random, logger, metrics } = options;

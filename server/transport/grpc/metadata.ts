@@ -2,7 +2,7 @@
 import type { RequestMetadata } from "../call-context.ts";
 import { type HeaderField, headerToken } from "../hpack/header-field.ts";
 
-const validText = /^[ -~]*$/;
+export const isValidMetadataValue = (value: string): boolean => /^[ -~]*$/.test(value);
 
 const isMetadataField = ({ token }: HeaderField): boolean =>
   token === headerToken.other || token === headerToken.host || token === headerToken.contentLength;
@@ -11,7 +11,7 @@ const isMetadataField = ({ token }: HeaderField): boolean =>
 export function metadataOf(fields: readonly HeaderField[]): RequestMetadata {
   const metadata = new Map<string, string>();
   for (const { name, value } of fields.filter(isMetadataField)) {
-    if (validText.test(value)) metadata.set(name, metadata.has(name) ? `${metadata.get(name)}, ${value}` : value);
+    if (isValidMetadataValue(value)) metadata.set(name, metadata.has(name) ? `${metadata.get(name)}, ${value}` : value);
   }
   return metadata;
 }

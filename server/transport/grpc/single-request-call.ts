@@ -12,7 +12,6 @@ import {
   noReceiveMemory,
   secondRequest,
   truncatedRequest,
-  undecodableRequest,
 } from "./request-errors.ts";
 
 export class SingleRequestCall extends GrpcCall implements MessageSink {
@@ -120,16 +119,6 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
 
   #run(bytes: Buffer, start: number, end: number): void {
     this.#hasRun = true;
-    this.environment.observer?.onMessage?.(this.method, "received", end - start);
-    let request: unknown;
-    try {
-      request = this.method.decode(bytes, start, end);
-    } catch (error) {
-      this.reject(undecodableRequest(error));
-      return;
-    }
-    this.request = request;
-    this.requestBytes = end - start;
-    this.runHandler(request, end - start + (this.method.decodedBytes?.(request) ?? 0));
+    this.runRequest(bytes, start, end);
   }
 }

@@ -3,7 +3,7 @@
 
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { H2Stream } from "../http2/h2-stream.ts";
-import { type CallEnvironment, GrpcCall } from "./grpc-call.ts";
+import { GrpcCall, type StreamEnvironment } from "./grpc-call.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { CallAborted, type CallAbortKind } from "./grpc-status.ts";
 import { MessageAssembler, type MessageSink, messagePrefixBytes } from "./message-assembler.ts";
@@ -16,7 +16,7 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   /** Bytes received but not yet returned to the flow-control window. */
   #heldBytes = 0;
 
-  constructor(environment: CallEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
+  constructor(environment: StreamEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
     super(environment, stream, method, head);
     const { receiveBudget, limits, observer, compression } = environment;
     this.#assembler = new MessageAssembler(receiveBudget, limits.maxReceiveMessageBytes);

@@ -1,5 +1,5 @@
 // Serves one non-gRPC request over HTTP/2 by connecting its stream to an HttpHandler.
-import type { CallEnvironment } from "../grpc/grpc-call.ts";
+import type { StreamEnvironment } from "../grpc/grpc-call.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import { RequestQueue } from "../grpc/request-queue.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
@@ -7,7 +7,7 @@ import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond, textResponse } from "./http-handler.ts";
 
-export interface HttpExchangeOptions extends CallEnvironment {
+export interface HttpExchangeOptions extends StreamEnvironment {
   readonly handler: HttpHandler;
 }
 

@@ -63,6 +63,11 @@ export class H2Connection implements Flushable {
     socket.on("close", () => this.#onSocketClose());
   }
 
+  /** Counts requests that have no stream of their own against the limit for one event loop iteration. */
+  countRequests(count: number): void {
+    this.#bytesThisTurn += count * requestBytes;
+  }
+
   /** Processes bytes received from the socket. */
   receive(chunk: Buffer): void {
     this.#onBytes?.(chunk.length, 0);

@@ -2,8 +2,9 @@
 // it, and the members answer with their production services.
 import { ServerError } from "nice-grpc-common";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
+import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
 import { onAbort } from "../../../../sdk/internal/abort.ts";
-import type { Dial, Headers, Transport } from "../../../../sdk/internal/transport.ts";
+import type { Dial, Headers, PendingCall, Transport, UnaryRequest } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { beginHistory } from "../../../../server/bootstrap/publish.ts";
 import { createDeferred } from "../../../../server/lib/deferred.ts";
@@ -13,21 +14,31 @@ import type { Random } from "../../../../server/lib/random.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";
 import { ServingState } from "../../../../server/services/grpc/health-service.ts";
-import { createServices } from "../../../../server/services/grpc/register.ts";
+import { createServices, pipelinedPaths } from "../../../../server/services/grpc/register.ts";
 import { LocalCalls } from "../../../../server/services/local-calls.ts";
 import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
 import { memberConfigOf } from "../../../../server/testing/member-config.ts";
-import { CallAborted, statusOfError } from "../../../../server/transport/grpc/grpc-status.ts";
+import { type GrpcMethod, methodsOf } from "../../../../server/transport/grpc/grpc-method.ts";
+import { abortKindOf, CallAborted, statusOfError } from "../../../../server/transport/grpc/grpc-status.ts";
+import { Pipeline as MemberPipeline } from "../../../../server/transport/grpc/pipeline.ts";
+import { completeLimits } from "../../../../server/transport/limits.ts";
+import { createPools } from "../../../../server/transport/pools.ts";
+import { SendQuota } from "../../../../server/transport/send-quota.ts";
 import type { Direction, Directions } from "../../../support/tcp-proxy.ts";
 import type { SimCluster } from "../sim-cluster.ts";
 import type { Extension, Life, SimMember } from "../sim-member.ts";
 import type { SimProcess } from "../sim-process.ts";
 
+interface MemberServices {
+  readonly calls: LocalCalls;
+  readonly pipelined: readonly GrpcMethod[];
+}
+
 export class ClientNetwork {
   readonly cluster: SimCluster;
   readonly random: Random;
   /** The services of each member process that has started to serve. */
-  readonly services = new WeakMap<SimProcess, LocalCalls>();
+  readonly services = new WeakMap<SimProcess, MemberServices>();
   calls = 0;
   readonly #routes = new Map<string, Route>();
 
@@ -60,7 +71,9 @@ export class ClientNetwork {
         storeSizeBytes: () => backend.sizeBytes(),
         hasDivergedPeer: () => false,
       });
-      this.services.set(process, new LocalCalls(services, { clock }));
+      const methods = services.flatMap(({ definition, implementation }) => methodsOf(definition, implementation));
+      const pipelined = methods.filter(({ path }) => pipelinedPaths.includes(path));
+      this.services.set(process, { calls: new LocalCalls(services, { clock }), pipelined });
     };
     return { start, close: async () => quotaMonitor.close() };
   };
@@ -164,6 +177,7 @@ class SimConnection implements Transport {
   /** Fails each open call in the client. */
   readonly #clientCalls = new Set<(failure: CallFailure) => void>();
   readonly #serverCalls = new Set<AbortController>();
+  #pipeline: Pipeline | undefined;
   #isReset = false;
   #isDestroyed = false;
 
@@ -188,19 +202,91 @@ class SimConnection implements Transport {
         this.#send("toClient", () => {
           stopListening();
           this.#onDisconnect = onDisconnect;
+          // The other connections stand for etcd, a proxy or an older member.
+          if (this.#network.random.below(4) > 0) {
+            this.#pipeline = new Pipeline({
+              start: (messages, streamSignal) => this.#startPipeline(messages, streamSignal),
+              clock: this.#process.clock,
+              url: this.#route.endpoint,
+              maxReceiveBytes: Number.POSITIVE_INFINITY,
+            });
+          }
           resolve(this);
         }),
       );
     });
   }
 
-  unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      this.#call(path, headers, signal, reject, async (services, caller) => {
-        const response = await services.unary(path, message, caller);
+  unary(request: UnaryRequest): PendingCall {
+    return this.#pipeline?.unary(request, this.#sendUnary) ?? this.#sendUnary(request);
+  }
+
+  readonly #sendUnary = ({ path, message, metadata }: UnaryRequest): PendingCall => {
+    const controller = new AbortController();
+    const response = new Promise<Uint8Array>((resolve, reject) => {
+      this.#call(path, metadata, controller.signal, reject, async (services, caller) => {
+        const response = await services.calls.unary(path, message, caller);
         this.#send("toClient", () => resolve(response));
       });
     });
+    const cancel = (): "sent" => {
+      controller.abort();
+      return "sent";
+    };
+    return { response, cancel };
+  };
+
+  /** Connects the SDK's pipeline to the member's. It has few slots, and its messages often have to wait. */
+  #startPipeline(messages: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncIterator<Uint8Array> {
+    const { random, cluster } = this.#network;
+    const responses = new Inbox();
+    let pipeline: MemberPipeline | undefined;
+    const onFailure = (failure: CallFailure): void => responses.push(failure);
+    this.#call(pipelinePath, {}, signal, onFailure, async ({ pipelined }, { connection, signal: handling }) => {
+      const { process } = this.#life as Life;
+      const limits = completeLimits({ maxStreams: [4, 16, 10_000][random.below(3)] as number });
+      const pools = createPools(limits);
+      const ended = createDeferred<void>();
+      const opened: MemberPipeline = new MemberPipeline(
+        {
+          ...{ connection, limits, clock: process.clock, requestBudget: pools.requests, observer: undefined },
+          sendQuota: new SendQuota(limits, pools.sendQuota),
+          onError: (error, path) => cluster.fail(`${path} threw an internal error`, error),
+        },
+        {
+          methods: pipelined,
+          callsBudget: pools.headers,
+          send: (message) => {
+            this.#send("toClient", () => responses.push(message));
+            if (random.below(4) > 0) return true;
+            process.input(random.next() * 3, () => opened.onDrain());
+            return false;
+          },
+          end: ({ code, details }) => {
+            if (code !== grpcStatus.ok) cluster.fail("the member rejected a pipeline", new Error(details));
+            this.#send("toClient", () => responses.push());
+            ended.resolve();
+          },
+        },
+      );
+      onAbort(handling, () => ended.resolve());
+      pipeline = opened;
+      opened.start();
+      await ended.promise;
+      pipeline = undefined;
+      opened.abort(abortKindOf(handling) ?? "cancelled");
+    });
+    void (async () => {
+      for await (const message of messages) {
+        cluster.trace.mix(7, message.length, cluster.world.scheduler.nowMs * 1000);
+        this.#send("toServer", () => {
+          pipeline?.receive(message);
+          // As in a graceful shutdown, but the connection stays open, so the SDK continues with unary calls.
+          if (random.below(200) === 0) pipeline?.finish();
+        });
+      }
+    })();
+    return responses[Symbol.asyncIterator]();
   }
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
@@ -216,7 +302,7 @@ class SimConnection implements Transport {
       };
       if (script !== undefined) onMessage = (message) => message && script(call, message);
       onAbort(caller.signal, () => (script === undefined ? requests : scripted).push(caller.signal.reason));
-      for await (const response of script === undefined ? services.stream(path, requests, caller) : scripted)
+      for await (const response of script === undefined ? services.calls.stream(path, requests, caller) : scripted)
         this.#send("toClient", () => responses.push(response));
       this.#send("toClient", () => responses.push());
     });
@@ -233,7 +319,7 @@ class SimConnection implements Transport {
     headers: Headers,
     signal: AbortSignal,
     onFailure: (failure: CallFailure) => void,
-    serve: (services: LocalCalls, caller: Parameters<LocalCalls["unary"]>[2]) => Promise<void>,
+    serve: (services: MemberServices, caller: Parameters<LocalCalls["unary"]>[2]) => Promise<void>,
   ): void {
     const { cluster, services } = this.#network;
     const { endpoint } = this.#route;
@@ -258,7 +344,7 @@ class SimConnection implements Transport {
       const caller = { metadata: new Map(Object.entries(headers)), connection, signal: handling.signal };
       let failure: CallFailure | undefined;
       try {
-        await serve(services.get((this.#life as Life).process) as LocalCalls, caller);
+        await serve(services.get((this.#life as Life).process) as MemberServices, caller);
       } catch (error) {
         const status = statusOfError(error, undefined);
         if (status === undefined) return cluster.fail(`${path} threw an internal error`, error);
@@ -269,8 +355,9 @@ class SimConnection implements Transport {
     });
   }
 
-  /** Calls that are in flight continue, so nothing needs to be done. */
-  close(): void {}
+  close(): void {
+    this.#pipeline?.close();
+  }
 
   destroy(onClosed: () => void): void {
     this.#send("toServer", () => this.reset());

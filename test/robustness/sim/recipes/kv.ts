@@ -48,7 +48,8 @@ export const kv: Workload = (cluster) => {
       }
       assert.deepEqual(state, stateAt(revision));
       last = revision;
-      await app.sleep(maxPauseMs);
+      // A slow reader falls ever further behind, so it must speed up to converge.
+      await app.sleep(cluster.world.isFaultPhase() ? maxPauseMs : 0);
     }
   }
 
@@ -71,7 +72,13 @@ export const kv: Workload = (cluster) => {
         follow(app, options, "maxBufferedEvents" in options ? 1000 : 0).catch((error) =>
           cluster.fail("a watch failed", error),
         );
-      return app.repeat(600, () => app.dwell().then(() => write(app)));
+      // A burst fills the slots of a pipeline, so that faults find calls both sent and queued.
+      const burst = async (): Promise<void> => {
+        const writes = Array.from({ length: app.pick([1, 1, 4]) }, () => write(app));
+        await Promise.allSettled(writes);
+        await Promise.all(writes);
+      };
+      return app.repeat(600, () => app.dwell().then(burst));
     },
     async verify(app) {
       await app.eventually(() => {
