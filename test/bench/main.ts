@@ -2,15 +2,19 @@
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
+import { idleUsage, runIdle } from "./idle/idle.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
 import { UsageError } from "./options.ts";
 import { realisticUsage } from "./realistic/options.ts";
 import { runRealistic } from "./realistic/realistic.ts";
 import { releasesUsage, runReleases } from "./releases/releases.ts";
+import { runSdk, sdkUsage } from "./sdk/sdk.ts";
 
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
+  ["sdk", { run: runSdk, usage: sdkUsage }],
+  ["idle", { run: runIdle, usage: idleUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
   ["fetch", { run: runFetch, usage: fetchUsage }],
   ["growth", { run: runGrowth, usage: growthUsage }],

@@ -1,0 +1,36 @@
+// What the `sdk` benchmark and its client process share.
+
+export type Operation = "get" | "put" | "lock" | "handoff";
+
+export const rows: readonly {
+  readonly name: string;
+  readonly title: string;
+  readonly operation: Operation;
+  readonly concurrency: number;
+}[] = [
+  { name: "get", title: "get, 50 concurrent", operation: "get", concurrency: 50 },
+  { name: "put", title: "put, 50 concurrent", operation: "put", concurrency: 50 },
+  { name: "get-single", title: "get, one at a time", operation: "get", concurrency: 1 },
+  { name: "put-single", title: "put, one at a time", operation: "put", concurrency: 1 },
+  { name: "lock", title: "lock and unlock, 50 names", operation: "lock", concurrency: 50 },
+  { name: "lock-single", title: "lock and unlock, one at a time", operation: "lock", concurrency: 1 },
+  { name: "handoff", title: "one lock, 8 clients, FIFO", operation: "handoff", concurrency: 8 },
+];
+
+export interface Job {
+  readonly library: "sdk" | "etcd3" | "redis";
+  /** The built checkout whose SDK is used. */
+  readonly checkout: string;
+  readonly endpoints: readonly string[];
+  /** If set, the client uses TLS and logs in. */
+  readonly caFile: string | undefined;
+  readonly credentials: { readonly username: string; readonly password: string };
+  readonly rows: readonly string[];
+  /** The duration of the warm-up, and that of the measurement. */
+  readonly seconds: number;
+}
+
+export interface Figures {
+  readonly perSecond: number;
+  readonly clientCpuMicroseconds: number;
+}

@@ -1,0 +1,174 @@
+// `npm run bench -- sdk`: gets, puts and locks from one Node.js process, against the `etcd3` package and Redis.
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+import { connect } from "../../../sdk/index.ts";
+import { firstMissing } from "../../compat/interop/prepare.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { launch, mustRun } from "../../support/process.ts";
+import { describeMachine } from "../lib/machine.ts";
+import { inOrderOfRun } from "../lib/run-order.ts";
+import { median } from "../lib/statistics.ts";
+import { formatCount, formatTable } from "../lib/text-table.ts";
+import { listOf, numberOf, UsageError } from "../options.ts";
+import { Cluster, credentials, writeCertificates } from "../realistic/cluster.ts";
+import { type BenchTarget, etcdTarget, quorateTarget } from "../target.ts";
+import { type Figures, type Job, rows } from "./rows.ts";
+
+export const sdkUsage = `Usage: npm run bench -- sdk [options]
+
+Measures operations per second from one Node.js process. Redis takes part with one server if redis-server is installed.
+  --etcd DIR      adds the etcd in DIR, through our SDK and through the etcd3 package
+  --baseline DIR  adds the server and SDK of another built checkout
+  --rows A,B      default ${rows.map(({ name }) => name).join(",")}
+  --members N     default 1
+  --secure        with TLS, as a user that is not root
+  --runs N        default 5; the contenders take turns, and medians are shown
+  --seconds N     the duration of each warm-up and of each measurement; default 1.5
+  --help
+`;
+
+interface Server extends AsyncDisposable {
+  readonly endpoints: readonly string[];
+}
+
+interface Contender extends Pick<Job, "library" | "checkout"> {
+  readonly title: string;
+  start(): Promise<Server>;
+}
+
+export async function runSdk(args: readonly string[]): Promise<number> {
+  const options = parseSdkOptions(args);
+  if (options.help) {
+    process.stdout.write(sdkUsage);
+    return 0;
+  }
+  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-sdk-"));
+  try {
+    await writeCertificates(workDir);
+    const contenders = contendersOf(options, workDir);
+    const samples = new Map(contenders.map((contender) => [contender, [] as { [row: string]: Figures }[]]));
+    const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
+    const program = fileURLToPath(new URL("./client.js", import.meta.url));
+    for (let run = 1; run <= options.runs; run++) {
+      for (const contender of inOrderOfRun(contenders, run)) {
+        process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
+        await using server = await contender.start();
+        const { library, checkout } = contender;
+        const { rows, seconds } = options;
+        const job: Job = { library, checkout, endpoints: server.endpoints, caFile, credentials, rows, seconds };
+        const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
+        samples.get(contender)!.push(JSON.parse(stdout));
+      }
+    }
+    const tableOf = (title: string, figure: keyof Figures): string =>
+      formatTable(
+        [{ title, align: "left" }, ...contenders],
+        rows
+          .filter(({ name }) => options.rows.includes(name))
+          .map((row) => [
+            row.title,
+            ...[...samples.values()]
+              .map((runs) => median(runs.map((run) => run[row.name]?.[figure] ?? Number.NaN)))
+              .map((value) => (Number.isNaN(value) ? "-" : formatCount(value))),
+          ]),
+      );
+    const rates = tableOf("Operations per second", "perSecond");
+    process.stdout.write(`${describeMachine(workDir)}\n\n${rates}\n\n`);
+    process.stdout.write(`${tableOf("Client CPU per operation (µs)", "clientCpuMicroseconds")}\n`);
+    return 0;
+  } finally {
+    rmSync(workDir, { recursive: true, force: true });
+  }
+}
+
+function contendersOf(options: ReturnType<typeof parseSdkOptions>, workDir: string): Contender[] {
+  const on = (target: BenchTarget) => () => startCluster(target, options.members, options.isSecure, workDir);
+  const checkout = repositoryRoot;
+  const contenders: Contender[] = [{ title: "Quorate", library: "sdk", checkout, start: on(quorateTarget()) }];
+  if (options.baseline !== undefined) {
+    const start = on(quorateTarget("baseline", join(options.baseline, "dist/bin/quorate.js")));
+    contenders.push({ title: "baseline", library: "sdk", checkout: resolve(options.baseline), start });
+  }
+  if (options.etcd !== undefined) {
+    const start = on(etcdTarget(options.etcd));
+    contenders.push({ title: "SDK on etcd", library: "sdk", checkout, start });
+    contenders.push({ title: "etcd3 on etcd", library: "etcd3", checkout, start });
+  }
+  if (options.members === 1 && firstMissing("redis-server") === undefined) {
+    contenders.push({ title: "Redis", library: "redis", checkout, start: () => startRedis(options.isSecure, workDir) });
+  }
+  return contenders;
+}
+
+async function startCluster(target: BenchTarget, size: number, isSecure: boolean, workDir: string): Promise<Server> {
+  const cluster = await Cluster.plan({ target, mode: isSecure ? "secure" : "plain", workDir, driverProgram: "" }, size);
+  try {
+    await Promise.all(cluster.members.map((member) => member.start()));
+    const endpoints = cluster.members.map(({ endpoint }) => endpoint);
+    const tls = cluster.caFile === undefined ? {} : { tls: { ca: readFileSync(cluster.caFile) } };
+    await using client = await connect({ endpoints, ...tls });
+    const { auth } = client;
+    const { leaderId } = await client.maintenance.status();
+    const { members } = await client.cluster.list();
+    if (isSecure) {
+      await auth.users.add("root", credentials.password);
+      await auth.users.grantRole("root", "root");
+      await auth.roles.add("bench");
+      await auth.roles.grantPermission("bench", "readwrite", { prefix: "bench/" });
+      await auth.users.add(credentials.username, credentials.password);
+      await auth.users.grantRole(credentials.username, "bench");
+      await auth.enable();
+    }
+    // Every library gets the same member, because a follower forwards requests.
+    const leader = members.find(({ id }) => id === leaderId)!.clientUrls;
+    return { endpoints: leader, [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]() };
+  } catch (error) {
+    await cluster[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+/** Redis fsyncs every write before it responds, as the others do. */
+async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
+  const port = String((await freePorts(1))[0]);
+  const settings = {
+    ...{ bind: "127.0.0.1", dir: mkdtempSync(join(workDir, "redis-")), appendonly: "yes", appendfsync: "always" },
+    ...{ save: "", port: isSecure ? "0" : port },
+    ...(isSecure && { "tls-port": port, "tls-auth-clients": "no" }),
+    ...(isSecure && { "tls-cert-file": join(workDir, "cert.pem"), "tls-key-file": join(workDir, "key.pem") }),
+  };
+  const args = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]);
+  const user = ["--user", credentials.username, "on", `>${credentials.password}`, "~*", "+@all"];
+  const child = launch("redis-server", [...args, ...user]);
+  await child.waitForOutput(/Ready to accept connections/);
+  return { endpoints: [`redis://127.0.0.1:${port}`], [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
+}
+
+function parseSdkOptions(args: readonly string[]) {
+  const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
+  const flags = { etcd: text, baseline: text, rows: text, members: text, runs: text, seconds: text };
+  try {
+    const { values } = parseArgs({ args: [...args], options: { ...flags, secure: flag, help: flag } });
+    const names = rows.map(({ name }) => name);
+    const selected = values.rows === undefined ? names : listOf(values.rows);
+    const unknown = selected.find((name) => !names.includes(name));
+    if (unknown !== undefined) throw new UsageError(`unknown row ${unknown}`);
+    return {
+      etcd: values.etcd,
+      baseline: values.baseline,
+      rows: selected,
+      members: numberOf("members", values.members ?? "1", 1),
+      runs: numberOf("runs", values.runs ?? "5", 1),
+      seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
+      isSecure: values.secure ?? false,
+      help: values.help ?? false,
+    };
+  } catch (cause) {
+    if (cause instanceof UsageError) throw cause;
+    throw new UsageError((cause as Error).message, { cause });
+  }
+}
