@@ -148,6 +148,8 @@ export class Connection {
         },
         (failure: CallFailure) => {
           release();
+          // Middleware that has failed may still have an attempt running, or start one.
+          pending.cancel();
           reject(this.#withCloseCause(failure));
         },
       );

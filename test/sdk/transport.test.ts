@@ -114,6 +114,18 @@ test("metadata from middleware, channel options and the timeout reach the server
   assert.throws(() => client.clone({ channelOptions: { "grpc.enable_retries": 1 } }), /unsupported channel option/);
 });
 
+test("middleware that has failed a write as not applied cannot send it afterwards", async (t) => {
+  let sendLate!: () => Promise<unknown>;
+  const failing: ClientMiddleware = (call, options) => {
+    sendLate = () => call.next(call.request, options).next();
+    throw new Error("before next");
+  };
+  const { client, puts } = await scripted(t, { middleware: [onPut(failing)] });
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "notApplied" });
+  await assert.rejects(sendLate(), { name: "AbortError" });
+  assert.equal(puts(), 0);
+});
+
 test("the outcome of a write stays correct when middleware fails or retries", async (t) => {
   const cases: readonly (readonly [ClientMiddleware, outcome: string, puts: number])[] = [
     [() => assert.fail("before next"), "notApplied", 0],
