@@ -9,7 +9,9 @@ import { runSeed } from "./simulation.ts";
 import { TotalCounts } from "./worker-pool.ts";
 
 const seeds = iterations(8, 100);
-/** Probes that even these few seeds must hit. A miss means that the simulator has lost coverage. */
+/** Only about one seed in ten tears a write, and any change of timing selects other seeds. */
+const maxSeeds = Math.max(seeds, 48);
+/** Further seeds run until these probes are hit. A miss means that the simulator has lost coverage. */
 const expected = [
   "leader changed",
   "leader suspected",
@@ -29,7 +31,8 @@ const expected = [
 
 test("simulated clusters violate no invariant with the first seeds", async (t) => {
   const total = new TotalCounts();
-  for (let seed = 1; seed <= seeds; seed++) {
+  const isCovered = (): boolean => expected.every((probe) => (total.probes.get(probe) ?? 0) > 0);
+  for (let seed = 1; seed <= seeds || (seed <= maxSeeds && !isCovered()); seed++) {
     const { failure, counts } = await runSeed(seed);
     assert.equal(
       failure,
