@@ -1,6 +1,7 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`, which produces the tables of docs/benchmarks.md.
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { fetchUsage, runFetch } from "./fetch/fetch.ts";
+import { fleetUsage, runFleet } from "./fleet/fleet.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { idleUsage, runIdle } from "./idle/idle.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
@@ -14,6 +15,7 @@ import { runSdk, sdkUsage } from "./sdk/sdk.ts";
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
+  ["fleet", { run: runFleet, usage: fleetUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
   ["fetch", { run: runFetch, usage: fetchUsage }],

@@ -1,8 +1,21 @@
 // Shared by the command lines of all benchmarks.
+import { type ParseArgsConfig, parseArgs } from "node:util";
 
 /** An invalid command line. */
 export class UsageError extends Error {
   override readonly name = "UsageError";
+}
+
+/** @throws UsageError if a flag is unknown or lacks its value. */
+export function parseFlags<Flags extends NonNullable<ParseArgsConfig["options"]>>(
+  args: readonly string[],
+  options: Flags,
+): ReturnType<typeof parseArgs<{ args: string[]; options: Flags }>>["values"] {
+  try {
+    return parseArgs({ args: [...args], options }).values;
+  } catch (cause) {
+    throw new UsageError((cause as Error).message, { cause });
+  }
 }
 
 export const listOf = (text: string): string[] => text.split(",").filter((part) => part !== "");

@@ -28,6 +28,23 @@ export function etcdTarget(folder: string): BenchTarget {
   return { name: "etcd", kind: "etcd", program, programArgs: [], version: firstLine(program, ["--version"]) };
 }
 
+/** The flags of a benchmark that compares servers. */
+export const targetFlags = {
+  etcd: { type: "string" },
+  baseline: { type: "string" },
+  runs: { type: "string" },
+  help: { type: "boolean" },
+} as const;
+
+/** This checkout, and then the checkout and the etcd that the flags name. */
+export function targetsOf({ etcd, baseline }: { etcd?: string; baseline?: string }): BenchTarget[] {
+  return [
+    quorateTarget(),
+    ...(baseline === undefined ? [] : [quorateTarget("baseline", resolve(baseline, "dist/bin/quorate.js"))]),
+    ...(etcd === undefined ? [] : [etcdTarget(etcd)]),
+  ];
+}
+
 function firstLine(program: string, args: readonly string[]): string {
   const { stdout, status } = spawnSync(program, args, { encoding: "utf8" });
   if (status !== 0) throw new Error(`${program} ${args.join(" ")} failed`);

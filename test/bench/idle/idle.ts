@@ -3,16 +3,15 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 import { connect } from "../../../sdk/index.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { totalCpuSeconds } from "../lib/process-usage.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
-import { numberOf, UsageError } from "../options.ts";
+import { numberOf, parseFlags } from "../options.ts";
 import { Cluster } from "../realistic/cluster.ts";
-import { type BenchTarget, etcdTarget, quorateTarget } from "../target.ts";
+import { type BenchTarget, targetFlags, targetsOf } from "../target.ts";
 
 export const idleUsage = `Usage: npm run bench -- idle [options]
 
@@ -76,16 +75,12 @@ async function measure(target: BenchTarget, workDir: string, seconds: number): P
 }
 
 function parseIdleOptions(args: readonly string[]) {
-  const text = { type: "string" } as const;
-  const flags = { etcd: text, baseline: text, runs: text, seconds: text, help: { type: "boolean" } } as const;
-  try {
-    const { etcd, baseline, runs = "5", seconds = "10", help } = parseArgs({ args: [...args], options: flags }).values;
-    const targets = [quorateTarget()];
-    if (baseline !== undefined) targets.push(quorateTarget("baseline", join(baseline, "dist/bin/quorate.js")));
-    if (etcd !== undefined) targets.push(etcdTarget(etcd));
-    return { targets, runs: numberOf("runs", runs, 1), seconds: numberOf("seconds", seconds, 0.1), help };
-  } catch (cause) {
-    if (cause instanceof UsageError) throw cause;
-    throw new UsageError((cause as Error).message, { cause });
-  }
+  const values = parseFlags(args, { ...targetFlags, seconds: { type: "string" } });
+  const { runs = "5", seconds = "10", help } = values;
+  return {
+    targets: targetsOf(values),
+    runs: numberOf("runs", runs, 1),
+    seconds: numberOf("seconds", seconds, 0.1),
+    help,
+  };
 }

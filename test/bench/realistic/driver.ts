@@ -35,8 +35,13 @@ export class Driver implements AsyncDisposable {
   }
 
   /** Resolves when a step waits for the caller to start a member. */
-  ready(): Promise<void> {
-    return this.#process.waitForOutput('"ready"');
+  ready(timeoutMs?: number): Promise<void> {
+    return this.#process.waitForOutput('"ready"', timeoutMs);
+  }
+
+  /** Writes a line to the driver's input. */
+  send(line: string): void {
+    this.#process.child.stdin?.write(`${line}\n`);
   }
 
   /**

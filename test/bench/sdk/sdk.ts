@@ -3,7 +3,6 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
 import { connect } from "../../../sdk/index.ts";
 import { firstMissing } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -13,9 +12,9 @@ import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median } from "../lib/statistics.ts";
 import { formatCount, formatTable } from "../lib/text-table.ts";
-import { listOf, numberOf, UsageError } from "../options.ts";
+import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
 import { Cluster, credentials, writeCertificates } from "../realistic/cluster.ts";
-import { type BenchTarget, etcdTarget, quorateTarget } from "../target.ts";
+import { type BenchTarget, etcdTarget, quorateTarget, targetFlags } from "../target.ts";
 import { type Figures, type Job, rows } from "./rows.ts";
 
 export const sdkUsage = `Usage: npm run bench -- sdk [options]
@@ -150,25 +149,19 @@ async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
 
 function parseSdkOptions(args: readonly string[]) {
   const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
-  const flags = { etcd: text, baseline: text, rows: text, members: text, runs: text, seconds: text };
-  try {
-    const { values } = parseArgs({ args: [...args], options: { ...flags, secure: flag, help: flag } });
-    const names = rows.map(({ name }) => name);
-    const selected = values.rows === undefined ? names : listOf(values.rows);
-    const unknown = selected.find((name) => !names.includes(name));
-    if (unknown !== undefined) throw new UsageError(`unknown row ${unknown}`);
-    return {
-      etcd: values.etcd,
-      baseline: values.baseline,
-      rows: selected,
-      members: numberOf("members", values.members ?? "1", 1),
-      runs: numberOf("runs", values.runs ?? "5", 1),
-      seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
-      isSecure: values.secure ?? false,
-      help: values.help ?? false,
-    };
-  } catch (cause) {
-    if (cause instanceof UsageError) throw cause;
-    throw new UsageError((cause as Error).message, { cause });
-  }
+  const values = parseFlags(args, { ...targetFlags, rows: text, members: text, seconds: text, secure: flag });
+  const names = rows.map(({ name }) => name);
+  const selected = values.rows === undefined ? names : listOf(values.rows);
+  const unknown = selected.find((name) => !names.includes(name));
+  if (unknown !== undefined) throw new UsageError(`unknown row ${unknown}`);
+  return {
+    etcd: values.etcd,
+    baseline: values.baseline,
+    rows: selected,
+    members: numberOf("members", values.members ?? "1", 1),
+    runs: numberOf("runs", values.runs ?? "5", 1),
+    seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
+    isSecure: values.secure ?? false,
+    help: values.help ?? false,
+  };
 }

@@ -64,6 +64,12 @@ var steps = map[string]func() result{
 	"join":           join,
 	"write-steadily": writeSteadily,
 	"probe":          probe,
+
+	"fleet-register":   fleetRegister,
+	"fleet-keep-alive": fleetKeepAlive,
+	"fleet-update":     fleetUpdate,
+	"fleet-deploy":     fleetDeploy,
+	"fleet-failover":   fleetFailover,
 }
 
 // ctx bounds the whole process, so that a server that stops responding fails the benchmark.
@@ -116,13 +122,18 @@ const (
 
 func endpointList() []string { return strings.Split(*endpoints, ",") }
 
-// connect returns a client with default settings, which has one connection per endpoint.
-func connect(user string) (*clientv3.Client, error) {
+func clientConfig() clientv3.Config {
 	config := clientv3.Config{Endpoints: endpointList(), DialTimeout: 3 * time.Minute, Logger: zap.NewNop()}
 	if *caFile != "" {
 		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 		config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(*caFile)))
 	}
+	return config
+}
+
+// connect returns a client with default settings, which has one connection per endpoint.
+func connect(user string) (*clientv3.Client, error) {
+	config := clientConfig()
 	if *hasAuth {
 		config.Username, config.Password = user, password
 	}
