@@ -1,14 +1,20 @@
-// Paces fan-out. One watch event can wake thousands of streams in the same event loop iteration, and each would copy it
-// into its own output buffer long before the last socket is written. Streams therefore wait here, in FIFO order, while
-// too much output is unwritten. Their events stay in the watch queues meanwhile, where they are shared.
+// Paces fan-out. One watch event can wake thousands of connections, and each costs a socket write and an output buffer.
+// They therefore take turns, in FIFO order and only a few per event loop iteration. Requests, lease renewals and Raft
+// messages are served in between. Events stay in the watch queues meanwhile, where they are shared, and where later events
+// join them: the busier the member is, the more events each write carries. An idle member adds no delay.
 //
 // The wait never depends on a client: output leaves the buffers whether or not the socket's peer reads.
 import type { Clock } from "../lib/clock.ts";
 
-/** Limits both the unwritten output and the bytes admitted per iteration. The slab pool retains the same amount. */
+/** Limits the unwritten output. The slab pool retains the same amount. */
 const maxOutputBytes = 4 * 1024 * 1024;
-/** Bytes that a waiting connection may send per turn (one slab), or one message if that is larger. */
+/** Bytes that a connection may send per turn (one slab), or one message if that is larger. */
 export const turnBytes = 32 * 1024;
+/**
+ * The turns in one iteration. A turn takes about 0.1 ms, so `perMs` of the previous iteration's duration leaves fan-out a
+ * share of a saturated event loop.
+ */
+const turns = { min: 8, perMs: 2 } as const;
 
 export class SendPacer {
   /** Counts the iterations in which waiting streams were admitted. A turn is valid only in its own round. */
@@ -18,6 +24,7 @@ export class SendPacer {
   readonly #waiting: { readonly bytes: number; readonly onTurn: () => void }[] = [];
   /** Reset only after a wait, not in every iteration. An unnecessary wait is cheap. */
   #admittedBytes = 0;
+  #scheduledMs = 0;
 
   /** @param unwrittenBytes Returns the memory of all output buffers. Default: output is written immediately. */
   constructor(clock: Clock, unwrittenBytes: () => number = () => 0) {
@@ -25,21 +32,31 @@ export class SendPacer {
     this.#unwrittenBytes = unwrittenBytes;
   }
 
-  /** Returns whether a message may be sent now. If not, the caller must {@link wait}. */
+  /** Whether the output buffers can take more. */
+  get hasSpace(): boolean {
+    return this.#unwrittenBytes() < maxOutputBytes;
+  }
+
+  /** Returns whether the caller gets a turn now. If not, it must {@link wait}. */
   tryAdmit(bytes: number): boolean {
-    if (this.#waiting.length > 0 || Math.max(this.#admittedBytes, this.#unwrittenBytes()) >= maxOutputBytes)
-      return false;
-    this.#admittedBytes += bytes;
+    if (this.#waiting.length > 0 || this.#admittedBytes >= turns.min * turnBytes || !this.hasSpace) return false;
+    this.#admittedBytes += Math.max(bytes, turnBytes);
     return true;
   }
 
   /** Calls `onTurn` once, in a later iteration, when the message may be sent. */
   wait(bytes: number, onTurn: () => void): void {
-    if (this.#waiting.push({ bytes, onTurn }) === 1) this.#clock.nextTurn(this.#admit);
+    if (this.#waiting.push({ bytes, onTurn }) === 1) this.#schedule();
+  }
+
+  #schedule(): void {
+    this.#scheduledMs = this.#clock.nowMs();
+    this.#clock.nextTurn(this.#admit);
   }
 
   readonly #admit = (): void => {
-    const freeBytes = maxOutputBytes - this.#unwrittenBytes();
+    const turnCount = Math.max(turns.min, (this.#clock.nowMs() - this.#scheduledMs) * turns.perMs);
+    const freeBytes = Math.min(turnCount * turnBytes, maxOutputBytes - this.#unwrittenBytes());
     let count = 0;
     this.round++;
     this.#admittedBytes = 0;
@@ -49,7 +66,7 @@ export class SendPacer {
       count++;
     }
     const admitted = this.#waiting.splice(0, count);
-    if (this.#waiting.length > 0) this.#clock.nextTurn(this.#admit);
+    if (this.#waiting.length > 0) this.#schedule();
     for (const { onTurn } of admitted) onTurn();
   };
 }

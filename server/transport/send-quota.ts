@@ -39,8 +39,11 @@ export interface ClientSendQuota {
   hasSpaceFor(bytes: number): boolean;
   /** Charges a response that already exists, even if that exceeds the quota. */
   charge(bytes: number): SendCharge;
-  /** Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come. */
-  shouldYield(bytes: number, callback: () => void): boolean;
+  /**
+   * Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come.
+   * @param isFanOut Whether many streams send the same data. Other small messages, such as the release of a lock, overtake them.
+   */
+  shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean;
   /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
   /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
@@ -130,14 +133,18 @@ export class SendQuota implements ClientSendQuota {
     else callback();
   }
 
-  shouldYield(bytes: number, callback: () => void): boolean {
+  shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean {
     const pacer = this.#pacer;
-    if (pacer === undefined) return false;
+    if (pacer === undefined || (!isFanOut && bytes <= maxSmallMessageBytes && pacer.hasSpace)) return false;
     if (this.#allowanceBytes > 0 && this.#allowanceRound === pacer.round) {
       this.#allowanceBytes -= bytes;
       return false;
     }
-    if (pacer.tryAdmit(bytes)) return false;
+    if (pacer.tryAdmit(bytes)) {
+      this.#allowanceRound = pacer.round;
+      this.#allowanceBytes = turnBytes - bytes;
+      return false;
+    }
     pacer.wait(bytes, () => {
       if (this.#allowanceRound !== pacer.round) this.#allowanceBytes = 0;
       this.#allowanceRound = pacer.round;

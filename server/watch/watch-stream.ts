@@ -127,11 +127,9 @@ class QueuedEvents implements EventsMessage {
   readonly noticesBefore: number;
   revision: number;
   bytes: number;
-  /** The initial events, which may be shared with other watchers' responses. */
-  readonly #first: EncodedEvents;
-  /** The events appended by `join`. */
-  #others: EncodedEvents[] | undefined = undefined;
-  /** The concatenation of all events, created on the first `join`. */
+  /** The events of each revision, which may be shared with other watchers' responses. */
+  readonly parts: EncodedEvents[];
+  /** The concatenation of several parts. It is built when the response is sent, so that queues hold less. */
   #joinedEvents: Uint8Array[] | undefined = undefined;
 
   constructor(watcher: Watcher, encoded: EncodedEvents, revision: number, noticesBefore: number) {
@@ -139,7 +137,7 @@ class QueuedEvents implements EventsMessage {
     this.noticesBefore = noticesBefore;
     this.revision = revision;
     this.bytes = encoded.bytes;
-    this.#first = encoded;
+    this.parts = [encoded];
   }
 
   get watchId(): bigint {
@@ -151,27 +149,23 @@ class QueuedEvents implements EventsMessage {
   }
 
   get events(): readonly Uint8Array[] {
-    return this.#joinedEvents ?? this.#first.events;
+    if (this.parts.length === 1) return this.parts[0]!.events;
+    if (this.#joinedEvents === undefined) {
+      this.#joinedEvents = [];
+      for (const { events } of this.parts) for (const event of events) this.#joinedEvents.push(event);
+    }
+    return this.#joinedEvents;
   }
 
   join(encoded: EncodedEvents, revision: number): void {
-    this.#others ??= [];
-    this.#others.push(encoded);
-    this.#joinedEvents ??= [...this.#first.events];
-    for (const event of encoded.events) this.#joinedEvents.push(event);
+    this.parts.push(encoded);
     this.bytes += encoded.bytes;
     this.revision = revision;
   }
 
-  /** The events of each revision. */
-  get parts(): readonly EncodedEvents[] {
-    return [this.#first, ...(this.#others ?? [])];
-  }
-
   /** Releases the events' memory when the response leaves the queue. */
   release(memory: QueueMemory): void {
-    memory.release(this.#first);
-    if (this.#others !== undefined) for (const other of this.#others) memory.release(other);
+    for (const part of this.parts) memory.release(part);
   }
 }
 
@@ -283,6 +277,12 @@ export class WatchStream {
     return message?.kind === "events" ? message.bytes : 0;
   }
 
+  /** The number of queued responses, on all streams, that share the latest events of that response. */
+  get nextHolders(): number {
+    const message = this.#queue[this.#head];
+    return message?.kind === "events" ? message.parts.at(-1)!.holders : 0;
+  }
+
   /** Whether the stream holds more than its reduced share of a pool that other streams wait for. */
   get holdsContendedMemory(): boolean {
     const heldBytes = this.#queuedBytes + (this.#retained?.bytes ?? 0);
@@ -322,7 +322,7 @@ export class WatchStream {
 
   /** Whether the queue can take more events. If not, `onDrain` is called once it can. */
   requestSpace(): boolean {
-    if (this.#queuedBytes < this.#capacityBytes) return true;
+    if (!this.#isFull) return true;
     this.#isDrainAwaited = true;
     return false;
   }
@@ -340,7 +340,7 @@ export class WatchStream {
 
   /** Like {@link offer}, for events that are already encoded. */
   offerEncoded(watcher: Watcher, encoded: EncodedEvents, headerRevision: number): Offer {
-    if (this.#queuedBytes >= this.#capacityBytes && encoded === this.#lastQueued) {
+    if (encoded === this.#lastQueued && this.#isFull) {
       // The events are already in this queue, so they need no extra memory unless they are copied into a coalesced
       // response.
       watcher.open = undefined;
@@ -354,7 +354,7 @@ export class WatchStream {
   /** An empty queue accepts a revision of any size, so large ones must also wait while the shared pool is full. */
   #requestMemory({ bytes, holders }: EncodedEvents): boolean {
     const { pool } = this.#memory;
-    if (!pool.isFull || holders > 0 || bytes <= this.#limits.maxReducedQueueBytes) return true;
+    if (holders > 0 || bytes <= this.#limits.maxReducedQueueBytes || !pool.isFull) return true;
     if (this.#isPoolAwaited) return false;
     this.#isPoolAwaited = true;
     pool.isAwaited = true;
@@ -364,6 +364,14 @@ export class WatchStream {
       this.#onDrain(this);
     });
     return false;
+  }
+
+  get #isFull(): boolean {
+    const { maxQueueBytes, maxReducedQueueBytes } = this.#limits;
+    // The first test spares the usual, short queue a walk through the memory budgets.
+    return (
+      this.#queuedBytes >= Math.min(maxQueueBytes, maxReducedQueueBytes) && this.#queuedBytes >= this.#capacityBytes
+    );
   }
 
   /**

@@ -79,7 +79,7 @@ export class ClientWatches {
         // Queued events are shared between clients, but sending copies them or charges them to each client.
         const bytes = this.#queue[0]?.message.sizeBytes ?? 0;
         if (sendQuota !== undefined && bytes > 0) {
-          isDelayed ||= sendQuota.shouldDelay(bytes, endDelay) || sendQuota.shouldYield(bytes, endDelay);
+          isDelayed ||= sendQuota.shouldDelay(bytes, endDelay) || sendQuota.shouldYield(bytes, true, endDelay);
         }
         if (isDelayed) return undefined;
         const queued = this.#queue.shift();

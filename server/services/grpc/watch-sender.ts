@@ -24,6 +24,8 @@ export interface WatchSenderOptions {
 
 /** Larger responses always reference their events. */
 const maxCopiedBytes = 512 * 1024;
+/** Events that this many responses share wait for their turn. */
+const minFanOut = 8;
 
 export class WatchSender {
   readonly #options: WatchSenderOptions;
@@ -91,7 +93,8 @@ export class WatchSender {
     const quota = this.#sendQuota;
     if (quota === undefined || bytes === 0) return false;
     this.#isDelayed ||=
-      (isCopied && quota.shouldDelay(bytes, this.#endDelay)) || quota.shouldYield(bytes, this.#endDelay);
+      (isCopied && quota.shouldDelay(bytes, this.#endDelay)) ||
+      quota.shouldYield(bytes, this.#stream.nextHolders >= minFanOut, this.#endDelay);
     return this.#isDelayed;
   }
 
