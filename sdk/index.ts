@@ -98,7 +98,14 @@ export {
 } from "./keys/op.ts";
 export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
 export type { CollectionOptions, Keyspace } from "./keyspace.ts";
-export type { GrantOptions, LeaseGrant, LeaseInfo, Leases, OpenLeaseOptions } from "./lease/lease.ts";
+export type {
+  GrantOptions,
+  LeaseGrant,
+  LeaseInfo,
+  Leases,
+  OpenLeaseOptions,
+  RevokeOnDisconnect,
+} from "./lease/lease.ts";
 export type { LeaseHandle, LeaseState } from "./lease/lease-handle.ts";
 export type { Logger, LogMethod } from "./logger.ts";
 export type {

@@ -7,4 +7,5 @@ export { toMs } from "./duration.ts";
 export { decodeValue, encodeValue, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
 export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
+export { graceMsOf } from "./lease/lease.ts";
 export { formatLeaseId } from "./lease/lease-handle.ts";

@@ -473,6 +473,13 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "grpc.health.v1.HealthCheckResponse": [
     {"name":"status","jsonName":"status","number":1,"type":"grpc.health.v1.HealthCheckResponse.ServingStatus"},
   ],
+  "quoratepb.BindRequest": [
+    {"name":"ID","jsonName":"ID","number":1,"type":"int64"},
+    {"name":"grace_ms","jsonName":"graceMs","number":2,"type":"uint32"},
+  ],
+  "quoratepb.BindResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+  ],
   "quoratepb.LeaseGrantCommand": [
     {"name":"id","jsonName":"id","number":1,"type":"int64"},
     {"name":"ttl_seconds","jsonName":"ttlSeconds","number":2,"type":"int64"},
@@ -842,6 +849,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/etcdserverpb.Auth/RoleRevokePermission": {"request":"etcdserverpb.AuthRoleRevokePermissionRequest","response":"etcdserverpb.AuthRoleRevokePermissionResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Check": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":false},
   "/grpc.health.v1.Health/Watch": {"request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse","requestStream":false,"responseStream":true},
+  "/quoratepb.LeaseBinding/Bind": {"request":"quoratepb.BindRequest","response":"quoratepb.BindResponse","requestStream":true,"responseStream":true},
   "/quoratepb.History/RevisionAt": {"request":"quoratepb.RevisionAtRequest","response":"quoratepb.RevisionAtResponse","requestStream":false,"responseStream":false},
   "/quoratepb.History/Attribute": {"request":"quoratepb.AttributeRequest","response":"quoratepb.AttributeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Lineage/Get": {"request":"quoratepb.LineageRequest","response":"quoratepb.LineageResponse","requestStream":false,"responseStream":false},

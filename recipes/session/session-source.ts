@@ -6,7 +6,7 @@ import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { toMs } from "../../sdk/internal.ts";
+import { graceMsOf, toMs } from "../../sdk/internal.ts";
 import { backoff, isRetryable, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
@@ -88,15 +88,18 @@ export class SessionSource implements Sessions {
 }
 
 /**
- * Shared sources per client, by TTL and margin. Programs may create a recipe per request, so a session per recipe would
+ * Shared sources per client, by their options. Programs may create a recipe per request, so a session per recipe would
  * leak leases until the client closes.
  */
 const sharedSources = new WeakMap<Client, Map<string, SessionSource>>();
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
-  checkOptions(options, ["ttl", "margin"], "session");
-  const { ttl = ttlDefault, margin } = options;
-  const wanted = `${ttlToMs(ttl)}/${margin === undefined ? "" : toMs(margin, "margin")}`;
+  checkOptions(options, ["ttl", "margin", "revokeOnDisconnect"], "session");
+  const { ttl = ttlDefault, margin, revokeOnDisconnect } = options;
+  const ttlMs = ttlToMs(ttl);
+  const wanted = [ttlMs, margin === undefined ? "" : toMs(margin, "margin"), graceMsOf(revokeOnDisconnect, ttlMs)].join(
+    "/",
+  );
   const sources = sharedSources.get(client) ?? new Map<string, SessionSource>();
   sharedSources.set(client, sources);
   const source = sources.get(wanted) ?? new SessionSource(client, options);

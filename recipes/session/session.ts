@@ -10,6 +10,7 @@ import type {
   LeaseHandle,
   LeaseLostReason,
   LeaseState,
+  RevokeOnDisconnect,
 } from "../../sdk/index.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { createDeadlineSignal, formatLeaseId } from "../../sdk/internal.ts";
@@ -45,6 +46,13 @@ export interface SessionOptions {
    * minimum: a quarter of the TTL.
    */
   readonly margin?: Duration | undefined;
+  /**
+   * Ends the session when the client's connection has closed and the client has not returned to any member within
+   * `grace` (default: `"500ms"`), so that a crashed process loses its locks and registrations in under a second. A reset
+   * by a proxy or firewall can then end the session before its holder notices, so guard writes with
+   * {@link HeldLock.commit}. On etcd only the TTL applies. Default: false.
+   */
+  readonly revokeOnDisconnect?: RevokeOnDisconnect | undefined;
 }
 
 export const ttlDefault: DurationString = "15s";
@@ -236,7 +244,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
  * @throws {ClientError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
-  const { ttl = ttlDefault, margin, ...callOptions } = options;
-  const lease = await client.lease.open({ ttl, ...(margin === undefined ? {} : { margin }), ...callOptions });
+  const { ttl = ttlDefault, margin, ...others } = options;
+  const lease = await client.lease.open({ ttl, ...(margin === undefined ? {} : { margin }), ...others });
   return new Session(client, lease);
 }

@@ -9,6 +9,7 @@ import {
   type ResponseHeader,
   WatchDefinition,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { LeaseBindingDefinition } from "../../proto/gen/quoratepb/binding.ts";
 import { LineageDefinition } from "../../proto/gen/quoratepb/lineage.ts";
 import type { MessageType } from "../connection/connection-options.ts";
 import type { CallKind } from "./server-errors.ts";
@@ -103,11 +104,12 @@ export const authMethods = {
   roleRevokePermission: method(AuthDefinition, auth.roleRevokePermission, "write"),
 } as const;
 
-/** Only Quorate implements this method. */
+/** Only Quorate implements these methods. */
+export const bindMethod = method(LeaseBindingDefinition, LeaseBindingDefinition.methods.bind, "read");
 export const lineageMethod = method(LineageDefinition, LineageDefinition.methods.get, "read");
 
 export const methodsByPath: ReadonlyMap<string, RpcMethod<unknown, unknown>> = new Map(
-  [kvMethods, { watchMethod, lineageMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
+  [kvMethods, { watchMethod, bindMethod, lineageMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
     .flatMap((methods): RpcMethod<unknown, unknown>[] => Object.values(methods))
     .map((entry) => [entry.path, entry]),
 );

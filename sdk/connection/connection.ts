@@ -51,6 +51,9 @@ export class Connection {
   /** The tick before the last one. The socket was polled between the two, so newly found data arrived after this time. */
   #previousTickMs = 0;
   #isProbing = false;
+  #retainCount = 0;
+  /** Closes the socket of a connection that was destroyed while its socket was retained. */
+  #onReleased: (() => void) | undefined;
 
   private constructor(
     address: Address,
@@ -222,11 +225,29 @@ export class Connection {
   destroy(cause: CallFailure): void {
     this.#closeCause ??= cause;
     // The caller may be running inside Node's HTTP/2 read callback, where closing streams can crash Node 20 with a
-    // use-after-free. The session is therefore left alone until the socket has closed.
-    this.#transport.destroy(() => {
-      this.#closeChannel();
+    // use-after-free. The session is therefore left alone until the socket has closed, or until the next turn.
+    const endCalls = (): void => {
+      this.#reportClose();
       for (const call of [...this.#calls]) call.end(cause);
-    });
+    };
+    const destroySocket = (): void =>
+      this.#transport.destroy(() => {
+        this.#transport.close();
+        endCalls();
+      });
+    if (this.#retainCount === 0) destroySocket();
+    else {
+      this.#onReleased = destroySocket;
+      this.clock.nextTurn(endCalls);
+    }
+  }
+
+  /** Keeps the socket open, even after {@link destroy}, until the returned function has been called once. */
+  retainSocket(): () => void {
+    this.#retainCount++;
+    return () => {
+      if (--this.#retainCount === 0) this.#onReleased?.();
+    };
   }
 
   /** Closes the connection once its unary calls have finished. Streams fail at once, so that they reopen elsewhere. */
@@ -252,9 +273,13 @@ export class Connection {
 
   /** Calls that have reached the socket continue. */
   #closeChannel(): void {
+    this.#transport.close();
+    this.#reportClose();
+  }
+
+  #reportClose(): void {
     const onClose = this.#onClose;
     this.#onClose = undefined;
-    this.#transport.close();
     onClose?.(this.#closeCause!);
   }
 

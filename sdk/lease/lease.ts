@@ -7,8 +7,8 @@ import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
 import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { keepAliveDuring, sleep } from "../internal/clock.ts";
-import { checkCallOptions } from "../internal/options.ts";
+import { keepAliveDuring, maxTimerMs, sleep } from "../internal/clock.ts";
+import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { Random } from "../internal/random.ts";
 import { ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
@@ -16,10 +16,14 @@ import { keyText } from "../keys/keys.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions } from "../options.ts";
 import { KeepAlive } from "./keep-alive.ts";
+import { LeaseBinding, type LeaseBindingOptions } from "./lease-binding.ts";
 import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.ts";
 import { renewOnce } from "./renew-once.ts";
 
 const grantBackoff = { initialMs: 10, maxMs: 1000 } as const;
+/** Enough for a reconnect backoff, a TLS handshake and a commit. */
+const graceMsDefault = 500;
+const minGraceMs = 100;
 
 /** Options of {@link Leases.grant}. */
 export interface GrantOptions extends CallOptions {
@@ -36,7 +40,18 @@ export interface OpenLeaseOptions extends GrantOptions {
    * TTL.
    */
   readonly margin?: Duration;
+  /**
+   * Makes the cluster revoke the lease when this client's connection has closed and the client has not returned to any
+   * member within `grace` (default: `"500ms"`; at least 100 ms, and less than the TTL). A crashed process then loses its
+   * lease in under a second. So does a running one whose connection is reset and that cannot reconnect in time, and it may
+   * notice only later. On etcd and through an HTTP/2 proxy, only the TTL applies, and the client logs a warning.
+   * Default: false.
+   */
+  readonly revokeOnDisconnect?: RevokeOnDisconnect | undefined;
 }
+
+/** See {@link OpenLeaseOptions.revokeOnDisconnect}. */
+export type RevokeOnDisconnect = boolean | { readonly grace?: Duration | undefined };
 
 /** The result of {@link Leases.grant}. */
 export interface LeaseGrant {
@@ -71,6 +86,8 @@ export class Leases {
   readonly #deadlineMs: number;
   readonly #keeper: LeaseKeeper;
   readonly #isClosing: () => boolean;
+  readonly #closing = new AbortController();
+  readonly #bindingOptions: LeaseBindingOptions;
 
   /** @internal */
   constructor(
@@ -90,6 +107,7 @@ export class Leases {
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
       revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };
+    this.#bindingOptions = { invoker, logger, closing: this.#closing.signal, renewSoon: this.#keeper.renewSoon };
   }
 
   /** The leases that this client keeps alive, oldest first. */
@@ -105,8 +123,8 @@ export class Leases {
    * @throws {ClosedError} If the client has begun to close.
    */
   async open(options: OpenLeaseOptions): Promise<LeaseHandle> {
-    checkCallOptions(options, ["ttl", "id", "margin"]);
-    const { margin: _, ...grantOptions } = options;
+    checkCallOptions(options, ["ttl", "id", "margin", "revokeOnDisconnect"]);
+    const { margin: _, revokeOnDisconnect, ...grantOptions } = options;
     const ttlMs = ttlSeconds(options.ttl) * 1000;
     if (ttlMs < this.#ttlMinMs) {
       throw new InvalidArgumentError(
@@ -114,10 +132,17 @@ export class Leases {
       );
     }
     const marginMs = marginOf(options, ttlMs);
+    const graceMs = graceMsOf(revokeOnDisconnect, ttlMs);
+    const lease = await this.#grantAndKeep(grantOptions, marginMs);
+    if (graceMs !== undefined) void new LeaseBinding(this.#bindingOptions, lease, graceMs).run();
+    return lease;
+  }
+
+  async #grantAndKeep(options: GrantOptions, marginMs: number): Promise<LeaseHandle> {
     for (;;) {
       this.#throwIfClosing();
       const requestedMs = this.#invoker.clock.nowMs();
-      const { id, ttlMs: grantedMs } = await this.grant(grantOptions);
+      const { id, ttlMs: grantedMs } = await this.grant(options);
       const isFresh = this.#invoker.clock.nowMs() - requestedMs < grantedMs * freshShare;
       if (isFresh) return this.#keep(id, { ttlMs: grantedMs, sentMs: requestedMs }, marginMs);
       // The grant may have waited for a connection. Renew the lease to get an accurate start time.
@@ -267,6 +292,7 @@ export class Leases {
   close(): void {
     for (const lease of [...this.#keepAlive.leases]) lease.detach();
     this.#keepAlive.close();
+    this.#closing.abort();
   }
 }
 
@@ -278,6 +304,24 @@ function marginOf(options: { readonly margin?: Duration }, ttlMs: number): numbe
   const marginMs = toMs(options.margin ?? 0, "margin");
   if (marginMs < ttlMs) return marginMs;
   throw new InvalidArgumentError(`invalid margin: expected less than the TTL of ${ttlMs} ms, got ${marginMs} ms`);
+}
+
+/** Returns the grace period of the option `revokeOnDisconnect`, or undefined if the option is off. */
+export function graceMsOf(option: RevokeOnDisconnect | undefined, ttlMs: number): number | undefined {
+  if (option === undefined || option === false) return undefined;
+  if (typeof option !== "object" ? option !== true : option === null) {
+    throw new InvalidArgumentError(
+      `invalid revokeOnDisconnect: expected a boolean or { grace }, got ${String(option)}`,
+    );
+  }
+  const settings = option === true ? {} : option;
+  checkOptions(settings, ["grace"], "revokeOnDisconnect");
+  const graceMs = Math.ceil(toMs(settings.grace ?? graceMsDefault, "grace"));
+  const limitMs = Math.min(ttlMs, maxTimerMs);
+  if (graceMs >= minGraceMs && graceMs < limitMs) return graceMs;
+  throw new InvalidArgumentError(
+    `invalid grace: expected at least ${minGraceMs} ms and less than ${limitMs} ms, got ${graceMs} ms`,
+  );
 }
 
 /** Returns a positive 63-bit ID. */

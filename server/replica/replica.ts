@@ -5,7 +5,7 @@ import type { Counter } from "../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
-import type { Alarm, Command, MembershipCommand } from "../state/command.ts";
+import type { Alarm, Command, LeaseCheckpoint, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
 import {
   canCreateRevision,
@@ -25,6 +25,7 @@ import { DiskSpace } from "./disk-space.ts";
 import { ReplicaError } from "./errors.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { LeaderForwarder } from "./leader-forwarder.ts";
+import { LeaseBindings } from "./lease-bindings.ts";
 import { Lessor } from "./lessor.ts";
 import { Flusher } from "./maintenance/flusher.ts";
 import { Maintenance } from "./maintenance/maintenance.ts";
@@ -54,6 +55,7 @@ export class Replica {
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly lessor: Lessor;
+  readonly leaseBindings: LeaseBindings;
   readonly simpleTokens: SimpleTokenTable;
   readonly leaderForwarder: LeaderForwarder;
   readonly leaderTransfer: LeaderTransfer;
@@ -114,6 +116,7 @@ export class Replica {
     this.#applyLoop = this.#createApplyLoop(options);
     this.#installer = this.#createInstaller(options);
     this.lessor = this.#createLessor(options);
+    this.leaseBindings = this.#createLeaseBindings(options);
     this.simpleTokens = new SimpleTokenTable(clock, config.authTokenTtlMs);
     this.leaderForwarder = this.#createLeaderForwarder(options, timeoutMs);
     this.leaderTransfer = this.#createLeaderTransfer(options);
@@ -344,7 +347,19 @@ export class Replica {
       electionTimeoutMs: config.electionTimeoutMs,
       slack: leaseSlack,
       revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
-      checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
+      checkpoint: this.#proposeCheckpoint,
+    });
+  }
+
+  #createLeaseBindings({ clock, logger, metrics }: ReplicaOptions): LeaseBindings {
+    return new LeaseBindings({
+      clock,
+      logger: logger.child("replica/lease-bindings"),
+      metrics,
+      roleState: () => this.#roleState,
+      checkpoint: this.#proposeCheckpoint,
+      revoke: (id, principal, address) =>
+        this.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal, address),
     });
   }
 
@@ -400,6 +415,9 @@ export class Replica {
       onRejections: (rejections) => this.#route.onRejections(rejections),
     });
   }
+
+  readonly #proposeCheckpoint = (checkpoints: readonly LeaseCheckpoint[]): Promise<ApplyOutcome> =>
+    this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser);
 
   readonly #proposeAlarm = (alarm: Alarm, isRaised: boolean): Promise<ApplyOutcome> =>
     this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser);
@@ -617,6 +635,7 @@ export class Replica {
   #onOutcome(outcome: ApplyOutcome): void {
     this.#operationCounts.note(outcome.result);
     this.lessor.onResult(outcome.result);
+    this.leaseBindings.onResult(outcome.result);
     if (outcome.result.kind === "compact") this.maintenance.onCompacted();
     else if (outcome.result.kind === "alarm") this.maintenance.onAlarms();
     this.simpleTokens.onResult(outcome.result);
@@ -635,6 +654,7 @@ export class Replica {
   #onSnapshotInstalled(snapshot: SnapshotMeta): void {
     this.#membership.adopt(snapshot.confState);
     this.#options.onStateReplaced();
+    this.leaseBindings.endAll();
     this.#route.onSnapshot(snapshot);
     if (this.#isClosed) return;
     this.#node.onApplied(snapshot.index);
@@ -680,6 +700,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.lessor.close();
+    this.leaseBindings.endAll();
     this.simpleTokens.close();
     this.#readyLoop.close();
     this.#applyLoop.close();

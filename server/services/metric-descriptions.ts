@@ -76,6 +76,10 @@ export const descriptions: { readonly [name: string]: Description } = {
     kind: "counter",
     help: "Total number of leader changes seen by this member.",
   },
+  quorate_lease_disconnect_revokes_total: {
+    kind: "counter",
+    help: "Total number of leases that this member revoked because their client disconnected and did not return.",
+  },
   quorate_leader_suspicions_total: {
     kind: "counter",
     help: "Total number of times that the leader refused a redial, which allows an election before the timeout.",

@@ -97,7 +97,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   },
   "lease-checkpoint"(machine, { checkpoints }) {
     for (const { id, remainingTtlSeconds } of checkpoints) machine.leases.checkpoint(id, remainingTtlSeconds);
-    return done({ kind: "lease-checkpoint" });
+    return done({ kind: "lease-checkpoint", checkpoints });
   },
   "member-publish"(machine, { member }) {
     const known = machine.members.get(member.id);

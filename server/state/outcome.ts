@@ -1,6 +1,7 @@
 // The results of applying commands. They are deterministic; the member that proposed a command responds with its
 // result.
 import type { LoginCommand } from "./auth/auth-command.ts";
+import type { LeaseCheckpoint } from "./command.ts";
 import type { StateError } from "./errors.ts";
 import type { AppliedBatch } from "./mvcc/events.ts";
 import type { KeyValueList } from "./mvcc/key-value-blocks.ts";
@@ -38,7 +39,7 @@ export type CommandResult =
   | { readonly kind: "compact"; readonly revision: number }
   | { readonly kind: "lease-grant"; readonly id: bigint; readonly ttlSeconds: number; readonly revision: number }
   | { readonly kind: "lease-revoke"; readonly id: bigint; readonly revision: number }
-  | { readonly kind: "lease-checkpoint" }
+  | { readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] }
   | { readonly kind: "member-publish" }
   | { readonly kind: "history-begin" }
   /** An auth change was applied. */

@@ -21,6 +21,11 @@ export interface ConnectionInfo {
 /** Request headers by lowercase name. Repeated headers are joined with a comma. */
 export type RequestMetadata = ReadonlyMap<string, string>;
 
+const proxyHeaders = ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto"];
+
+/** Whether a request has the headers that HTTP proxies add. */
+export const isProxied = (metadata: RequestMetadata): boolean => proxyHeaders.some((name) => metadata.has(name));
+
 /** The context of any call, remote or in-process. */
 export interface CallContext {
   readonly metadata: RequestMetadata;

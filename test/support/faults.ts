@@ -42,6 +42,8 @@ const writes = ({ success, failure }: TxnRequest): boolean =>
  * `KV/Txn (read)` the others.
  */
 export class Faults implements Disposable {
+  /** The number of connections that faults have broken. */
+  drops = 0;
   readonly #armed: Armed[] = [];
   readonly #stalls: { readonly method: string; readonly onReached: () => void }[] = [];
   readonly #inner: Dial;
@@ -108,6 +110,7 @@ export class Faults implements Disposable {
     const transport = await connect(signal, onDisconnect);
     const send = transport.unary.bind(transport);
     const drop = (): void => {
+      this.drops++;
       onDisconnect("dropped by the test");
       transport.destroy(() => undefined);
     };

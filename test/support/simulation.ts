@@ -9,8 +9,9 @@ import { drawFaultProfile, forRecipes } from "../robustness/sim/fault-profile.ts
 import { runIsolated, startProcess } from "../robustness/sim/recipes/app.ts";
 import { ClientNetwork, type Route } from "../robustness/sim/recipes/client-network.ts";
 import { SimCluster } from "../robustness/sim/sim-cluster.ts";
+import type { SimMember } from "../robustness/sim/sim-member.ts";
 import type { SimProcess } from "../robustness/sim/sim-process.ts";
-import { leaderOf } from "../robustness/sim/world.ts";
+import { leaderOf, type World } from "../robustness/sim/world.ts";
 import type { Faults } from "./faults.ts";
 import { sleep, useVirtualTime } from "./wait.ts";
 
@@ -27,8 +28,10 @@ export interface SimulatedClient {
 export interface Simulation {
   start(options?: Partial<ClientOptions>): Promise<SimulatedClient>;
   connect(options?: Partial<ClientOptions>): Promise<Client>;
-  /** Returns a further route to the leader. */
-  route(): Route;
+  /** Returns a further route to a member. Default: the leader. */
+  route(member?: SimMember): Route;
+  /** The members and their network. */
+  readonly world: World;
   /** The process warnings so far, as `type: message`. */
   readonly warnings: readonly string[];
 }
@@ -41,7 +44,7 @@ export function simulate(title: string, body: (simulation: Simulation) => Promis
     const network = new ClientNetwork(cluster, random.fork("client network"));
     const allFaults: Faults[] = [];
     const warnings: string[] = [];
-    const route = (): Route => network.route(leaderOf(cluster.world)!);
+    const route = (member = leaderOf(cluster.world)!): Route => network.route(member);
     const start: Simulation["start"] = async (overrides) => {
       const { process, faults, options } = startProcess(network, random.fork(`process ${allFaults.length}`));
       allFaults.push(faults);
@@ -59,7 +62,7 @@ export function simulate(title: string, body: (simulation: Simulation) => Promis
       await cluster.bootstrap(network.serve);
       await cluster.finish(sleep(100));
       const connect: Simulation["connect"] = async (options) => (await start(options)).client;
-      await cluster.finish(body({ start, connect, route, warnings }));
+      await cluster.finish(body({ start, connect, route, warnings, world: cluster.world }));
     };
     using _time = useVirtualTime(cluster.world.scheduler);
     const failure = await runIsolated(cluster, scenario, (warning) => void warnings.push(warning));

@@ -9,7 +9,7 @@ import { isUnknownCaller } from "../basic-auth.ts";
 import type { AuditEvent } from "./audit-log.ts";
 import { requestFieldsOf, wireRequestOf } from "./request-fields.ts";
 
-const writes = /\/(Put|DeleteRange|Txn|LeaseGrant|LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign)$/;
+const writes = /\/(Put|DeleteRange|Txn|LeaseGrant|LeaseRevoke|Bind|Lock|Unlock|Campaign|Proclaim|Resign)$/;
 const reads =
   /\/(Range|RangeStream|Watch|LeaseKeepAlive|LeaseTimeToLive|LeaseLeases|Hash|HashKV|Leader|Observe|Check|RevisionAt|Attribute|(List|Get|Top)\w*|\w*(List|Get|Status))$/;
 

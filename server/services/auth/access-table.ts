@@ -54,6 +54,8 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
     keys ? { kind: "lease-keys", id: ID } : "user",
   // The service also requires read access to the keys of every lease.
   "/etcdserverpb.Lease/LeaseLeases": "user",
+  // The service also requires the permission to revoke the lease.
+  "/quoratepb.LeaseBinding/Bind": "user",
 
   "/etcdserverpb.Cluster/MemberAdd": "root",
   "/etcdserverpb.Cluster/MemberRemove": "root",

@@ -10,6 +10,7 @@ import {
   WatchDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
+import { LeaseBindingDefinition } from "../../../proto/gen/quoratepb/binding.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { LineageDefinition } from "../../../proto/gen/quoratepb/lineage.ts";
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
@@ -22,6 +23,7 @@ export const serviceDefinitions = [
   KVDefinition,
   WatchDefinition,
   LeaseDefinition,
+  LeaseBindingDefinition,
   ClusterDefinition,
   MembershipDefinition,
   MaintenanceDefinition,

@@ -23,6 +23,7 @@ import { createHealthService, type ServingState } from "./health-service.ts";
 import { createHistoryService } from "./history-service.ts";
 import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
+import { createLeaseBindingService } from "./lease-binding-service.ts";
 import { createLeaseService, createLeaseWireService } from "./lease-service.ts";
 import { createLineageService } from "./lineage-service.ts";
 import { createLockService } from "./lock-service.ts";
@@ -125,6 +126,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
     watch,
     lease,
     createLeaseWireService(leaseOptions),
+    createLeaseBindingService({ replica, header, interceptor }),
     createClusterService({ replica, header, interceptor, clock, initialClusterToken, maxLearners, checkPeerUrls }),
     createMaintenanceService({
       replica,

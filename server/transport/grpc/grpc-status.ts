@@ -35,8 +35,10 @@ export type CallAbortKind =
   | "cancelled"
   /** The deadline was exceeded. */
   | "deadline"
-  /** The connection was closed. */
+  /** The client's side closed or reset the connection. */
   | "disconnected"
+  /** The server closed the connection, or it timed out. The client may still be running. */
+  | "dropped"
   /** The server is shutting down. Applies only to streaming calls, which may still send messages. */
   | "shutdown"
   /** The transport rejected the call because it exceeded a limit or violated the protocol. */

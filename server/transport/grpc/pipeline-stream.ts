@@ -1,6 +1,7 @@
 // Connects a Pipeline to its HTTP/2 stream. Requests are never paused: the slots bound what a client can have waiting.
 import { Status } from "nice-grpc-common";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { isProxied } from "../call-context.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { H2Connection } from "../http2/h2-connection.ts";
 import type { H2Stream } from "../http2/h2-stream.ts";
@@ -34,8 +35,6 @@ export interface PipelineEnvironment extends StreamEnvironment {
 const maxMessageBytes = 64 * 1024;
 /** With a lower `--max-concurrent-streams`, a stream that stays open would be missed by other calls. */
 const minStreams = 16;
-/** A proxy routes, limits and times out whole streams, so it must see each call. */
-const proxyHeaders = ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto"];
 
 export class PipelineStream extends GrpcCall implements MessageSink {
   readonly #environment: PipelineEnvironment;
@@ -78,7 +77,8 @@ export class PipelineStream extends GrpcCall implements MessageSink {
     const { pipeline, limits } = this.#environment;
     if (pipeline?.isDone === false) return "the connection already has one";
     if (limits.maxStreams < minStreams) return `--max-concurrent-streams is below ${minStreams}`;
-    if (proxyHeaders.some((name) => this.metadata.has(name))) return "the call came through a proxy";
+    // A proxy routes, limits and times out whole streams, so it must see each call.
+    if (isProxied(this.metadata)) return "the call came through a proxy";
     return this.requestEncoding === "identity" ? undefined : "its messages cannot be compressed";
   }
 

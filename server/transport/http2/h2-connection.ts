@@ -40,6 +40,7 @@ export class H2Connection implements Flushable {
   #waitsForTurn = false;
   #waitsForDrain = false;
   #endReason = "closed by the client";
+  #isReset = false;
   #isClosed = false;
 
   constructor(options: H2ConnectionOptions) {
@@ -56,8 +57,9 @@ export class H2Connection implements Flushable {
     const { socket } = options;
     socket.on("data", (chunk) => this.receive(chunk));
     socket.on("drain", () => this.#onSocketDrain());
-    socket.on("end", () => this.session.onDisconnected(this.#endReason));
-    socket.on("error", (error) => {
+    socket.on("end", () => this.session.onDisconnected(this.#endReason, true));
+    socket.on("error", (error: NodeJS.ErrnoException) => {
+      this.#isReset = error.code === "ECONNRESET" || error.code === "EPIPE";
       this.#endReason = error.message;
     });
     socket.on("close", () => this.#onSocketClose());
@@ -182,7 +184,7 @@ export class H2Connection implements Flushable {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#chargeBacklog();
-    this.session.onDisconnected(this.#endReason);
+    this.session.onDisconnected(this.#endReason, this.#isReset);
     this.#onClosed(this.#endReason);
   }
 }

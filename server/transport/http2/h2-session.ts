@@ -23,7 +23,7 @@ import type { SlabPool } from "../output-buffer.ts";
 import type { SendQuota } from "../send-quota.ts";
 import { AbuseGuard } from "./abuse-guard.ts";
 import { FrameReader, type FrameSink } from "./frame-reader.ts";
-import type { H2Stream, StreamOwner } from "./h2-stream.ts";
+import type { AbortCause, H2Stream, StreamOwner } from "./h2-stream.ts";
 import { Keepalive, type KeepaliveOptions } from "./keepalive.ts";
 import { PeerSettings } from "./peer-settings.ts";
 import { RequestFrames } from "./request-frames.ts";
@@ -142,8 +142,8 @@ export class H2Session implements FrameSink {
   }
 
   /** Ends the session after the socket has closed. */
-  onDisconnected(reason: string): void {
-    if (!this.#isFinished) this.#end(reason);
+  onDisconnected(reason: string, isByClient: boolean): void {
+    if (!this.#isFinished) this.#end(reason, false, isByClient ? "disconnected" : "dropped");
   }
 
   /**
@@ -402,10 +402,10 @@ export class H2Session implements FrameSink {
     if (this.#drain?.isFinal === true && !this.#isFinished) this.#end("drained", true);
   }
 
-  #end(reason: string, isGraceful = false): void {
+  #end(reason: string, isGraceful = false, cause: AbortCause = "dropped"): void {
     this.#isFinished = true;
     this.sender.scheduleFlush();
-    this.streams.abortAll("disconnected");
+    this.streams.abortAll(cause);
     this.#onFinished(reason, isGraceful);
   }
 }

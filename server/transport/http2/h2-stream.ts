@@ -28,8 +28,10 @@ import type { Sender, WaitingStream } from "./sender.ts";
 export type AbortCause =
   /** The client sent RST_STREAM. */
   | "cancelled"
-  /** The connection was closed. */
+  /** The client's side closed or reset the connection. */
   | "disconnected"
+  /** The server closed the connection, or it timed out. The client may still be running. */
+  | "dropped"
   /** The client violated the protocol or stalled. */
   | "protocol";
 

@@ -12,6 +12,38 @@ export type RecipeMutant = Mutant & { readonly killedBy: WorkloadName | readonly
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
 export const recipeMutants: readonly RecipeMutant[] = [
   {
+    name: "recipes/bound-socket-closed",
+    description: "The SDK closes an unresponsive connection that has a lease binding, which looks like a crash.",
+    file: "sdk/connection/connection.ts",
+    line: "if (this.#retainCount === 0) destroySocket();",
+    broken: "if (true) destroySocket();",
+    killedBy: "disconnects",
+  },
+  {
+    name: "recipes/return-goes-unnoticed",
+    description: "A member revokes a lease although its client has bound it through another member.",
+    file: "server/replica/lease-bindings.ts",
+    line: 'if (binding?.isEstablished) this.#end(id, "superseded");',
+    broken: "if (binding?.isEstablished) continue;",
+    killedBy: ["crash-detection", "a client that returns after a reset keeps its session, with 3"],
+  },
+  {
+    name: "recipes/unconfirmed-binding-counts",
+    description: "A request to bind that its client has given up still ends the lease.",
+    file: "server/services/grpc/lease-binding-service.ts",
+    line: 'state === "confirmed" && abortKindOf',
+    broken: "abortKindOf",
+    killedBy: ["crash-detection", "a delayed request to bind"],
+  },
+  {
+    name: "recipes/grace-without-leader",
+    description: "A grace period counts although the client had no leader to return to.",
+    file: "server/replica/lease-bindings.ts",
+    line: "await checkpoint([]);",
+    broken: "return true;",
+    killedBy: ["crash-detection", "the grace period starts again"],
+  },
+  {
     name: "recipes/lease-from-keys-only-read",
     description: "Waiters are identified without lease IDs, as in etcd 3.7 keys-only reads, so a lock has two holders.",
     file: "recipes/internal/ownership/waiter-spec.ts",

@@ -23,7 +23,7 @@ test("each waiter gets exactly one outcome or timeout, in any order", async () =
     onOutcome: () => answers.push(`${name} done`),
     onFailure: (error: ReplicaError) => answers.push(`${name} ${error.code}`),
   });
-  const outcome = { result: { kind: "lease-checkpoint" }, events: undefined } as const;
+  const outcome = { result: { kind: "lease-checkpoint", checkpoints: [] }, events: undefined } as const;
   const late = table.nextId();
   const ids = Array.from({ length: 3000 }, () => table.nextId());
   for (const [at, id] of ids.entries()) table.wait(id, compaction, waiterOf(String(at)));
@@ -58,7 +58,7 @@ test("a proposal that is being applied does not time out, but later ones do", as
   table.begin(wide);
   await clock.advance(20_000);
   assert.deepEqual(answers, ["before timed-out", "behind timed-out"]);
-  table.resolve(wide, { result: { kind: "lease-checkpoint" }, events: undefined });
+  table.resolve(wide, { result: { kind: "lease-checkpoint", checkpoints: [] }, events: undefined });
   assert.equal(answers.at(-1), "wide done");
   assert.equal(table.size, 0);
 });

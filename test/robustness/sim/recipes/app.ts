@@ -78,6 +78,8 @@ export class App {
   readonly options = { session: { ttl: "4s" } } as const;
   /** A fault that strikes at the next {@link App.dwell}. */
   failpoint: (() => void) | undefined;
+  /** Whether a fault has reset connections of this host while the process was running. */
+  wasReset = false;
   readonly #cluster: SimCluster;
 
   constructor(host: string, network: ClientNetwork, random: Random, options: ClientOptions) {

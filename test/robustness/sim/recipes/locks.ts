@@ -1,7 +1,16 @@
 // Mutexes, elections, read-write locks, semaphores and `acquireLocks`. Holders never wait for their signal, so only
 // guards and fencing protect the data.
 import assert from "node:assert/strict";
-import { acquireLocks, Election, type HeldLock, Mutex, ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import {
+  acquireLocks,
+  Election,
+  type HeldLock,
+  Mutex,
+  openSession,
+  ReadWriteLock,
+  Semaphore,
+  type SessionOptions,
+} from "../../../../recipes/index.ts";
 import { op } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, type Workload } from "./app.ts";
@@ -9,11 +18,13 @@ import { type App, changesOf, type Workload } from "./app.ts";
 type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "guard" | "commit" | "release">;
 type Wait = { readonly timeout?: number };
 
-const mutex = ({ client, options }: App, name: string) => new Mutex(client, `locks/${name}`, options);
-const readWrite = ({ client, options }: App) => new ReadWriteLock(client, "locks/rw", options);
+type Contender = Pick<App, "client" | "host" | "pick"> & { readonly options: { readonly session: SessionOptions } };
+
+const mutex = ({ client, options }: Contender, name: string) => new Mutex(client, `locks/${name}`, options);
+const readWrite = ({ client, options }: Contender) => new ReadWriteLock(client, "locks/rw", options);
 
 /** How each kind is acquired, and its holder's share of the lock. The shares of concurrent holders add up to at most 1. */
-const kinds: Record<string, readonly [share: number, acquire: (app: App, wait: Wait) => Promise<Owned>]> = {
+const kinds: Record<string, readonly [share: number, acquire: (app: Contender, wait: Wait) => Promise<Owned>]> = {
   mutex: [1, (app, wait) => mutex(app, app.pick(["x", "y"])).acquire(wait)],
   election: [1, (app, wait) => new Election(app.client, "locks/leader", app.options).campaign(app.host, wait)],
   read: [1 / 64, (app, wait) => readWrite(app).read.acquire(wait)],
@@ -32,8 +43,18 @@ interface Holder {
 const isOutOfOrder = (earlier: Holder, later: Holder): boolean =>
   earlier.name === later.name && earlier.share + later.share > 1 && later.token < earlier.token;
 
-export const locks: Workload = (cluster) => {
+export const locks: Workload = (cluster) => locksWith(cluster, {});
+
+/**
+ * The same with crash detection. A reset may end a session before its holder notices, so beliefs count only in a process
+ * without one. Guarded writes always count. The TTL outlasts every fault, so that an early revoke stands out.
+ */
+export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s", revokeOnDisconnect: true });
+
+function locksWith(cluster: SimCluster, session: SessionOptions): ReturnType<Workload> {
   const { scheduler, note } = cluster.world;
+  const mayLoseEarly = (app: App): boolean =>
+    session.revokeOnDisconnect === true && (app.wasReset || app.faults.drops > 0);
   /** From the acquisition to the last time at which the holder found its signal not aborted, in simulation time. */
   const beliefs: (Holder & { readonly fromMs: number; untilMs: number })[] = [];
 
@@ -43,7 +64,8 @@ export const locks: Workload = (cluster) => {
     const holders = owned.map(({ name, key, token }) => ({ name, key, token: Number(token), share }));
     const own = holders.map((holder) => ({ ...holder, fromMs: scheduler.nowMs, untilMs: -1 }));
     const observe = (): void => {
-      for (const [at, belief] of own.entries()) if (!owned[at]?.signal.aborted) belief.untilMs = scheduler.nowMs;
+      for (const [at, belief] of own.entries())
+        if (!owned[at]?.signal.aborted && !mayLoseEarly(app)) belief.untilMs = scheduler.nowMs;
     };
     beliefs.push(...own);
     observe();
@@ -65,6 +87,8 @@ export const locks: Workload = (cluster) => {
 
   async function use(app: App, kind: string, wait: Wait): Promise<void> {
     const [share, acquire] = kinds[kind] ?? [];
+    const options = { session: { ...app.options.session, ...session } };
+    const contender: Contender = { client: app.client, host: app.host, pick: (choices) => app.pick(choices), options };
     if (share === undefined || acquire === undefined) {
       const all = await acquireLocks(
         app
@@ -72,13 +96,23 @@ export const locks: Workload = (cluster) => {
             ["x", "y"],
             ["y", "x"],
           ])
-          .map((name) => mutex(app, name)),
+          .map((name) => mutex(contender, name)),
         wait,
       );
       return hold(app, kind, 1, all.locks, all).finally(() => all.release());
     }
-    const owned = await acquire(app, wait);
+    const owned = await acquire(contender, wait);
     return hold(app, kind, share, [owned], owned).finally(() => owned.release());
+  }
+
+  /** A session that runs out of time is lost by its deadline first, so `notFound` means that a member has revoked it. */
+  async function watchOwnSession(app: App): Promise<void> {
+    const own = await app.retry(() => openSession(app.client, session));
+    own.once("lost", ({ reason }) => {
+      if (reason !== "notFound") return;
+      if (mayLoseEarly(app)) note("session ended by a reset");
+      else cluster.fail(`a member ended the session of ${app.host}, whose connections were never reset`);
+    });
   }
 
   // One family per run, so that its holders contend.
@@ -88,7 +122,8 @@ export const locks: Workload = (cluster) => {
     run(app) {
       const chosen = (family ??= app.pick(families));
       const step = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: 300 }]));
-      return Promise.all([app.repeat(800, step), app.repeat(800, step)]);
+      const witness = session.revokeOnDisconnect === true && watchOwnSession(app);
+      return Promise.all([app.repeat(800, step), app.repeat(800, step), witness]);
     },
     async verify(app) {
       // The hosts keep their sessions, so a key that one of them left behind would block this forever.
@@ -105,7 +140,7 @@ export const locks: Workload = (cluster) => {
       verifyWrites(cluster);
     },
   };
-};
+}
 
 const sumOfShares = (holders: readonly Holder[]): number => holders.reduce((sum, { share }) => sum + share, 0);
 

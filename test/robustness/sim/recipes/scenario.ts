@@ -110,6 +110,8 @@ class RecipesScenario {
     "client crash": (host) => {
       host.app.process.kill();
       host.isDone = false;
+      // The kernel closes the sockets, unless the whole machine has failed.
+      if (this.#random.below(3) > 0) for (const route of host.routes) route.cut();
       return () => {
         host.app = this.#newApp(host.name, host.routes);
         this.#runWorkloads(host);
@@ -129,9 +131,9 @@ class RecipesScenario {
       const direction = pick(this.#random, ["toServer", "toClient"] as const);
       return this.#breakRoutes(host, (route) => route.blackhole(direction));
     },
-    "client refused": (host) => this.#breakRoutes(host, (route) => route.refuse()),
+    "client refused": (host) => this.#resetRoutes(host, (route) => route.refuse()),
     "client slow link": (host) => this.#breakRoutes(host, (route) => route.delay(this.#random.below(600))),
-    "client reset": (host) => this.#breakRoutes(host, (route) => route.cut()),
+    "client reset": (host) => this.#resetRoutes(host, (route) => route.cut()),
     "response lost": ({ app }) => void app.faults.holdResponse(this.#method()).drop(),
     "request delayed": ({ app }) => {
       const held = app.faults.holdRequest(this.#method());
@@ -146,6 +148,11 @@ class RecipesScenario {
 
   #method(): string {
     return pick(this.#random, ["KV/Txn", "KV/Txn", "KV/Txn", "KV/Txn", "KV/Txn (read)", "Lease/LeaseGrant"]);
+  }
+
+  #resetRoutes(host: Host, inject: (route: Route) => void): () => void {
+    host.app.wasReset = true;
+    return this.#breakRoutes(host, inject);
   }
 
   /** Breaks all routes of a host, or some. */

@@ -267,6 +267,8 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",
   "/quoratepb.JoinTokens/TokenRevoke",
+  // In test/recipes/crash-detection.test.ts.
+  "/quoratepb.LeaseBinding/Bind",
   // In ../history.test.ts.
   "/quoratepb.History/RevisionAt",
   "/quoratepb.History/Attribute",

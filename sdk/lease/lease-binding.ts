@@ -1,0 +1,127 @@
+// Keeps a lease bound to one of the client's connections, so that the cluster revokes it soon after this process has
+// crashed. proto/internal/quoratepb/binding.proto defines the protocol.
+//
+// A member cannot tell a crash from any other closing of the socket. The client therefore retains the socket of a binding
+// until a later binding has made it void, even if it has given up on that connection.
+import { BindRequest, BindResponse } from "../../proto/gen/quoratepb/binding.ts";
+import { bindMethod } from "../call/methods.ts";
+import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import type { Ready } from "../connection/endpoint-pool.ts";
+import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
+import { ClientError, StoreMismatchError } from "../errors.ts";
+import { onAbort } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/clock.ts";
+import type { Logger } from "../logger.ts";
+import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
+
+export interface LeaseBindingOptions {
+  readonly invoker: UnaryInvoker;
+  readonly logger: Logger;
+  /** Aborts when the client closes. */
+  readonly closing: AbortSignal;
+  readonly renewSoon: (lease: LeaseHandle) => void;
+}
+
+const retryBackoff = { initialMs: 20, maxMs: 1000 };
+
+export class LeaseBinding {
+  readonly #options: LeaseBindingOptions;
+  readonly #lease: LeaseHandle;
+  readonly #graceMs: number;
+  /** Releases the socket of the last confirmed binding. */
+  #releaseSocket: (() => void) | undefined;
+  /** Consecutive attempts that ended without a binding. */
+  #failures = 0;
+  #hasWarned = false;
+
+  constructor(options: LeaseBindingOptions, lease: LeaseHandle, graceMs: number) {
+    this.#options = options;
+    this.#lease = lease;
+    this.#graceMs = graceMs;
+  }
+
+  /** Binds the lease again whenever its binding ends. Resolves once the lease is lost. */
+  async run(): Promise<void> {
+    const { invoker, closing } = this.#options;
+    const lease = this.#lease;
+    const { signal } = lease;
+    while (!signal.aborted) {
+      try {
+        await this.#attempt(await invoker.pool.acquire(lease.ttlMs, signal));
+      } catch (error) {
+        // The keepalives report a cluster that is unreachable or was replaced, and a login that fails.
+        if (!(error instanceof CallFailure) && !(error instanceof ClientError)) throw error;
+      }
+      if (this.#failures++ === 0) continue;
+      await sleep(invoker.clock, backoffMs(retryBackoff, this.#failures - 1, invoker.random), signal, { ref: false });
+    }
+    // The lease outlives its deadline on the server, and a registration relies on that time to move to its next session.
+    if (lease.lost?.reason === "deadline") await sleep(invoker.clock, lease.ttlMs, closing, { ref: false });
+    this.#releaseSocket?.();
+  }
+
+  async #attempt(ready: Ready): Promise<void> {
+    const { invoker, logger } = this.#options;
+    const { endpoint, connection } = ready;
+    const lease = this.#lease;
+    const { metadata, token } = await invoker.metadata({ signal: lease.signal });
+    const failure = await this.#bind(ready, { ...metadata, hasleader: "true" });
+    if (failure === undefined || lease.signal.aborted) return;
+    if (isTokenRejected(failure)) invoker.invalidateToken(token);
+    else if (isTransient(failure)) {
+      if (endpoint.connection === connection) invoker.pool.fail(endpoint, failure);
+      // If the connection was reset, the grace period is running.
+      if (failure.progress === "sent" && this.#releaseSocket !== undefined) lease.markLate();
+    } else if (toClientError(failure, "read", undefined).code === "LEASE_NOT_FOUND") {
+      lease.markLost("notFound", "it has expired or was revoked, possibly because its connection was closed");
+    } else {
+      const fields = { lease: formatLeaseId(lease.id), endpoint: endpoint.address.url, reason: failure.message };
+      if (!this.#hasWarned) logger.warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
+      this.#hasWarned = true;
+      // This is etcd, a proxy or an older member. Another connection may lead to a member that has the service.
+      while (failure.status === grpcStatus.unimplemented && connection.isUsable && !lease.signal.aborted)
+        await sleep(invoker.clock, lease.ttlMs / 3, lease.signal, { ref: false });
+    }
+  }
+
+  /** Resolves when the stream has ended: with the failure, unless the binding became void or the lease was lost. */
+  async #bind({ endpoint, connection }: Ready, metadata: Record<string, string>): Promise<CallFailure | undefined> {
+    const { invoker, renewSoon } = this.#options;
+    const lease = this.#lease;
+    let end!: (failure?: CallFailure) => void;
+    const ended = new Promise<CallFailure | undefined>((resolve) => {
+      end = resolve;
+    });
+    const onMessage = (message: Uint8Array): void => {
+      timer.cancel();
+      try {
+        invoker.guard.check(BindResponse.decode(message).header, endpoint.address.url, "notApplied");
+      } catch (error) {
+        if (!(error instanceof StoreMismatchError)) throw error;
+        end(streamEnded());
+        return;
+      }
+      const releasePrevious = this.#releaseSocket;
+      this.#releaseSocket = connection.retainSocket();
+      releasePrevious?.();
+      call.write(new Uint8Array(0));
+      this.#failures = 0;
+      if (lease.state === "suspended") renewSoon(lease);
+    };
+    const call = connection.stream(bindMethod.path, metadata, { onMessage, onEnd: end });
+    const timer = invoker.clock.setTimer(lease.ttlMs / 3, () =>
+      end(new CallFailure(grpcStatus.unavailable, "binding a lease timed out", "sent")),
+    );
+    const stopListening = onAbort(lease.signal, () => end());
+    call.write(BindRequest.encode({ ID: lease.id, graceMs: this.#graceMs }).finish());
+    try {
+      return await ended;
+    } finally {
+      timer.cancel();
+      stopListening();
+      call.cancel();
+    }
+  }
+}

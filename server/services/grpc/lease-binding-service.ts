@@ -1,0 +1,90 @@
+// The LeaseBinding service. proto/internal/quoratepb/binding.proto defines the protocol.
+import { ServerError, Status } from "nice-grpc-common";
+import { type BindRequest, type BindResponse, LeaseBindingDefinition } from "../../../proto/gen/quoratepb/binding.ts";
+import { isAbortError } from "../../lib/abort.ts";
+import type { LeaseBinding } from "../../replica/lease-bindings.ts";
+import { StateError } from "../../state/errors.ts";
+import { type CallContext, isProxied } from "../../transport/call-context.ts";
+import { abortKindOf } from "../../transport/grpc/grpc-status.ts";
+import type { Caller } from "../auth/caller.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
+import { RequestStream } from "./request-stream.ts";
+import { ResponseStream } from "./response-stream.ts";
+import type { ServiceOptions } from "./service-options.ts";
+
+const minGraceMs = 100;
+
+export function createLeaseBindingService(options: ServiceOptions): BoundService {
+  return bindService(LeaseBindingDefinition, {
+    bind: options.interceptor.stream("/quoratepb.LeaseBinding/Bind", (requests, context, caller) =>
+      serveStream(options, requests, context, caller),
+    ),
+  });
+}
+
+function serveStream(
+  { replica, header }: ServiceOptions,
+  requests: AsyncIterable<BindRequest>,
+  context: CallContext,
+  caller: Caller,
+): AsyncIterable<BindResponse> {
+  // The connection would be the proxy's, and its loss would end the leases of all clients behind it.
+  if (isProxied(context.metadata))
+    throw new ServerError(Status.UNIMPLEMENTED, "failed to bind a lease: the call came through a proxy");
+  const { leaseBindings, machine } = replica;
+  const unsent: BindResponse[] = [];
+  let binding: LeaseBinding | undefined;
+  let requestStream: RequestStream<BindRequest> | undefined;
+  let state: "new" | "binding" | "confirmed" | "ended" = "new";
+  const isEnded = (): boolean => state === "ended";
+  const responses = new ResponseStream<BindResponse>({
+    signal: context.signal,
+    next: () => unsent.shift(),
+    onSent: () => undefined,
+    onEnd: () => {
+      const isCrash = state === "confirmed" && abortKindOf(context.signal) === "disconnected";
+      state = "ended";
+      requestStream?.stop();
+      if (binding === undefined) return;
+      if (isCrash) void leaseBindings.onDisconnected(binding);
+      else leaseBindings.unbind(binding);
+    },
+  });
+  const bind = async ({ ID: id, graceMs }: BindRequest): Promise<void> => {
+    // Another member may have granted the lease.
+    if (!machine.leases.has(id)) await replica.readBarrier();
+    if (isEnded()) return;
+    caller.check({ kind: "lease-revoke", id, expiry: undefined });
+    const lease = machine.leases.get(id);
+    if (lease === undefined) throw new StateError("lease-not-found");
+    if (graceMs < minGraceMs || graceMs >= lease.ttlSeconds * 1000) {
+      const cause = `the grace period must be at least ${minGraceMs} ms and less than the TTL, but is ${graceMs} ms`;
+      throw new ServerError(Status.INVALID_ARGUMENT, `failed to bind a lease: ${cause}`);
+    }
+    binding = await leaseBindings.bind(lease, {
+      graceMs,
+      principal: caller.principal,
+      address: context.peer,
+      onEnd: (reason) => responses.end(reason === "revoked" ? new StateError("lease-not-found") : undefined),
+    });
+    if (binding === undefined) return;
+    if (isEnded()) return leaseBindings.unbind(binding);
+    unsent.push({ header: header.fields() });
+    responses.wake();
+  };
+  requestStream = new RequestStream(requests, {
+    take: (request) => {
+      if (state === "new") {
+        state = "binding";
+        bind(request).catch((error: unknown) => responses.end(error));
+      } else if (state === "binding" && binding !== undefined) state = "confirmed";
+      else throw new ServerError(Status.INVALID_ARGUMENT, "failed to bind a lease: unexpected request");
+      return true;
+    },
+    // An aborted call also fails its request stream, possibly before its signal shows why.
+    onEnd: (error) => {
+      if (!isAbortError(error)) responses.end(error);
+    },
+  });
+  return responses;
+}

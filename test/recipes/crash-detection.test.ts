@@ -1,0 +1,287 @@
+// The session option `revokeOnDisconnect`: what ends a session early, and what must not.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { BindRequest } from "../../proto/gen/quoratepb/binding.ts";
+import { Mutex, openSession, Registry } from "../../recipes/index.ts";
+import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
+import { leaderOf } from "../robustness/sim/world.ts";
+import { LocalCluster } from "../support/local-cluster.ts";
+import { repositoryRoot } from "../support/paths.ts";
+import { launchNode } from "../support/process.ts";
+import { type Simulation, simulate } from "../support/simulation.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget } from "./support.ts";
+
+/** No test waits for this TTL, so only the option can end a session. */
+const options = { ttl: "4m", revokeOnDisconnect: true } as const;
+const bindPath = "/quoratepb.LeaseBinding/Bind";
+
+const exists = async (observer: Client, id: bigint): Promise<boolean> =>
+  (await observer.lease.timeToLive(id)) !== undefined;
+
+/** Opens a session in a client that is connected to a follower, and can reach `reach` members. */
+async function setUp({ start, connect, route, world }: Simulation, reach: 1 | 3, more: Partial<ClientOptions> = {}) {
+  const leader = leaderOf(world)!;
+  const members = [...[...world.members.values()].filter((member) => member !== leader), leader];
+  const routes = members.slice(0, reach).map((member) => route(member));
+  const endpoints = routes.map(({ endpoint }) => endpoint);
+  const holder = await start({ endpoints, loadBalancingPolicy: "pickFirst", ...more });
+  const session = await openSession(holder.client, options);
+  const observer = await connect({ endpoints: members.map((member) => route(member).endpoint) });
+  await sleep(200);
+  const crash = (): void => {
+    holder.process.kill();
+    for (const each of routes) each.cut();
+  };
+  /** The session has survived, and is bound again: it ends within a second of a crash. */
+  const assertBound = async (): Promise<void> => {
+    await sleep(10_000);
+    assert.deepEqual([session.state, await exists(observer, session.id)], ["held", true]);
+    crash();
+    await sleep(450);
+    assert(await exists(observer, session.id), "revoked within the grace period");
+    await sleep(500);
+    assert(!(await exists(observer, session.id)), "not revoked after a crash");
+  };
+  return { ...holder, session, observer, routes, first: routes[0]!, members, leader, crash, assertBound };
+}
+
+simulate("a crash ends the session after the grace period", async (simulation) => {
+  await (await setUp(simulation, 3)).assertBound();
+});
+
+for (const reach of [1, 3] as const) {
+  simulate(`a client that returns after a reset keeps its session, with ${reach} endpoints`, async (simulation) => {
+    const { first, session, assertBound } = await setUp(simulation, reach);
+    const states: string[] = [];
+    session.on("state", (state) => states.push(state));
+    first.cut();
+    await sleep(400);
+    assert.deepEqual(states, ["suspended", "held"]);
+    await assertBound();
+  });
+
+  for (const directions of ["both", "toClient", "toServer"] as const) {
+    simulate(`a silent partition keeps the session: ${directions}, with ${reach} endpoints`, async (simulation) => {
+      const { routes, assertBound } = await setUp(simulation, reach);
+      for (const route of routes) route.blackhole(directions);
+      await sleep(20_000);
+      for (const route of routes) route.heal();
+      await assertBound();
+    });
+  }
+
+  for (const fault of ["kill", "stop", "pause"] as const) {
+    simulate(`a ${fault} of the client's member keeps the session, with ${reach} endpoints`, async (simulation) => {
+      const { first, assertBound } = await setUp(simulation, reach);
+      const { member } = first;
+      const { process } = member.life!;
+      if (fault === "kill") member.crash("kill");
+      else if (fault === "stop") await member.stop();
+      else process.pause();
+      await sleep(10_000);
+      if (fault === "pause") process.resume();
+      else member.start();
+      await assertBound();
+    });
+  }
+}
+
+simulate("a leader change keeps the session, and its binding", async (simulation) => {
+  const { leader, assertBound } = await setUp(simulation, 1);
+  leader.crash("power");
+  await assertBound();
+});
+
+simulate("the grace period starts again if there is no leader to return to", async (simulation) => {
+  const { leader, first, assertBound } = await setUp(simulation, 1);
+  leader.life!.process.pause();
+  first.cut();
+  await assertBound();
+});
+
+simulate("a reset that the member notices after the client has moved keeps the session", async (simulation) => {
+  const { first, assertBound } = await setUp(simulation, 3);
+  const { process } = first.member.life!;
+  process.pause();
+  first.cut();
+  await sleep(5000);
+  process.resume();
+  await assertBound();
+});
+
+simulate("a delayed request to bind does not end the session", async (simulation) => {
+  const { client, session, stall, observer, members, assertBound } = await setUp(simulation, 3);
+  const route = simulation.route(members[1]);
+  const late = await simulation.start();
+  const stalled = stall(2000);
+  // The holder cannot bind again meanwhile, so an unconfirmed binding would end its session.
+  const { signal } = new AbortController();
+  const transport = await late.faults.dial(route.endpoint, undefined as never)(signal, () => undefined);
+  async function* requests(): AsyncGenerator<Uint8Array> {
+    yield BindRequest.encode({ ID: session.id, graceMs: 500 }).finish();
+    await stalled;
+  }
+  await transport.stream(bindPath, requests(), {}, signal).next();
+  route.cut();
+  await stalled;
+  assert(await exists(observer, session.id));
+  await client.kv.put("still", "running");
+  await assertBound();
+});
+
+simulate("a client that returns too late learns of its loss at once, and its commits fail", async (simulation) => {
+  const { client, first, session, observer } = await setUp(simulation, 1);
+  const held = await new Mutex(client, "lock", { session }).acquire();
+  const guarded = held.guard(client.txn().then());
+  first.refuse();
+  const next = await new Mutex(observer, "lock").acquire({ timeout: 1000 });
+  assert(next.token > held.token);
+  assert.equal(session.state, "suspended");
+  first.heal();
+  await sleep(1500);
+  assert.equal(session.lost?.reason, "notFound");
+  assert.equal((await guarded.commit()).succeeded, false);
+});
+
+simulate("without the option, and after `detach`, only the TTL ends a lease", async (simulation) => {
+  const { client, observer, crash } = await setUp(simulation, 1);
+  const plain = await client.lease.open({ ttl: options.ttl });
+  const detached = await client.lease.open(options);
+  await sleep(200);
+  detached.detach();
+  await sleep(200);
+  crash();
+  await sleep(10_000);
+  assert.deepEqual([await exists(observer, plain.id), await exists(observer, detached.id)], [true, true]);
+});
+
+simulate("a client that keeps moving leaves no sockets behind", async (simulation) => {
+  const { client, routes } = await setUp(simulation, 3);
+  const openCount = (): number => routes.reduce((sum, { open }) => sum + open.size, 0);
+  for (const route of [...routes, ...routes]) {
+    route.blackhole("toClient");
+    await sleep(15_000);
+    route.heal();
+  }
+  await sleep(1000);
+  assert.equal(openCount(), 1);
+  await client.close();
+  await sleep(1000);
+  assert.equal(openCount(), 0);
+});
+
+simulate("invalid values are rejected before a lease is granted", async ({ connect }) => {
+  const client = await connect();
+  for (const [revokeOnDisconnect, message] of [
+    [{ grace: 99 }, /invalid grace: expected at least 100 ms and less than 15000 ms, got 99 ms/],
+    [{ grace: "15s" }, /invalid grace/],
+    [{ gracePeriod: "1s" }, /gracePeriod/],
+    ["1s", /invalid revokeOnDisconnect/],
+    [null, /invalid revokeOnDisconnect/],
+  ] as const) {
+    const session = { revokeOnDisconnect } as never;
+    await assert.rejects(openSession(client, session), { code: "INVALID_ARGUMENT", message });
+    assert.throws(() => new Mutex(client, "lock", { session }), { code: "INVALID_ARGUMENT", message });
+  }
+  assert.deepEqual(await client.lease.list(), []);
+});
+
+/** Resolves once the client has bound `count` more leases. A confirmation is sent before any later call. */
+function countingBindings() {
+  let count = 0;
+  const middleware: NonNullable<ClientOptions["middleware"]>[number] = async function* (call, callOptions) {
+    if (!call.responseStream || call.method.path !== bindPath) return yield* call.next(call.request, callOptions);
+    const responses = call.next(call.request, callOptions);
+    for await (const response of responses) {
+      yield response;
+      count++;
+    }
+    return undefined as never;
+  };
+  return { middleware: [middleware], reach: (wanted: number) => waitFor(`binding ${wanted}`, () => count >= wanted) };
+}
+
+test("SIGKILL frees a lock and removes an instance, on three members with auth", async () => {
+  await using cluster = await LocalCluster.start(3);
+  await using root = await cluster.connectAsRoot();
+  await root.auth.roles.add("app");
+  await root.auth.roles.grantPermission("app", "readwrite", { prefix: "" });
+  await root.auth.users.add("app", "secret");
+  await root.auth.users.grantRole("app", "app");
+  const packageUrl = pathToFileURL(`${repositoryRoot}/dist/recipes/everything.js`).href;
+  const program = `import { connect, Mutex, Registry } from ${JSON.stringify(packageUrl)};
+    const credentials = { username: "app", password: "secret" };
+    const client = await connect({ endpoints: ${JSON.stringify(cluster.endpoints)}, credentials });
+    const session = ${JSON.stringify(options)};
+    await new Registry(client, { session }).register({ service: "api", address: "a:1" });
+    await new Mutex(client, "lock", { session }).acquire();
+    // The binding was proposed before these writes, so it has been confirmed before the last one.
+    await client.kv.put("ready", "");
+    client.ref();
+    console.log("ready");`;
+  const child = launchNode(["--input-type=module", "-e", program]);
+  try {
+    await child.waitForOutput("ready");
+    await using resolver = await new Registry(root).resolve("api");
+    assert.equal(resolver.endpoints.length, 1);
+    const acquiring = new Mutex(root, "lock").acquire({ timeout: "1m" });
+    await child.kill();
+    await acquiring;
+    await waitFor("the removal", async () => (await new Registry(root).inspect("api")).length === 0);
+    const counts = () => Promise.all([0, 1, 2].map((i) => cluster.metric(i, "quorate_lease_disconnect_revokes_total")));
+    await waitFor("the metric", async () => (await counts()).includes(1));
+  } finally {
+    await child.kill();
+  }
+});
+
+test("a binding has only its caller's permissions, even for keys that are attached later", async () => {
+  await using cluster = await LocalCluster.start(1);
+  await using root = await cluster.connectAsRoot();
+  await root.auth.users.add("guest", "secret");
+  await using proxy = await TcpProxy.start(cluster.endpoints[0]!);
+  const { middleware, reach } = countingBindings();
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const credentials = { username: "guest", password: "secret" };
+  await using guest = await connect({ endpoints: proxy.endpoint, credentials, middleware, logger });
+  const lease = await guest.lease.open(options);
+  await reach(1);
+  await guest.lease.timeToLive(lease.id);
+  await root.kv.put("protected", "", { leaseId: lease.id });
+  proxy.cut();
+  await waitFor("the denied binding", () => warnings.some((text) => /"lease".*permission denied/.test(text)));
+  await waitFor("the denial", () => cluster.logged("failed to revoke the lease of a disconnected client").length > 0);
+  assert.notEqual(await root.kv.get("protected"), undefined);
+  lease.detach();
+});
+
+eachTarget((world) => {
+  test("the option works on Quorate, and only warns on etcd", async () => {
+    await using proxy = await TcpProxy.start(world.server.endpoint);
+    const { middleware, reach } = countingBindings();
+    const warnings: string[] = [];
+    const logger = { debug() {}, info() {}, error() {}, warn: (_: object, text: string) => warnings.push(text) };
+    const [client, observer] = [
+      await world.connect({ endpoints: proxy.endpoint, middleware, logger }),
+      await world.connect(),
+    ];
+    const session = await openSession(client, options);
+    if (world.target.name === "etcd") {
+      await waitFor("the warning", () => warnings.length > 0);
+      assert.deepEqual(warnings, ["failed to enable revokeOnDisconnect; only the TTL applies"]);
+      assert.equal(session.state, "held");
+      await session.close();
+      return;
+    }
+    await reach(1);
+    await client.lease.timeToLive(session.id);
+    await proxy.refuse();
+    await waitFor("the revoke", async () => !(await exists(observer, session.id)));
+    await proxy.accept();
+    await waitFor("the loss", () => session.state === "lost");
+  });
+});
