@@ -404,7 +404,13 @@ function lagging({ address }: Endpoint, revisionSeen: bigint): CallFailure {
 }
 
 const noMetadata: Metadata = {};
-const withToken = (token: string | undefined): Metadata => (token ? { token } : noMetadata);
+let lastMetadata: Metadata = noMetadata;
+
+/** Reuses the object while the token is the same, because a pipeline validates and compares any other. */
+function withToken(token: string | undefined): Metadata {
+  if (!token) return noMetadata;
+  return lastMetadata["token"] === token ? lastMetadata : (lastMetadata = { token });
+}
 
 /** Converts a call's `timeout` option to milliseconds. */
 export const timeoutMsOf = (timeout: CallOptions["timeout"], defaultMs: number): number =>

@@ -27,8 +27,12 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Encodes a key. Rejects lone surrogates, which would map different strings to the same key. */
 export function keyBytes(key: Key): Uint8Array {
   if (typeof key !== "string") return key;
+  return encodeText(checkKey(key));
+}
+
+function checkKey(key: string): string {
   if (!isWellFormed(key)) throw new InvalidArgumentError("invalid key: a lone surrogate cannot be encoded as UTF-8");
-  return encodeText(key);
+  return key;
 }
 
 /** Encodes UTF-8. Short ASCII text is copied here, because V8 allocates up to 64 bytes much faster than TextEncoder does. */
@@ -69,7 +73,7 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
 /** Copies byte keys, so that the caller may reuse its buffers. */
 export function copyOfKeys<Keys extends KeyOrRange>(keys: Keys): Keys;
 export function copyOfKeys(keys: KeyOrRange): KeyOrRange {
-  const copy = (key: Key): Key => (typeof key === "string" ? key : Uint8Array.from(key));
+  const copy = (key: Key): Key => (typeof key === "string" ? checkKey(key) : Uint8Array.from(key));
   if (!isRange(keys)) return copy(keys);
   if ("prefix" in keys) return { prefix: copy(keys.prefix) };
   if ("all" in keys) return { all: true };

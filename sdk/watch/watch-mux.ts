@@ -55,7 +55,12 @@ interface OpenStream {
   readonly token: string | undefined;
   /** The member has been checked for a store mismatch. */
   isVerified: boolean;
+  /** The IDs of the create requests without a response, oldest first, including those of watches that were detached. */
+  readonly unanswered: Set<bigint>;
 }
+
+/** How long a stream without watches stays open. A contended lock needs a watch per acquisition, and a stream costs more. */
+const lingerMs = 1000;
 
 const restartBackoff = { initialMs: 50, maxMs: 1000 };
 /** The watch ID of responses to a progress request, which apply to all watches. */
@@ -67,6 +72,7 @@ export class WatchMux {
   readonly #connectTimeoutMs: number;
   readonly #confirmMs: number;
   #confirmTimer: Timer | undefined;
+  #lingerTimer: Timer | undefined;
   readonly #closing = new AbortController();
   readonly #attached = new Map<bigint, Attached>();
   readonly #ids = new Map<MuxWatcher, bigint>();
@@ -110,7 +116,11 @@ export class WatchMux {
     if (id === undefined) return;
     this.#forget(id, watcher);
     this.#send({ $case: "cancelRequest", value: { watchId: id } });
-    if (this.#attached.size === 0) this.#endStream();
+    if (this.#attached.size > 0) return;
+    this.#lingerTimer?.cancel();
+    this.#lingerTimer = this.#invoker.clock.setTimer(lingerMs, () => {
+      if (this.#attached.size === 0) this.#endStream();
+    });
   }
 
   /** Requests a progress notification. The server sends one only if all watches on the stream are caught up. */
@@ -121,6 +131,7 @@ export class WatchMux {
   close(): void {
     this.#closing.abort();
     this.#confirmTimer?.cancel();
+    this.#lingerTimer?.cancel();
     this.#endStream();
     this.#attached.clear();
     this.#ids.clear();
@@ -147,6 +158,7 @@ export class WatchMux {
     // Fragmentation keeps a very large revision within the message size limit.
     const value = { ...attached.watcher.createRequest(), watchId, fragment: true };
     attached.startRevision = value.startRevision;
+    this.#stream?.unanswered.add(watchId);
     this.#send({ $case: "createRequest", value });
     this.#expectCreated();
   }
@@ -197,7 +209,7 @@ export class WatchMux {
           onEnd: (failure) => this.#onEnd(failure ?? streamEnded(), stream),
         },
       );
-      const stream: OpenStream = { call, ready, token, isVerified: false };
+      const stream: OpenStream = { call, ready, token, isVerified: false, unanswered: new Set() };
       this.#stream = stream;
       for (const [id, attached] of this.#attached) this.#sendCreate(id, attached);
     } catch (error) {
@@ -218,7 +230,7 @@ export class WatchMux {
   #onEnd(failure: CallFailure, stream: OpenStream): void {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
-    if (this.#closing.signal.aborted) return;
+    if (this.#closing.signal.aborted || this.#attached.size === 0) return;
     this.#interrupted();
     this.#failures += 1;
     const endpoint = stream.ready.endpoint;
@@ -262,10 +274,13 @@ export class WatchMux {
       for (const attached of this.#attached.values()) this.#onProgress(attached, response);
       return;
     }
-    const attached = this.#attached.get(response.watchId);
-    // Either the watch was canceled locally, or its creation was rejected, which etcd reports with watch ID -1.
-    if (attached === undefined) this.#onUnknown(response, stream);
-    else if (response.canceled) this.#onCanceled(response.watchId, attached, response, stream);
+    // A rejected create request has the watch ID -1. Responses are in order, so it is the oldest unanswered one.
+    const [id = response.watchId] = response.watchId === everyWatch && response.created ? stream.unanswered : [];
+    stream.unanswered.delete(id);
+    const attached = this.#attached.get(id);
+    // The watch was canceled locally.
+    if (attached === undefined) return;
+    if (response.canceled) this.#onCanceled(id, attached, response, stream);
     else if (response.created) this.#onCreated(attached, response, stream);
     else if (response.events.length > 0 || attached.fragments.length > 0) this.#onEvents(attached, response);
     else this.#onProgress(attached, response);
@@ -330,19 +345,6 @@ export class WatchMux {
   /** Whether the token was rejected and can be replaced. The rejection of a fixed token is final. */
   #isTokenStale(failure: CallFailure): boolean {
     return isTokenRejected(failure) && this.#invoker.canRenewToken;
-  }
-
-  /**
-   * A rejected create request carries no watch ID. Responses are in order, so it belongs to the oldest unconfirmed
-   * watch.
-   */
-  #onUnknown(response: WatchResponse, stream: OpenStream): void {
-    if (!(response.created && response.canceled)) return;
-    for (const [id, attached] of this.#attached) {
-      if (attached.isCreated) continue;
-      this.#onCanceled(id, attached, response, stream);
-      return;
-    }
   }
 
   #restart(stream: OpenStream, failure: CallFailure): void {

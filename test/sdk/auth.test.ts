@@ -57,6 +57,12 @@ eachTarget(
 
       await using watch = app.watch({ prefix: "app/" });
       await watch.ready;
+      // The rejection of a closed watch has no watch ID, and must not be taken for that of the next watch.
+      const closed = app.watch("other", { startRevision: 1n, resync: "error" });
+      await Promise.resolve();
+      await closed.close();
+      await using next = app.watch("app/a", { startRevision: 1n, resync: "error" });
+      await next.ready;
       const lease = await app.lease.open({ ttl: "20s" });
       await app.kv.put("app/leased", "x", { leaseId: lease.id });
       assert.equal((await watch.next()).value?.events[0]?.key, "app/leased");

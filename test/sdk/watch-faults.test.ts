@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { compare, op } from "../../sdk/index.ts";
+import { simulate } from "../support/simulation.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { waitFor } from "../support/wait.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { eachTarget } from "./harness.ts";
 
 eachTarget((world) => {
@@ -82,4 +83,24 @@ eachTarget((world) => {
       ],
     );
   });
+});
+
+simulate("consecutive watches share a stream, which closes soon after the last one", async ({ connect, world }) => {
+  const client = await connect();
+  const streams = (): number =>
+    [...world.members.values()].reduce((sum, { core }) => sum + core!.hub.counts.streams, 0);
+  for (let i = 0; i < 3; i++) {
+    await using watch = client.watch("key");
+    await watch.ready;
+    await watch.close();
+    await sleep(600);
+    assert.equal(streams(), 1);
+  }
+  await sleep(600);
+  assert.equal(streams(), 0);
+});
+
+test("an operation with an invalid key throws when it is built", () => {
+  assert.throws(() => op.put("\ud800", "value"), /lone surrogate/);
+  assert.throws(() => compare("\ud800").value("==", "value"), /lone surrogate/);
 });
