@@ -82,7 +82,7 @@ export class LeaseBinding {
       this.#hasWarned = true;
       // This is etcd, a proxy or an older member. Another connection may lead to a member that has the service.
       while (failure.status === grpcStatus.unimplemented && connection.isUsable && !lease.signal.aborted)
-        await sleep(invoker.clock, lease.ttlMs / 3, lease.signal, { ref: false });
+        await sleep(invoker.clock, retryBackoff.maxMs, lease.signal, { ref: false });
     }
   }
 

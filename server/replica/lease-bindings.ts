@@ -43,6 +43,8 @@ export interface LeaseBinding {
 
 /** A grace period that ends this late is repeated, because the client's return may be unread in a socket. */
 const stallMs = 200;
+/** The minimum length of a repeated grace period, because a client that found no leader is in backoff. */
+const repeatedGraceMs = 5000;
 
 export class LeaseBindings {
   readonly #options: LeaseBindingsOptions;
@@ -87,9 +89,11 @@ export class LeaseBindings {
     const { clock, logger } = this.#options;
     const { lease, holder } = binding;
     const fields = { lease: lease.id.toString(16), address: holder.address };
-    for (const endMs = clock.nowMs() + lease.ttlSeconds * 1000; this.#isCurrent(binding) && clock.nowMs() < endMs; ) {
+    const endMs = clock.nowMs() + lease.ttlSeconds * 1000;
+    for (let attempt = 0; this.#isCurrent(binding) && clock.nowMs() < endMs; attempt++) {
+      const graceMs = attempt === 0 ? holder.graceMs : Math.max(holder.graceMs, repeatedGraceMs);
       try {
-        if (!(await this.#waitForGracePeriod(holder.graceMs)) || !this.#isCurrent(binding)) continue;
+        if (!(await this.#waitForGracePeriod(graceMs)) || !this.#isCurrent(binding)) continue;
         const { result } = await this.#options.revoke(lease.id, holder.principal, holder.address);
         if (result.kind === "lease-revoke") {
           this.#revoked.add(1);

@@ -96,9 +96,10 @@ simulate("a leader change keeps the session, and its binding", async (simulation
 });
 
 simulate("the grace period starts again if there is no leader to return to", async (simulation) => {
-  const { leader, first, assertBound } = await setUp(simulation, 1);
+  const { leader, first, assertBound } = await setUp(simulation, 3);
   leader.life!.process.pause();
-  first.cut();
+  // The client's own member would notice its return without a leader.
+  first.refuse();
   await assertBound();
 });
 
