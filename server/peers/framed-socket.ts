@@ -29,6 +29,9 @@ export interface FramedSocketHandler {
   onClosed(reason: Error | undefined): void;
 }
 
+// Captured at load time, so that fake timers do not affect the server; see lib/microtask.ts.
+const { nextTick } = process;
+
 export class FramedSocket {
   readonly #socket: Socket;
   readonly #handler: FramedSocketHandler;
@@ -63,8 +66,16 @@ export class FramedSocket {
     writePayload(writer);
     writer.patchUint32(0, writer.length - headerBytes);
     writer.patchUint32(4, writer.checksum(headerBytes));
+    if (kind === "request" || kind === "response") this.#corkForTick();
     this.#socket.write(writer.take());
     return true;
+  }
+
+  /** Forwarded lease renewals come in batches, and would otherwise cost a system call each. */
+  #corkForTick(): void {
+    if (this.#socket.writableCorked > 0) return;
+    this.#socket.cork();
+    nextTick(() => this.#socket.uncork());
   }
 
   #onData(chunk: Buffer): void {

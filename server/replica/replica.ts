@@ -162,7 +162,7 @@ export class Replica {
   }
 
   #createReadIndex({ clock, metrics }: ReplicaOptions, timeoutMs: number, appliedIndex: () => number): ReadIndex {
-    const isSingleMemberLeader = () => this.#isSingleMemberLeader;
+    const isSingleMemberLeader = () => this.isSingleMemberLeader;
     const schedule = () => this.#readyLoop.schedule();
     return new ReadIndex({ node: this.#node, clock, metrics, timeoutMs, appliedIndex, isSingleMemberLeader, schedule });
   }
@@ -500,7 +500,7 @@ export class Replica {
   }
 
   /** A leader with learners does not count: one may have served an entry that this member has not applied yet. */
-  get #isSingleMemberLeader(): boolean {
+  get isSingleMemberLeader(): boolean {
     const { role, term } = this.#roleState;
     return role === "leader" && this.machine.appliedTerm === term && !this.#isClosed && this.#membership.isSingleMember;
   }

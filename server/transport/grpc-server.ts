@@ -22,6 +22,7 @@ import type { HttpHandler } from "./http/http-handler.ts";
 import { FlushQueue } from "./http2/flush-queue.ts";
 import { H2Connection } from "./http2/h2-connection.ts";
 import type { H2Stream, StreamOwner } from "./http2/h2-stream.ts";
+import { InputQueue } from "./http2/input-queue.ts";
 import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
 import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
@@ -74,6 +75,7 @@ export class GrpcServer {
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
   readonly #flushQueue: FlushQueue;
+  readonly #inputQueue: InputQueue;
   readonly #pacer: SendPacer;
   readonly #pools: TransportPools;
   #isSweeping = false;
@@ -89,6 +91,7 @@ export class GrpcServer {
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
     this.#flushQueue = new FlushQueue(this.#clock);
+    this.#inputQueue = new InputQueue(this.#clock);
     this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
     this.#pools = options.pools ?? createPools(this.limits);
   }
@@ -157,6 +160,7 @@ export class GrpcServer {
       clock: this.#clock,
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
+      inputQueue: this.#inputQueue,
       sendQuota,
       socketPool: this.#pools.sockets,
       streamBudgets: {

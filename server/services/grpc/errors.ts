@@ -3,6 +3,7 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import type { Logger } from "../../lib/logger.ts";
+import { withoutStack } from "../../lib/without-stack.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
 import { CorruptRecordError, QuotaExceededError, StateError, type StateErrorCode } from "../../state/errors.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
@@ -182,7 +183,7 @@ export function toServerError(error: unknown, logger: Logger): ServerError {
   const status = wireStatusOf(error);
   if (error instanceof CorruptRecordError)
     logger.log("error", "failed to read a corrupt record", { error: error.message });
-  if (status !== undefined) return new ServerError(status[0], status[1]);
+  if (status !== undefined) return withoutStack(() => new ServerError(status[0], status[1]));
   logger.log("error", "unexpected error while handling a request", {
     error: error instanceof Error ? error.stack : String(error),
   });

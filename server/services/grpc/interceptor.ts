@@ -1,9 +1,10 @@
 // Wraps every RPC handler. It applies the learner and require-leader checks, authorizes the caller, and converts errors
 // to gRPC statuses.
 
-import { isAbortError } from "../../lib/abort.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { AbortError, isAbortError } from "../../lib/abort.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { repeat } from "../../lib/sleep.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
 import type { CallContext } from "../../transport/call-context.ts";
@@ -66,10 +67,25 @@ class CallReply<Response> implements Reply<Response> {
   }
 }
 
+/** A stream that requires a leader. */
+interface LeaderStream {
+  readonly path: string;
+  readonly controller: AbortController;
+  /** The consecutive checks that found no leader. */
+  missed: number;
+}
+
+const maxMissedChecks = 3;
+/** Shared, because the loss of the leader fails the streams of all clients at once. */
+const noLeader = new ReplicaError("no-leader");
+const leaderLost = new AbortError("the member has no leader");
+
 export class Interceptor {
   /** For streams that authorize each message. */
   readonly access: Access;
   readonly #options: InterceptorOptions;
+  readonly #leaderStreams = new Set<LeaderStream>();
+  #leaderCheck: Timer | undefined;
 
   constructor(options: InterceptorOptions) {
     this.access = options.access;
@@ -79,7 +95,7 @@ export class Interceptor {
   /** Rejects the call if it requires a leader and there is none, or if this member is a learner and cannot serve it. */
   #admit(path: string, context: CallContext): void {
     const { hasLeader, isLearner } = this.#options;
-    if (!hasLeader(path) && wantsLeader(context)) throw new ReplicaError("no-leader");
+    if (!hasLeader(path) && wantsLeader(context)) throw noLeader;
     if (isLearner() && !learnerPaths.has(path)) throw new ReplicaError("not-for-learners");
   }
 
@@ -113,16 +129,17 @@ export class Interceptor {
     context: CallContext,
   ): { readonly context: CallContext; readonly stop: () => void; hasLost(): boolean } {
     if (!wantsLeader(context)) return { context, stop: () => undefined, hasLost: () => false };
-    const { clock, hasLeader, electionTimeoutMs } = this.#options;
-    const lost = new AbortController();
-    let missed = 0;
-    const check = (): void => {
-      missed = hasLeader(path) ? 0 : missed + 1;
-      if (missed >= 3) lost.abort();
-      else timer = clock.setTimer(electionTimeoutMs, check);
+    const controller = new AbortController();
+    const { signal } = controller;
+    const stream: LeaderStream = { path, controller, missed: 0 };
+    const forwardAbort = (): void => {
+      this.#leaderStreams.delete(stream);
+      controller.abort(context.signal.reason);
     };
-    let timer = clock.setTimer(electionTimeoutMs, check);
-    const signal = AbortSignal.any([context.signal, lost.signal]);
+    this.#leaderStreams.add(stream);
+    if (context.signal.aborted) forwardAbort();
+    else context.signal.addEventListener("abort", forwardAbort);
+    this.#leaderCheck ??= repeat(this.#options.clock, this.#options.electionTimeoutMs, () => this.#checkLeader());
     return {
       // The context's getters use private fields, so they must be evaluated on the original object.
       context: Object.create(context, {
@@ -131,9 +148,24 @@ export class Interceptor {
         // Logs read the user from the original object.
         user: { get: () => Reflect.get(context, "user"), set: (user) => Reflect.set(context, "user", user) },
       }) as CallContext,
-      stop: () => timer.cancel(),
-      hasLost: () => lost.signal.aborted,
+      stop: () => {
+        this.#leaderStreams.delete(stream);
+      },
+      hasLost: () => stream.missed >= maxMissedChecks,
     };
+  }
+
+  /** One timer serves all streams, because a member may have tens of thousands. */
+  #checkLeader(): void {
+    for (const stream of this.#leaderStreams) {
+      stream.missed = this.#options.hasLeader(stream.path) ? 0 : stream.missed + 1;
+      if (stream.missed < maxMissedChecks) continue;
+      this.#leaderStreams.delete(stream);
+      stream.controller.abort(leaderLost);
+    }
+    if (this.#leaderStreams.size > 0) return;
+    this.#leaderCheck?.cancel();
+    this.#leaderCheck = undefined;
   }
 
   /**
@@ -222,8 +254,7 @@ export class Interceptor {
     const rule = accessRuleOf(path);
     return (request, context) => {
       const watched = this.#withLeader(path, context);
-      const translate = (error: unknown): unknown =>
-        this.#translate(watched.hasLost() ? new ReplicaError("no-leader") : error);
+      const translate = (error: unknown): unknown => this.#translate(watched.hasLost() ? noLeader : error);
       try {
         this.#admit(path, context);
         checkRequest?.(request);

@@ -2,7 +2,7 @@
 
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { nextTurn } from "../../lib/sleep.ts";
+import { nextTurn, sleep } from "../../lib/sleep.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { StateError } from "../../state/errors.ts";
 import { maxLeaseTtlSeconds } from "../../state/lease/lease-store.ts";
@@ -31,6 +31,34 @@ const path = (method: string): string => `/${leaseDefinition.fullName}/${method}
 /** Maximum in-flight renewals and unsent responses per stream. Above it, the stream stops reading requests. */
 const maxKeepAlives = 1000;
 
+const batchIntervalMs = 25;
+/** A stream that has been quiet for this long renews on a schedule, and nobody waits for its response. */
+const minPeriodMs = 1000;
+
+/**
+ * Groups the scheduled renewals of a large fleet, so that they share their messages to the leader and its quorum round. A
+ * renewal waits only if another one has just been sent.
+ */
+class RenewalBatches {
+  readonly #clock: Clock;
+  #lastMs = Number.NEGATIVE_INFINITY;
+  #next: Promise<void> | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Resolves when the next batch is due. Undefined if a renewal can be sent now. */
+  wait(): Promise<void> | undefined {
+    const nowMs = this.#clock.nowMs();
+    if (this.#next !== undefined) return this.#next;
+    const delayMs = Math.max(0, this.#lastMs + batchIntervalMs - nowMs);
+    this.#lastMs = nowMs + delayMs;
+    if (delayMs === 0) return undefined;
+    return (this.#next = sleep(this.#clock, delayMs).then(() => (this.#next = undefined)));
+  }
+}
+
 /**
  * Serves a LeaseKeepAlive stream. Renewals that this member can decide locally are handled synchronously. The others
  * run concurrently, so that a client with many leases does not wait for one quorum round trip per lease. Responses are
@@ -38,6 +66,7 @@ const maxKeepAlives = 1000;
  */
 function keepAlive(
   options: LeaseServiceOptions,
+  batches: RenewalBatches,
   ids: AsyncIterable<bigint>,
   context: CallContext,
 ): ResponseStream<EncodedMessage> {
@@ -49,6 +78,7 @@ function keepAlive(
   let inFlight = 0;
   let inOrder: Promise<void> = Promise.resolve();
   let hasEnded = false;
+  let lastRequestMs = Number.POSITIVE_INFINITY;
   /** Further requests are paused while the caller's token is being verified. */
   let isAuthenticating = false;
   let requestStream: RequestStream<bigint> | undefined;
@@ -79,7 +109,11 @@ function keepAlive(
   };
   const renewAsync = (revision: number, id: bigint): void => {
     inFlight++;
-    inOrder = Promise.all([replica.leaderForwarder.renewLease(id), inOrder]).then(([ttlSeconds]) => {
+    const nowMs = options.clock.nowMs();
+    const batch = nowMs - lastRequestMs >= minPeriodMs ? batches.wait() : undefined;
+    lastRequestMs = nowMs;
+    const send = (): Promise<number> => replica.leaderForwarder.renewLease(id);
+    inOrder = Promise.all([batch?.then(send) ?? send(), inOrder]).then(([ttlSeconds]) => {
       inFlight--;
       respond(revision, id, ttlSeconds);
       maybeFinish();
@@ -131,20 +165,18 @@ function keepAlive(
 }
 
 /** Renews a lease synchronously and returns its TTL. Returns undefined if that requires another member. */
-function tryRenewSync(replica: Replica, id: bigint): number | undefined {
-  if (!replica.lessor.isPrimary) return undefined;
-  const barrier = replica.leadershipBarrier();
-  if (barrier === undefined) return replica.lessor.tryRenewSync(id);
-  // The caller falls back to the asynchronous path, which shares this barrier and handles its failure.
-  barrier.catch(() => undefined);
-  return undefined;
+function tryRenewSync({ lessor, isSingleMemberLeader }: Replica, id: bigint): number | undefined {
+  return isSingleMemberLeader && lessor.isPrimary ? lessor.tryRenewSync(id) : undefined;
 }
 
 export function createLeaseWireService(options: LeaseServiceOptions): BoundService {
   const { replica, header, interceptor, reads } = options;
   const { machine, leaderForwarder } = replica;
+  const batches = new RenewalBatches(options.clock);
   return bindService(leaseWireDefinition, {
-    leaseKeepAlive: interceptor.stream(path("LeaseKeepAlive"), (ids, context) => keepAlive(options, ids, context)),
+    leaseKeepAlive: interceptor.stream(path("LeaseKeepAlive"), (ids, context) =>
+      keepAlive(options, batches, ids, context),
+    ),
 
     leaseTimeToLive: interceptor.unary(path("LeaseTimeToLive"), async ({ ID, keys }, context, caller) => {
       await replica.readBarrier();

@@ -4,6 +4,7 @@
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
+import { withoutStack } from "../../lib/without-stack.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
 export interface ResponseStreamOptions<Message> {
@@ -28,7 +29,7 @@ function pumpWoken(): void {
 
 export class ResponseStream<Message> implements PushSource<Message> {
   readonly #options: ResponseStreamOptions<Message>;
-  readonly #onAbort = (): void => this.end(new AbortError("the stream was cancelled"));
+  readonly #onAbort = (): void => this.end(withoutStack(() => new AbortError("the stream was cancelled")));
   #sink: MessageSink<Message> | undefined;
   /** Set while the async iterator is waiting for a message. */
   #waiting: Deferred<void> | undefined;

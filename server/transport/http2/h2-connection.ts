@@ -6,10 +6,12 @@ import type { ByteSocket } from "../byte-socket.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { Flushable, FlushQueue } from "./flush-queue.ts";
 import { H2Session, type H2SessionOptions } from "./h2-session.ts";
+import type { InputQueue, InputTarget } from "./input-queue.ts";
 
 export interface H2ConnectionOptions extends H2SessionOptions {
   readonly socket: ByteSocket;
   readonly flushQueue: FlushQueue;
+  readonly inputQueue: InputQueue;
   /** Called once when the socket has closed. `reason` is for logging. */
   readonly onClosed: (reason: string) => void;
   readonly onBytes?: (received: number, sent: number) => void;
@@ -23,7 +25,7 @@ const requestBytes = 384;
 
 const discard = (): boolean => true;
 
-export class H2Connection implements Flushable {
+export class H2Connection implements Flushable, InputTarget {
   readonly session: H2Session;
   readonly #socket: ByteSocket;
   readonly #clock: Clock;
@@ -31,6 +33,9 @@ export class H2Connection implements Flushable {
   readonly #onClosed: (reason: string) => void;
   readonly #onBytes: ((received: number, sent: number) => void) | undefined;
   readonly #socketPool: MemoryBudget;
+  readonly #inputQueue: InputQueue;
+  /** Chunks that wait for their turn in the input queue. */
+  #deferred: Buffer[] | undefined;
   /** The socket's unwritten bytes, as charged to the pool. */
   #backlogBytes = 0;
   /** The first sweep that found unwritten bytes since the socket last completed a write. */
@@ -48,6 +53,7 @@ export class H2Connection implements Flushable {
     this.#clock = options.clock;
     this.#limits = options.limits;
     this.#socketPool = options.socketPool;
+    this.#inputQueue = options.inputQueue;
     this.#onClosed = options.onClosed;
     this.#onBytes = options.onBytes;
     this.session = new H2Session(options, {
@@ -55,9 +61,9 @@ export class H2Connection implements Flushable {
       onFinished: (reason, isGraceful) => this.#onFinished(reason, isGraceful),
     });
     const { socket } = options;
-    socket.on("data", (chunk) => this.receive(chunk));
+    socket.on("data", (chunk) => this.#onData(chunk));
     socket.on("drain", () => this.#onSocketDrain());
-    socket.on("end", () => this.session.onDisconnected(this.#endReason, true));
+    socket.on("end", () => this.#onDisconnected(true));
     socket.on("error", (error: NodeJS.ErrnoException) => {
       this.#isReset = error.code === "ECONNRESET" || error.code === "EPIPE";
       this.#endReason = error.message;
@@ -68,6 +74,30 @@ export class H2Connection implements Flushable {
   /** Counts requests that have no stream of their own against the limit for one event loop iteration. */
   countRequests(count: number): void {
     this.#bytesThisTurn += count * requestBytes;
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.#inputQueue.defer(this, chunk, this.#deferred !== undefined)) (this.#deferred ??= []).push(chunk);
+    else {
+      this.receiveDeferred();
+      this.receive(chunk);
+    }
+  }
+
+  receiveDeferred(): void {
+    const chunks = this.#deferred;
+    if (chunks === undefined) return;
+    this.#deferred = undefined;
+    for (const chunk of chunks) {
+      this.#inputQueue.release(chunk);
+      this.receive(chunk);
+    }
+  }
+
+  /** What the client sent before it closed the connection comes first, such as the cancellation of a lease binding. */
+  #onDisconnected(isByClient: boolean): void {
+    if (isByClient) this.receiveDeferred();
+    this.session.onDisconnected(this.#endReason, isByClient);
   }
 
   /** Processes bytes received from the socket. */
@@ -184,7 +214,7 @@ export class H2Connection implements Flushable {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#chargeBacklog();
-    this.session.onDisconnected(this.#endReason, this.#isReset);
+    this.#onDisconnected(this.#isReset);
     this.#onClosed(this.#endReason);
   }
 }

@@ -404,6 +404,24 @@ test("a client disconnect aborts its calls with the reason", async () => {
   await link.server.close();
 });
 
+test("a connection that the server closes does not count as a client disconnect", async () => {
+  const closers = {
+    "keepalive timeout": (link: MemoryLink) => link.advance(5000),
+    "protocol error": (link: MemoryLink) => link.send(frame(frameType.ping, 0, 1, Buffer.alloc(8))),
+    "destroyed socket": (link: MemoryLink) => link.socket.destroy(),
+  };
+  for (const [name, close] of Object.entries(closers)) {
+    let signal: AbortSignal | undefined;
+    const unary = (_request: object, context: CallContext) => new Promise<object>(() => (signal = context.signal));
+    const keepalive = { serverPingAfterMs: 1000, serverPingTimeoutMs: 1000 };
+    const link = MemoryLink.open({ keepalive }, (server) => server.add({ unary: EchoDefinition.unary }, { unary }));
+    link.send(request(1));
+    close(link);
+    assert.equal(signal?.reason.kind, "dropped", name);
+    await link.server.close();
+  }
+});
+
 test("the preface and all responses of one iteration each take one write", async () => {
   const clock = new ManualClock();
   const server = new GrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary: () => ({ text: "x" }) });
@@ -413,4 +431,29 @@ test("the preface and all responses of one iteration each take one write", async
   link.send(...Array.from({ length: 100 }, (_, i) => request(1 + 2 * i)));
   assert.equal(link.socket.writeCount, before + 1);
   assert.equal(link.statusOf(199), 0);
+});
+
+test("the input of many connections is spread over iterations, and stays in order", async () => {
+  const clock = new ManualClock();
+  let elapsedMs = 0;
+  clock.nowMs = () => elapsedMs;
+  const signals: AbortSignal[] = [];
+  const unary = (_request: object, { signal }: CallContext) => {
+    elapsedMs += 1;
+    signals.push(signal);
+    return new Promise<object>(() => undefined);
+  };
+  const server = new GrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary });
+  const links = Array.from({ length: 100 }, () => new MemoryLink(server, clock));
+  for (const link of links) link.send(preface);
+  for (const { socket } of links) socket.deliver(request(1));
+  assert(signals.length <= 20, `${signals.length} requests ran in one iteration`);
+
+  const { socket } = links.at(-1)!;
+  socket.deliver(frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel)));
+  socket.clientEnds();
+  assert.equal(signals.at(-1)?.reason.kind, "cancelled");
+  clock.runTurns();
+  assert.equal(signals.length, links.length);
+  await server.close();
 });

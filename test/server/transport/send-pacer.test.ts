@@ -1,0 +1,47 @@
+// Fan-out takes turns, so that it does not delay other work.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { completeLimits } from "../../../server/transport/limits.ts";
+import { createPools } from "../../../server/transport/pools.ts";
+import { SendPacer } from "../../../server/transport/send-pacer.ts";
+import { SendQuota } from "../../../server/transport/send-quota.ts";
+
+/** Wakes 1,000 connections for one small event. */
+function fanOut() {
+  const state = { nowMs: 0, unwrittenBytes: 0 };
+  const turns: (() => void)[] = [];
+  const clock = {
+    nowMs: () => state.nowMs,
+    wallMs: () => 0,
+    setTimer: () => assert.fail("the pacer must add no delay"),
+    nextTurn: (callback: () => void) => void turns.push(callback),
+  };
+  const pacer = new SendPacer(clock, () => state.unwrittenBytes);
+  const limits = completeLimits({});
+  const connect = () => new SendQuota(limits, createPools(limits).sendQuota, pacer);
+  const served: number[] = [];
+  for (let i = 0; i < 1000; i++) if (!connect().shouldYield(200, true, () => served.push(i))) served.push(i);
+  /** Runs an event loop iteration that takes `ms`, and returns the number of connections that it served. */
+  const iterate = (ms: number): number => {
+    const before = served.length;
+    state.nowMs += ms;
+    for (const turn of turns.splice(0)) turn();
+    return served.length - before;
+  };
+  return { state, connect, served, iterate };
+}
+
+test("a few connections are served per iteration, in order, and more after a long iteration", () => {
+  const { served, iterate } = fanOut();
+  assert.deepEqual([served.length, iterate(0), iterate(20), iterate(1000)], [8, 8, 40, 128]);
+  while (iterate(0) > 0);
+  assert.deepEqual(served, [...Array(1000).keys()]);
+});
+
+test("a small event with few watchers overtakes the fan-out, while the output buffers have space", () => {
+  const { state, connect } = fanOut();
+  const waits = (bytes: number): boolean => connect().shouldYield(bytes, false, () => undefined);
+  assert.deepEqual([waits(200), waits(100_000)], [false, true]);
+  state.unwrittenBytes = 4 * 1024 * 1024;
+  assert.equal(waits(200), true);
+});
