@@ -1,4 +1,5 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`, which produces the tables of docs/benchmarks.md.
+import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { fleetUsage, runFleet } from "./fleet/fleet.ts";
@@ -16,6 +17,7 @@ const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
   ["fleet", { run: runFleet, usage: fleetUsage }],
+  ["crash", { run: runCrash, usage: crashUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
   ["fetch", { run: runFetch, usage: fetchUsage }],

@@ -16,8 +16,8 @@ import { targetFlags, targetsOf } from "../target.ts";
 export const fleetUsage = `Usage: npm run bench -- fleet [options]
 
 Runs a fleet through etcd's Go client. Each process has its own connection, a 15 s lease, a registration, and watches on 5
-services with 50 instances each. Exits with 1 if this checkout loses a lease. Needs Linux, Go, and a file descriptor limit
-above the number of processes.
+services with 50 instances each. Keepalives and watches use the client's gRPC streams directly, which costs the load generator
+less. Exits with 1 if this checkout loses a lease. Needs Linux, Go, and a file descriptor limit above the number of processes.
   --etcd DIR      adds the etcd in DIR
   --baseline DIR  adds another built checkout
   --processes N   a multiple of 250; default 5000
@@ -70,6 +70,8 @@ export async function runFleet(args: readonly string[]): Promise<number> {
           row(`${title}: duration, s`, 1, (run) => run.get(step)!["value"]! / 1000),
         ]),
         row("peak anonymous memory of a member, MiB", 0, highest("anonymousMib")),
+        row("slowest renewal, ms", 0, highest("renewalMs")),
+        row("longest delay in the load generator, ms", 0, highest("driverDelayMs")),
         row("lost leases, worst run", 0, highest("lostLeases"), (values) => Math.max(...values)),
       ],
     );

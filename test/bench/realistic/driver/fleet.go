@@ -3,6 +3,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -39,11 +41,14 @@ var fleet struct {
 	processes []*process
 	// All processes share one login, because thousands of password checks would hide everything else.
 	token string
-	// The version that the current update writes, and the events with it that watches have received.
-	version, events atomic.Int64
+	// The record that the current update writes, and the events with it that watches have received.
+	record atomic.Pointer[string]
+	events atomic.Int64
 	// All events and the responses that carried them.
 	allEvents, responses atomic.Int64
 	lostLeases           atomic.Int64
+	// The slowest renewal of a phase, and the longest time by which this program sent one late.
+	renewalMs, driverDelayMs atomic.Int64
 }
 
 func servicePrefix(n int) string {
@@ -79,26 +84,109 @@ func startProcess(n, generation int) *process {
 	lease := retry(func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
 		return client.Grant(ctx, fleetTtlSeconds)
 	}).ID
-	renewals := must(client.KeepAlive(running, lease))
-	go func() {
-		for range renewals {
-		}
-		if running.Err() == nil {
-			fleet.lostLeases.Add(1)
-		}
-	}()
+	go renew(running, client, lease)
 	started := &process{client, lease, fmt.Sprintf("%sinstance-%05d-%d", servicePrefix(n), n, generation), running, stop}
 	started.register(0)
 	return started
 }
 
-func (p *process) watch(n int) {
-	for i := range watchesPerProcess {
-		responses := p.client.Watch(p.running, servicePrefix(n+1+i), clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-		created := <-responses
-		expect(created.Created && created.Err() == nil, "failed to create a watch: %v", created.Err())
-		go readEvents(p.running, responses)
+// renew sends the same requests as the client's KeepAlive. That one polls three times a second, which for 10,000 clients
+// in one process takes more CPU time than a small machine has.
+func renew(running context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
+	var stream pb.Lease_LeaseKeepAliveClient
+	for due := time.Now(); running.Err() == nil; time.Sleep(time.Until(due)) {
+		raiseTo(&fleet.driverDelayMs, time.Since(due))
+		sent := time.Now()
+		var response *pb.LeaseKeepAliveResponse
+		for response == nil && running.Err() == nil {
+			var err error
+			if stream == nil {
+				stream, err = pb.NewLeaseClient(client.ActiveConnection()).LeaseKeepAlive(clientv3.WithRequireLeader(running), grpc.WaitForReady(true))
+			}
+			if err == nil && stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}) == nil {
+				response, _ = stream.Recv()
+			}
+			if response == nil {
+				stream = nil
+				time.Sleep(500 * time.Millisecond)
+			}
+		}
+		if running.Err() != nil {
+			return
+		}
+		raiseTo(&fleet.renewalMs, time.Since(sent))
+		// The client would also give up a lease that it has not renewed for a TTL.
+		if response.TTL <= 0 || time.Since(due) > fleetTtlSeconds*time.Second*2/3 {
+			fleet.lostLeases.Add(1)
+			return
+		}
+		due = time.Now().Add(fleetTtlSeconds * time.Second / 3)
 	}
+}
+
+func raiseTo(highestMs *atomic.Int64, duration time.Duration) {
+	for old := highestMs.Load(); duration.Milliseconds() > old && !highestMs.CompareAndSwap(old, duration.Milliseconds()); {
+		old = highestMs.Load()
+	}
+}
+
+// watch uses the gRPC stream itself, because the client passes each response through several goroutines.
+func (p *process) watch(n int) {
+	// The last revision that each watch has received.
+	var revisions [watchesPerProcess]int64
+	open := func() (stream pb.Watch_WatchClient, err error) {
+		stream, err = pb.NewWatchClient(p.client.ActiveConnection()).Watch(p.running, grpc.WaitForReady(true))
+		for i := 0; i < watchesPerProcess && err == nil; i++ {
+			prefix := servicePrefix(n + 1 + i)
+			create := &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix))}
+			if revisions[i] > 0 {
+				create.StartRevision = revisions[i] + 1
+			}
+			err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+			// Like the client, wait for each watch before creating the next.
+			for isCreated := false; !isCreated && err == nil; {
+				isCreated, err = receive(stream, &revisions)
+			}
+		}
+		return stream, err
+	}
+	stream, err := open()
+	go func() {
+		for p.running.Err() == nil {
+			if err == nil {
+				_, err = receive(stream, &revisions)
+			} else {
+				time.Sleep(100 * time.Millisecond)
+				stream, err = open()
+			}
+		}
+	}()
+}
+
+func receive(stream pb.Watch_WatchClient, revisions *[watchesPerProcess]int64) (isCreated bool, err error) {
+	response, err := stream.Recv()
+	if err != nil {
+		return false, err
+	}
+	expect(!response.Canceled, "a watch was canceled: %s", response.CancelReason)
+	revision := &revisions[response.WatchId]
+	if response.Created {
+		*revision = cmp.Or(*revision, response.Header.Revision)
+		return true, nil
+	}
+	var updates int64
+	record := *fleet.record.Load()
+	for _, event := range response.Events {
+		expect(event.Kv.ModRevision > *revision, "a watch repeated an event")
+		*revision = event.Kv.ModRevision
+		if string(event.Kv.Value) == record {
+			updates++
+		}
+	}
+	fleet.responses.Add(1)
+	fleet.allEvents.Add(int64(len(response.Events)))
+	fleet.events.Add(updates)
+	return false, nil
 }
 
 func (p *process) register(version int64) {
@@ -110,34 +198,12 @@ func (p *process) register(version int64) {
 	})
 }
 
-func readEvents(running context.Context, responses clientv3.WatchChan) {
-	var revision, version int64
-	var record string
-	for response := range responses {
-		expect(response.Err() == nil || running.Err() != nil, "a watch failed: %v", response.Err())
-		if current := fleet.version.Load(); current != version {
-			version, record = current, recordOf(current)
-		}
-		var updates int64
-		for _, event := range response.Events {
-			expect(event.Kv.ModRevision > revision, "a watch repeated an event")
-			revision = event.Kv.ModRevision
-			if string(event.Kv.Value) == record {
-				updates++
-			}
-		}
-		fleet.responses.Add(1)
-		fleet.allEvents.Add(int64(len(response.Events)))
-		fleet.events.Add(updates)
-	}
-	expect(running.Err() != nil, "a watch ended")
-}
-
 // fleetPhase adds the leases that were lost so far and the number of events to the figures of a phase.
 func fleetPhase(do func()) result {
 	events, responses := fleet.allEvents.Load(), fleet.responses.Load()
 	figures := timeOnce(do)
 	figures["events"], figures["responses"] = float64(fleet.allEvents.Load()-events), float64(fleet.responses.Load()-responses)
+	figures["renewalMs"], figures["driverDelayMs"] = float64(fleet.renewalMs.Swap(0)), float64(fleet.driverDelayMs.Swap(0))
 	registered := retry(func(ctx context.Context) (*clientv3.GetResponse, error) {
 		return clientOf(benchUser).Get(ctx, rootPrefix+"services/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	}).Count
@@ -151,6 +217,7 @@ func fleetRegister() result {
 	if client := clientOf(benchUser); *hasAuth {
 		fleet.token = must(client.Authenticate(ctx, benchUser, password)).Token
 	}
+	fleet.record.Store(new(""))
 	fleet.processes = make([]*process, *fleetSize)
 	return fleetPhase(func() {
 		forEach(*fleetSize, fleetConcurrency, func(n int) { fleet.processes[n] = startProcess(n, 0) })
@@ -165,9 +232,10 @@ func fleetKeepAlive() result {
 // fleetUpdate changes every registration, and waits until every watch has received the changes.
 func fleetUpdate() result {
 	fleet.events.Store(0)
-	version, expected := fleet.version.Add(1), int64(*fleetSize*watchesPerProcess*instancesPerService)
+	fleet.record.Store(new(recordOf(1)))
+	expected := int64(*fleetSize * watchesPerProcess * instancesPerService)
 	return fleetPhase(func() {
-		forEach(*fleetSize, fleetConcurrency, func(n int) { fleet.processes[n].register(version) })
+		forEach(*fleetSize, fleetConcurrency, func(n int) { fleet.processes[n].register(1) })
 		// The registration of a lost lease causes no event.
 		for deadline := time.Now().Add(3 * time.Minute); fleet.events.Load() < expected && fleet.lostLeases.Load() == 0; {
 			expect(time.Now().Before(deadline), "the watches received %d of %d events", fleet.events.Load(), expected)
