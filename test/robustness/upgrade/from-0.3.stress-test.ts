@@ -4,11 +4,15 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { Mutex, openSession, type Session } from "../../../recipes/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
 import { parseBackupName } from "../../../server/backup/location.ts";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { createMember, planMembers } from "../../support/members.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { buildCommit, release03Commit, transpileCommit } from "./old-build.ts";
@@ -65,6 +69,53 @@ describe("from 0.3", { concurrency: true }, () => {
       assert.equal(histories[0].versions.length, 2);
       assert.deepEqual(histories.slice(1), [histories[0], histories[0]]);
       assert.match(await run(2, "quota", "list"), /limited\//);
+    });
+  });
+
+  test("SDK clients of both releases keep their sessions and share a lock through a rolling upgrade", (t) => {
+    const current = { startTimeoutMs: timeoutMs };
+    return RollingCluster.run(t, { ...current, program }, async (cluster) => {
+      const endpoints = cluster.specs.map(({ clientUrl }) => clientUrl);
+      const importPrevious = (path: string) => import(new URL(`../../${path}/index.js`, pathToFileURL(program)).href);
+      const previous = { ...(await importPrevious("sdk")), ...(await importPrevious("recipes")) };
+      await using proxy = await TcpProxy.start(endpoints[0]!);
+      await using oldClient: Client = await previous.connect({ endpoints });
+      await using newClient = await connect({ endpoints: endpoints.slice(1) });
+      await using crashing = await connect({ endpoints: proxy.endpoint });
+      const options = { ttl: "4m", revokeOnDisconnect: true } as const;
+      const [oldSession, newSession] = [
+        await previous.openSession(oldClient, { ttl: "4m" }),
+        await openSession(newClient, options),
+      ];
+      const crashingSession = await openSession(crashing, options);
+      let [holders, isDone] = [0, false];
+      const contend = async (mutex: Mutex): Promise<void> => {
+        while (!isDone) {
+          const held = await mutex.acquire();
+          assert.equal(++holders, 1);
+          await cluster.moreWrites();
+          holders--;
+          await held.release().catch((error: { code: string }) => assert.equal(error.code, "UNCONFIRMED"));
+        }
+      };
+      const upgrade = async (): Promise<void> => {
+        for (const index of [0, 1, 2]) await cluster.replace(index, current);
+      };
+      await Promise.all([
+        contend(new previous.Mutex(oldClient, "lock", { session: oldSession })),
+        contend(new Mutex(newClient, "lock", { session: newSession })),
+        upgrade().finally(() => (isDone = true)),
+      ]);
+      const exists = async ({ id }: Session) => (await newClient.lease.timeToLive(id)) !== undefined;
+      assert.deepEqual(await Promise.all([oldSession, newSession, crashingSession].map(exists)), [true, true, true]);
+
+      // The session was opened on 0.3, and is bound once its member offers that. No other bound client uses that member.
+      const bindMessages = /^grpc_server_msg_received_total\{.*grpc_method="Bind".*\} (\d+)$/m;
+      const isBound = async () =>
+        Number(bindMessages.exec(await (await fetch(`${endpoints[0]}/metrics`)).text())?.[1]) >= 2;
+      await waitFor("the session is bound", isBound);
+      await proxy.refuse();
+      await waitFor("it is revoked", async () => (await oldClient.lease.timeToLive(crashingSession.id)) === undefined);
     });
   });
 
