@@ -5,6 +5,7 @@ import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { systemClock } from "../lib/system-clock.ts";
+import { BacklogGate } from "./backlog-gate.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
 import type { CallObserver } from "./grpc/call-observer.ts";
@@ -77,6 +78,7 @@ export class GrpcServer {
   readonly #flushQueue: FlushQueue;
   readonly #inputQueue: InputQueue;
   readonly #pacer: SendPacer;
+  readonly #gate: BacklogGate;
   readonly #pools: TransportPools;
   #isSweeping = false;
   #isDraining = false;
@@ -93,6 +95,7 @@ export class GrpcServer {
     this.#flushQueue = new FlushQueue(this.#clock);
     this.#inputQueue = new InputQueue(this.#clock);
     this.#pacer = new SendPacer(this.#clock, () => this.#slabs.unflushedBytes);
+    this.#gate = new BacklogGate(this.#clock, () => this.#inputQueue.isBacklogged || this.#flushQueue.isBacklogged);
     this.#pools = options.pools ?? createPools(this.limits);
   }
 
@@ -151,7 +154,7 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer);
+    const sendQuota = new SendQuota(this.limits, this.#pools.sendQuota, this.#pacer, this.#gate);
     const streams = new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes);
     const h2: H2Connection = new H2Connection({
       socket,

@@ -6,6 +6,7 @@
 // are read too slowly (`drain-rate.ts`) are dropped.
 
 import { MemoryBudget } from "../lib/memory-budget.ts";
+import type { BacklogGate } from "./backlog-gate.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { type SendPacer, turnBytes } from "./send-pacer.ts";
 
@@ -40,10 +41,13 @@ export interface ClientSendQuota {
   /** Charges a response that already exists, even if that exceeds the quota. */
   charge(bytes: number): SendCharge;
   /**
-   * Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come.
+   * Returns whether a stream must let others send first. If so, calls `callback` once when its turn has come. A stream always
+   * passes the same function.
    * @param isFanOut Whether many streams send the same data. Other small messages, such as the release of a lock, overtake them.
    */
   shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean;
+  /** Returns whether a response that is not urgent must wait for other clients. If so, calls `callback` once when it may go. */
+  shouldPostpone(callback: () => void): boolean;
   /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
   /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
@@ -71,13 +75,20 @@ export class SendQuota implements ClientSendQuota {
   readonly #serverSmall: MemoryBudget;
   readonly #serverLarge: MemoryBudget;
   readonly #pacer: SendPacer | undefined;
+  readonly #gate: BacklogGate | undefined;
   /** What the connection may still send in the turn that the pacer gave it, and the pacer's round of that turn. */
   #allowanceBytes = 0;
   #allowanceRound = 0;
+  /** The streams whose turn has come. Their first message is reserved, so that another stream cannot use up the turn. */
+  #admitted: WeakSet<() => void> | undefined;
   #slowSweepsLeft = 0;
 
-  /** @param pacer Default: streams never yield. */
-  constructor(limits: TransportLimits, server: ServerSendQuota, pacer?: SendPacer) {
+  /**
+   * @param pacer Default: streams never yield.
+   * @param gate Default: responses are never postponed.
+   */
+  constructor(limits: TransportLimits, server: ServerSendQuota, pacer?: SendPacer, gate?: BacklogGate) {
+    this.#gate = gate;
     this.#pacer = pacer;
     this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes);
     this.#large = new MemoryBudget(limits.maxSendBufferBytes, server.large);
@@ -135,6 +146,7 @@ export class SendQuota implements ClientSendQuota {
 
   shouldYield(bytes: number, isFanOut: boolean, callback: () => void): boolean {
     const pacer = this.#pacer;
+    if (this.#admitted?.delete(callback) === true) return false;
     if (pacer === undefined || (!isFanOut && bytes <= maxSmallMessageBytes && pacer.hasSpace)) return false;
     if (this.#allowanceBytes > 0 && this.#allowanceRound === pacer.round) {
       this.#allowanceBytes -= bytes;
@@ -146,12 +158,16 @@ export class SendQuota implements ClientSendQuota {
       return false;
     }
     pacer.wait(bytes, () => {
-      if (this.#allowanceRound !== pacer.round) this.#allowanceBytes = 0;
       this.#allowanceRound = pacer.round;
-      this.#allowanceBytes += Math.max(bytes, turnBytes);
+      this.#allowanceBytes = turnBytes - bytes;
+      (this.#admitted ??= new WeakSet()).add(callback);
       callback();
     });
     return true;
+  }
+
+  shouldPostpone(callback: () => void): boolean {
+    return this.#gate?.shouldPostpone(callback) === true;
   }
 
   shouldDelay(bytes: number, callback: () => void): boolean {

@@ -271,7 +271,12 @@ export class WatchStream {
     return this.#queuedControls > this.#limits.maxQueueMessages;
   }
 
-  /** The size of the events in the response that {@link take} returns next. */
+  /** The kind of the response that {@link take} returns next. */
+  get nextKind(): WatchMessage["kind"] | undefined {
+    return this.#queue[this.#head]?.kind;
+  }
+
+  /** The size of the events in that response. */
   get nextBytes(): number {
     const message = this.#queue[this.#head];
     return message?.kind === "events" ? message.bytes : 0;

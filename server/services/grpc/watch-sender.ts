@@ -36,6 +36,8 @@ export class WatchSender {
   readonly #canShare: boolean;
   readonly #endDelay: () => void;
   #isDelayed = false;
+  /** Set once a confirmation has been postponed. Those that are queued with it then need not wait again. */
+  #wasPostponed = false;
   /** Unsent fragments of the current message. Each is encoded only when it is sent, because encoding copies it. */
   #fragments: { readonly message: EventsMessage; readonly events: Uint8Array[] }[] = [];
   /** The message that is being sent. */
@@ -71,9 +73,12 @@ export class WatchSender {
       return toEventsResponse(this.#options.header, fragment.message, fragment.events, this.#fragments.length > 0);
     }
     this.#stream.releaseRetained();
-    if (this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
+    if (this.#mustPostpone() || this.#mustWait(this.#stream.nextBytes, !this.#canShare)) return undefined;
     const message = this.#authorizer.take();
-    if (message === undefined) return undefined;
+    if (message === undefined) {
+      this.#wasPostponed = false;
+      return undefined;
+    }
     const { header, sendMetrics, fragmentBytes } = this.#options;
     this.#sending = message;
     this.#sendStartMs = sendMetrics.begin();
@@ -87,6 +92,13 @@ export class WatchSender {
   onSent(): void {
     if (this.#sending !== undefined) this.#options.sendMetrics.end(this.#sending, this.#sendStartMs);
     this.#sending = undefined;
+  }
+
+  #mustPostpone(): boolean {
+    if (this.#stream.nextKind !== "created") return false;
+    if (!this.#isDelayed && !this.#wasPostponed)
+      this.#isDelayed = this.#wasPostponed = this.#sendQuota?.shouldPostpone(this.#endDelay) === true;
+    return this.#isDelayed;
   }
 
   #mustWait(bytes: number, isCopied: boolean): boolean {

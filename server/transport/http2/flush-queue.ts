@@ -14,6 +14,8 @@ const turnMs = 4;
 const flushesPerClockCheck = 8;
 
 export class FlushQueue {
+  /** Whether the last flush ran out of time. */
+  isBacklogged = false;
   readonly #clock: Clock;
   #waiting: Flushable[] = [];
   #isScheduled = false;
@@ -44,9 +46,11 @@ export class FlushQueue {
         // Keep the remaining targets ahead of those added during this flush.
         this.#waiting = [...targets.slice(i), ...this.#waiting];
         this.#schedule();
+        this.isBacklogged = true;
         return;
       }
       targets[i]!.flush();
     }
+    this.isBacklogged = false;
   };
 }

@@ -31,6 +31,11 @@ export class InputQueue {
     this.#clock = clock;
   }
 
+  /** Whether input waits for a later iteration. */
+  get isBacklogged(): boolean {
+    return this.#waiting.length > 0;
+  }
+
   /**
    * Returns whether `target` must keep the chunk until it is called back. If not, it must process its deferred chunks and
    * then this one.

@@ -45,3 +45,23 @@ test("a small event with few watchers overtakes the fan-out, while the output bu
   state.unwrittenBytes = 4 * 1024 * 1024;
   assert.equal(waits(200), true);
 });
+
+test("a stream with a backlog does not use up the turn of another stream on its connection", () => {
+  const { connect, iterate } = fanOut();
+  const quota = connect();
+  const woken: (() => void)[] = [];
+  const streams = [Infinity, 1].map((left) => {
+    const stream = { sent: 0 };
+    const wake = (): void => void woken.push(send);
+    const send = (): void => {
+      while (stream.sent < left && !quota.shouldYield(4000, true, wake)) stream.sent++;
+    };
+    send();
+    return stream;
+  });
+  while (streams[0]!.sent === 0) {
+    iterate(0);
+    for (const send of woken.splice(0)) send();
+  }
+  assert.equal(streams[1]!.sent, 1);
+});
