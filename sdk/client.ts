@@ -165,6 +165,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), {
       ...settings,
       isClosing: () => this.isClosing,
+      hasLogger: options.logger !== undefined,
     });
     this.auth = new Auth(this.#invoker);
     this.cluster = new Cluster(this.#invoker);

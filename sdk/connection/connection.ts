@@ -242,6 +242,10 @@ export class Connection {
     }
   }
 
+  get isRetained(): boolean {
+    return this.#retainCount > 0;
+  }
+
   /** Keeps the socket open, even after {@link destroy}, until the returned function has been called once. */
   retainSocket(): () => void {
     this.#retainCount++;

@@ -196,9 +196,12 @@ export class Endpoint {
   }
 
   #lost(cause: CallFailure): void {
+    const isRetained = this.#connection?.isRetained === true;
     this.#connection = undefined;
     if (this.#closing.signal.aborted) return;
     if (cause instanceof LivenessFailure) this.#livenessFactor = Math.min(maxLivenessFactor, this.#livenessFactor * 2);
+    // The grace period of a lease binding is running, and is shorter than the backoff that failed calls may have built up.
+    if (isRetained) this.#failures = 0;
     this.fail(cause);
     this.#publish("closed", cause);
     this.#onClosed(this);

@@ -179,20 +179,7 @@ class GrpcClient implements Transport {
     // Middleware sees the calls, not the stream that carries them.
     const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
     return new Pipeline({
-      start: (messages, signal) => {
-        let isProxied = false;
-        const onHeader = (headers: GrpcMetadata): void => {
-          isProxied = headers.has("server") || headers.has("via");
-        };
-        const responses = this.#stream(stub, messages, { signal, onHeader });
-        // The member recognizes the proxies that add request headers. Others, such as nginx, add only response headers.
-        const next = async (): Promise<IteratorResult<Uint8Array>> => {
-          const result = await responses.next();
-          if (isProxied) throw new CallFailure(grpcStatus.unimplemented, "the call went through a proxy", "answered");
-          return result;
-        };
-        return { next };
-      },
+      start: (messages, signal) => this.#directStream(stub, messages, signal),
       clock: { nowMs: () => clock.nowMs(), setTimer: (...args) => clock.setTimer(...args), nextTurn: nextIoTurn },
       url: this.#url,
       maxReceiveBytes,
@@ -263,7 +250,27 @@ class GrpcClient implements Transport {
   }
 
   stream(path: string, messages: AsyncIterable<Uint8Array>, headers: Headers, signal: AbortSignal) {
-    return this.#stream(this.#stub(path, true), messages, { signal }, headers);
+    const stub = this.#stub(path, true);
+    if (path === bindPath) return this.#directStream(stub, messages, signal, headers);
+    return this.#stream(stub, messages, { signal }, headers);
+  }
+
+  /**
+   * Opens a stream that fails through an HTTP/2 proxy. The member recognizes the proxies that add request headers. Others,
+   * such as nginx, add only response headers.
+   */
+  #directStream(stub: Stub, messages: AsyncIterable<Uint8Array>, signal: AbortSignal, headers?: Headers) {
+    let isProxied = false;
+    const onHeader = (received: GrpcMetadata): void => {
+      isProxied = received.has("server") || received.has("via");
+    };
+    const responses = this.#stream(stub, messages, { signal, onHeader }, headers);
+    const next = async (): Promise<IteratorResult<Uint8Array>> => {
+      const result = await responses.next();
+      if (isProxied) throw new CallFailure(grpcStatus.unimplemented, "the call went through a proxy", "answered");
+      return result;
+    };
+    return { next };
   }
 
   async *#stream(
@@ -306,6 +313,9 @@ class GrpcClient implements Transport {
     return { types, invoke: factory.create({ method }, channel).method as Stub["invoke"] };
   }
 }
+
+/** A lease must be bound to the client's own connection. */
+const bindPath = "/quoratepb.LeaseBinding/Bind";
 
 /** OpenTelemetry's gRPC instrumentation sees only calls that have their own stream. It marks the methods that it wraps. */
 const isInstrumented = (): boolean => "__wrapped" in Client.prototype.makeUnaryRequest;

@@ -13,12 +13,12 @@ import { ClientError, StoreMismatchError } from "../errors.ts";
 import { onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
-import type { Logger } from "../logger.ts";
 import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
 
 export interface LeaseBindingOptions {
   readonly invoker: UnaryInvoker;
-  readonly logger: Logger;
+  /** Reports that a lease could not be bound. */
+  readonly warn: (fields: { lease: string; endpoint: string; reason: string }, message: string) => void;
   /** Aborts when the client closes. */
   readonly closing: AbortSignal;
   readonly renewSoon: (lease: LeaseHandle) => void;
@@ -63,7 +63,7 @@ export class LeaseBinding {
   }
 
   async #attempt(ready: Ready): Promise<void> {
-    const { invoker, logger } = this.#options;
+    const { invoker, warn } = this.#options;
     const { endpoint, connection } = ready;
     const lease = this.#lease;
     const { metadata, token } = await invoker.metadata({ signal: lease.signal });
@@ -75,10 +75,10 @@ export class LeaseBinding {
       // If the connection was reset, the grace period is running.
       if (failure.progress === "sent" && this.#releaseSocket !== undefined) lease.markLate();
     } else if (toClientError(failure, "read", undefined).code === "LEASE_NOT_FOUND") {
-      lease.markLost("notFound", "it has expired or was revoked, possibly because its connection was closed");
+      lease.markLost("notFound", "it has expired or was revoked, possibly by revokeOnDisconnect");
     } else {
       const fields = { lease: formatLeaseId(lease.id), endpoint: endpoint.address.url, reason: failure.message };
-      if (!this.#hasWarned) logger.warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
+      if (!this.#hasWarned) warn(fields, "failed to enable revokeOnDisconnect; only the TTL applies");
       this.#hasWarned = true;
       // This is etcd, a proxy or an older member. Another connection may lead to a member that has the service.
       while (failure.status === grpcStatus.unimplemented && connection.isUsable && !lease.signal.aborted)

@@ -44,7 +44,7 @@ export interface OpenLeaseOptions extends GrantOptions {
    * Makes the cluster revoke the lease when this client's connection has closed and the client has not returned to any
    * member within `grace` (default: `"500ms"`; at least 100 ms, and less than the TTL). A crashed process then loses its
    * lease in under a second. So does a running one whose connection is reset and that cannot reconnect in time, and it may
-   * notice only later. On etcd and through an HTTP/2 proxy, only the TTL applies, and the client logs a warning.
+   * notice only later. On etcd and through most HTTP/2 proxies, only the TTL applies, and the client warns of that.
    * Default: false.
    */
   readonly revokeOnDisconnect?: RevokeOnDisconnect | undefined;
@@ -93,7 +93,7 @@ export class Leases {
   constructor(
     invoker: UnaryInvoker,
     logger: Logger,
-    options: { electionTimeoutMs: number; deadlineMs: number; isClosing: () => boolean },
+    options: { electionTimeoutMs: number; deadlineMs: number; isClosing: () => boolean; hasLogger: boolean },
   ) {
     this.#invoker = invoker;
     this.#keepAlive = new KeepAlive(invoker, logger);
@@ -107,7 +107,11 @@ export class Leases {
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
       revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };
-    this.#bindingOptions = { invoker, logger, closing: this.#closing.signal, renewSoon: this.#keeper.renewSoon };
+    const warn: LeaseBindingOptions["warn"] = (fields, message) =>
+      options.hasLogger
+        ? logger.warn(fields, message)
+        : process.emitWarning(`${message} (${fields.endpoint}: ${fields.reason})`, "QuorateSessionWarning");
+    this.#bindingOptions = { invoker, warn, closing: this.#closing.signal, renewSoon: this.#keeper.renewSoon };
   }
 
   /** The leases that this client keeps alive, oldest first. */
@@ -311,7 +315,7 @@ export function graceMsOf(option: RevokeOnDisconnect | undefined, ttlMs: number)
   if (option === undefined || option === false) return undefined;
   if (typeof option !== "object" ? option !== true : option === null) {
     throw new InvalidArgumentError(
-      `invalid revokeOnDisconnect: expected a boolean or { grace }, got ${String(option)}`,
+      `invalid revokeOnDisconnect: expected a boolean or { grace }, got ${typeof option === "string" ? JSON.stringify(option) : String(option)}`,
     );
   }
   const settings = option === true ? {} : option;

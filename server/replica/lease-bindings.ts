@@ -14,6 +14,7 @@ import type { LeaseCheckpoint } from "../state/command.ts";
 import type { Lease } from "../state/lease/lease-store.ts";
 import type { ApplyOutcome, CommandResult } from "../state/outcome.ts";
 import { ReplicaError } from "./errors.ts";
+import { maxCheckpointsPerCommand } from "./lessor.ts";
 
 export interface LeaseBindingsOptions {
   readonly clock: Clock;
@@ -50,6 +51,9 @@ export class LeaseBindings {
   readonly #options: LeaseBindingsOptions;
   readonly #revoked: Counter;
   readonly #bindings = new Map<bigint, LeaseBinding>();
+  /** The checkpoint that has not been proposed yet. */
+  #batch: { readonly ids: Set<bigint>; readonly outcome: Promise<ApplyOutcome> } | undefined;
+  #lastOutcome: Promise<unknown> = Promise.resolve();
 
   constructor(options: LeaseBindingsOptions) {
     this.#options = options;
@@ -62,12 +66,12 @@ export class LeaseBindings {
    * @throws ReplicaError
    */
   async bind(lease: Lease, holder: LeaseHolder): Promise<LeaseBinding | undefined> {
-    const { id, ttlSeconds } = lease;
+    const { id } = lease;
     const binding: LeaseBinding = { lease, holder, checkpoint: undefined, isEstablished: false };
     this.#end(id, "superseded");
     this.#bindings.set(id, binding);
     try {
-      const { result } = await this.#options.checkpoint([{ id, remainingTtlSeconds: ttlSeconds }]);
+      const { result } = await this.#checkpoint(id);
       // Further entries may have been applied before this continuation.
       if (this.#isCurrent(binding) && binding.checkpoint !== result) this.#end(id, "superseded");
     } catch (error) {
@@ -115,14 +119,35 @@ export class LeaseBindings {
 
   /** Returns whether the client had a whole grace period in which it could have returned. */
   async #waitForGracePeriod(graceMs: number): Promise<boolean> {
-    const { clock, roleState, checkpoint } = this.#options;
+    const { clock, roleState } = this.#options;
     const { term, leader } = roleState();
     const dueMs = clock.nowMs() + graceMs;
     await sleep(clock, graceMs);
     if (leader === undefined || clock.nowMs() - dueMs > stallMs) return false;
     // A read would not wait for a binding that is in the log but, with a slow disk or link, is not committed yet.
-    await checkpoint([]);
+    await this.#checkpoint();
     return roleState().term === term;
+  }
+
+  /**
+   * Commits a checkpoint that is proposed after this call. Only one is in flight, and the calls that arrive meanwhile share
+   * the next. That limits the writes of a client, which the rate limit must not do, and of a fleet that reconnects.
+   */
+  #checkpoint(leaseId?: bigint): Promise<ApplyOutcome> {
+    if (this.#batch === undefined || this.#batch.ids.size >= maxCheckpointsPerCommand) {
+      const ids = new Set<bigint>();
+      const propose = (): Promise<ApplyOutcome> => {
+        if (this.#batch?.ids === ids) this.#batch = undefined;
+        const leases = [...ids].flatMap((id) => this.#bindings.get(id)?.lease ?? []);
+        return this.#options.checkpoint(leases.map(({ id, ttlSeconds }) => ({ id, remainingTtlSeconds: ttlSeconds })));
+      };
+      // The callers of the previous batch handle its failure.
+      const outcome = this.#lastOutcome.then(propose, propose);
+      this.#batch = { ids, outcome };
+      this.#lastOutcome = outcome;
+    }
+    if (leaseId !== undefined) this.#batch.ids.add(leaseId);
+    return this.#batch.outcome;
   }
 
   /** Call for every applied command. */

@@ -42,7 +42,7 @@ const revokeRetryMs = 1000;
 /** Delay before the next check while the limit of in-flight revokes is reached. */
 const revokesFullMs = 20;
 const checkpointIntervalMs = 5 * 60 * 1000;
-const maxCheckpointsPerCommand = 1000;
+export const maxCheckpointsPerCommand = 1000;
 
 /** Maximum heap operations per check. Each costs about a microsecond. */
 const maxHeapOpsPerCheck = 5000;

@@ -5,7 +5,10 @@ import { pathToFileURL } from "node:url";
 import { BindRequest } from "../../proto/gen/quoratepb/binding.ts";
 import { Mutex, openSession, Registry } from "../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
+import { runInProcess } from "../e2e/cli/run-program.ts";
 import { leaderOf } from "../robustness/sim/world.ts";
+import { startProxy } from "../server/proxy/support.ts";
+import { startHeaderProxy } from "../support/header-proxy.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { launchNode } from "../support/process.ts";
@@ -103,6 +106,16 @@ simulate("the grace period starts again if there is no leader to return to", asy
   await assertBound();
 });
 
+simulate("the backoff from an earlier outage does not delay the return after a reset", async (simulation) => {
+  const { members, first, assertBound } = await setUp(simulation, 1);
+  for (const member of members.slice(1)) member.life!.process.pause();
+  await sleep(12_000);
+  for (const member of members.slice(1)) member.life!.process.resume();
+  await sleep(7000);
+  first.cut();
+  await assertBound();
+});
+
 simulate("a reset that the member notices after the client has moved keeps the session", async (simulation) => {
   const { first, assertBound } = await setUp(simulation, 3);
   const { process } = first.member.life!;
@@ -180,7 +193,7 @@ simulate("invalid values are rejected before a lease is granted", async ({ conne
     [{ grace: 99 }, /invalid grace: expected at least 100 ms and less than 15000 ms, got 99 ms/],
     [{ grace: "15s" }, /invalid grace/],
     [{ gracePeriod: "1s" }, /gracePeriod/],
-    ["1s", /invalid revokeOnDisconnect/],
+    ["true", /invalid revokeOnDisconnect: .* got "true"/],
     [null, /invalid revokeOnDisconnect/],
   ] as const) {
     const session = { revokeOnDisconnect } as never;
@@ -259,6 +272,62 @@ test("a binding has only its caller's permissions, even for keys that are attach
   assert.notEqual(await root.kv.get("protected"), undefined);
   lease.detach();
 });
+
+test("all leases return after a reset, despite the rate limit, in fewer writes", async () => {
+  await using cluster = await LocalCluster.start(1);
+  await using root = await cluster.connectAsRoot();
+  await root.auth.users.add("app", "secret");
+  await using proxy = await TcpProxy.start(cluster.endpoints[0]!);
+  const { middleware, reach } = countingBindings();
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const credentials = { username: "app", password: "secret" };
+  await using app = await connect({ endpoints: proxy.endpoint, credentials, middleware, logger });
+  const leases = [];
+  for (let i = 0; i < 30; i++) leases.push(await app.lease.open({ ttl: "4m", revokeOnDisconnect: { grace: "3m" } }));
+  await reach(30);
+  const limit = ["rate-limit", "set", "app", "--requests-per-second=1", "--user=root:secret"];
+  assert.equal((await runInProcess([...limit, `--endpoints=${cluster.endpoints[0]}`])).status, 0);
+  const applied = () => cluster.metric(0, "etcd_server_proposals_applied_total");
+  const before = await applied();
+  proxy.cut();
+  await reach(60);
+  assert.deepEqual(
+    warnings.filter((text) => text.includes('"reason"') && /rate limit|too many/.test(text)),
+    [],
+  );
+  assert((await applied()) - before < 30);
+  for (const lease of leases) lease.detach();
+});
+
+test("bindings leave half of a connection's streams to other calls", async () => {
+  await using cluster = await LocalCluster.start(1, ["--max-concurrent-streams=8"]);
+  const { middleware, reach } = countingBindings();
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  await using client = await connect({ endpoints: cluster.endpoints, middleware, logger });
+  const leases = [];
+  for (let i = 0; i < 10; i++) leases.push(await client.lease.open(options));
+  await waitFor("the warnings", () => warnings.filter((text) => text.includes("already has 4 bindings")).length === 6);
+  await client.lease.keepAliveOnce(leases[0]!.id);
+  await leases[0]!.revoke();
+  await reach(5);
+});
+
+for (const kind of ["grpc-proxy", "nginx"]) {
+  test(`a lease is not bound to the connection of ${kind}, and the process is warned`, async (t) => {
+    const cluster = await LocalCluster.start(1);
+    using nginx = await startHeaderProxy(cluster.endpoints[0]!);
+    const endpoint = kind === "nginx" ? nginx.endpoint : (await startProxy(t, cluster.endpoints[0]!)).url;
+    t.after(() => cluster[Symbol.asyncDispose]());
+    await using client = await connect(endpoint);
+    const warn = t.mock.method(process, "emitWarning", () => undefined);
+    await client.lease.open(options);
+    await waitFor("the warning", () => warn.mock.callCount() > 0);
+    const reason = kind === "nginx" ? "the call went through a proxy" : "unknown service";
+    assert.match(String(warn.mock.calls[0]!.arguments[0]), new RegExp(`only the TTL applies .*${reason}`));
+  });
+}
 
 eachTarget((world) => {
   test("the option works on Quorate, and only warns on etcd", async () => {

@@ -1,8 +1,5 @@
 // The SDK's side of a pipeline: against a scripted stream on a manual clock, and against real servers.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { connect as connectHttp2, createServer } from "node:http2";
-import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { type ClientMiddleware, ClientError as GrpcError, Metadata } from "nice-grpc";
 import { PipelineRequest, PipelineResponse, type PipelineResult } from "../../proto/gen/quoratepb/pipeline.ts";
@@ -12,6 +9,7 @@ import { bytesCodec, type ClientError, connect, op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../sdk/internal/transport.ts";
 import { ManualClock } from "../server/transport/support/memory-link.ts";
+import { startHeaderProxy } from "../support/header-proxy.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
 import { eachTarget, lenientLiveness } from "./harness.ts";
 
@@ -245,27 +243,9 @@ eachTarget((world) => {
     assert.equal((await kv.get(key))?.value, "changed");
   });
 
-  test("there is no pipeline through a proxy that only names itself in responses", async (t) => {
-    const upstream = connectHttp2(world.server.endpoint).on("error", () => undefined);
-    const proxy = createServer().on("stream", (stream, headers) => {
-      const forwarded = upstream.request(headers).on("error", () => stream.destroy());
-      let trailers = {};
-      stream.on("error", () => forwarded.destroy()).on("wantTrailers", () => stream.sendTrailers(trailers));
-      forwarded.on("trailers", (received) => (trailers = received));
-      forwarded.on("response", (response) => {
-        const isComplete = "grpc-status" in response;
-        stream.respond({ ...response, server: "nginx" }, { waitForTrailers: !isComplete, endStream: isComplete });
-        if (!isComplete) forwarded.pipe(stream);
-      });
-      stream.pipe(forwarded);
-    });
-    await once(proxy.listen(0, "127.0.0.1"), "listening");
-    const client = await world.connect({ endpoints: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
-    t.after(async () => {
-      await client.close();
-      upstream.destroy();
-      proxy.close();
-    });
+  test("there is no pipeline through a proxy that only names itself in responses", async () => {
+    using proxy = await startHeaderProxy(world.server.endpoint);
+    await using client = await connect({ endpoints: proxy.endpoint, ...lenientLiveness });
     const observed = await observe(world.server, () => client.kv.put(world.prefix(), "v"));
     assert.deepEqual(observed, { puts: 1, isPipelined: false });
   });

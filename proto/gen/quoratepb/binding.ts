@@ -169,7 +169,9 @@ export const LeaseBindingDefinition = {
      *
      * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
      * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
-     * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy.
+     * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
+     * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+     * if bindings would take more than half of the connection's streams.
      */
     bind: {
       name: "Bind",
@@ -194,7 +196,9 @@ export interface LeaseBindingServiceImplementation<CallContextExt = {}> {
    *
    * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
-   * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy.
+   * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
+   * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+   * if bindings would take more than half of the connection's streams.
    */
   bind(
     request: AsyncIterable<BindRequest>,
@@ -214,7 +218,9 @@ export interface LeaseBindingClient<CallOptionsExt = {}> {
    *
    * The binding ends with the stream, without any effect on the lease. The member ends the stream with NOT_FOUND once the
    * lease is gone, and with OK if the lease may have been bound elsewhere; its holder then binds it again. The call needs
-   * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy.
+   * the permissions of LeaseRevoke. It fails with UNIMPLEMENTED if it came through an HTTP/2 proxy that adds request
+   * headers; the client must not confirm if the response has a `server` or `via` header. It fails with RESOURCE_EXHAUSTED
+   * if bindings would take more than half of the connection's streams.
    */
   bind(
     request: AsyncIterable<DeepPartial<BindRequest>>,

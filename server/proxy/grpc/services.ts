@@ -36,7 +36,10 @@ export function createPassedServices(
   queuePool: MemoryBudget,
 ): readonly PassedService[] {
   // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
-  const passed = serviceDefinitions.filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."));
+  const passed = serviceDefinitions
+    .filter(({ fullName }) => rewrites.size === 0 || !fullName.startsWith("quoratepb."))
+    // The lease would be bound to the proxy's connection.
+    .filter(({ fullName }) => fullName !== "quoratepb.LeaseBinding");
   return passed.map(({ fullName, methods }) => {
     const definition: { [method: string]: MethodDefinition } = {};
     const implementation: { [method: string]: (request: never, context: CallContext) => unknown } = {};

@@ -4,7 +4,7 @@ import { type BindRequest, type BindResponse, LeaseBindingDefinition } from "../
 import { isAbortError } from "../../lib/abort.ts";
 import type { LeaseBinding } from "../../replica/lease-bindings.ts";
 import { StateError } from "../../state/errors.ts";
-import { type CallContext, isProxied } from "../../transport/call-context.ts";
+import { type CallContext, type ConnectionInfo, isProxied } from "../../transport/call-context.ts";
 import { abortKindOf } from "../../transport/grpc/grpc-status.ts";
 import type { Caller } from "../auth/caller.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
@@ -14,16 +14,23 @@ import type { ServiceOptions } from "./service-options.ts";
 
 const minGraceMs = 100;
 
-export function createLeaseBindingService(options: ServiceOptions): BoundService {
+interface LeaseBindingServiceOptions extends ServiceOptions {
+  /** The limit of streams per connection. Bindings may take half of them, so that keepalives and other calls have room. */
+  readonly maxConcurrentStreams: number;
+}
+
+export function createLeaseBindingService(options: LeaseBindingServiceOptions): BoundService {
+  const streamCounts = new WeakMap<ConnectionInfo, number>();
   return bindService(LeaseBindingDefinition, {
     bind: options.interceptor.stream("/quoratepb.LeaseBinding/Bind", (requests, context, caller) =>
-      serveStream(options, requests, context, caller),
+      serveStream(options, streamCounts, requests, context, caller),
     ),
   });
 }
 
 function serveStream(
-  { replica, header }: ServiceOptions,
+  { replica, header, maxConcurrentStreams }: LeaseBindingServiceOptions,
+  streamCounts: WeakMap<ConnectionInfo, number>,
   requests: AsyncIterable<BindRequest>,
   context: CallContext,
   caller: Caller,
@@ -31,6 +38,13 @@ function serveStream(
   // The connection would be the proxy's, and its loss would end the leases of all clients behind it.
   if (isProxied(context.metadata))
     throw new ServerError(Status.UNIMPLEMENTED, "failed to bind a lease: the call came through a proxy");
+  const { connection } = context;
+  const count = streamCounts.get(connection) ?? 0;
+  if (count + 1 > maxConcurrentStreams / 2) {
+    const text = `failed to bind a lease: the connection already has ${count} bindings; share sessions, or raise --max-concurrent-streams`;
+    throw new ServerError(Status.RESOURCE_EXHAUSTED, text);
+  }
+  streamCounts.set(connection, count + 1);
   const { leaseBindings, machine } = replica;
   const unsent: BindResponse[] = [];
   let binding: LeaseBinding | undefined;
@@ -44,6 +58,7 @@ function serveStream(
     onEnd: () => {
       const isCrash = state === "confirmed" && abortKindOf(context.signal) === "disconnected";
       state = "ended";
+      streamCounts.set(connection, streamCounts.get(connection)! - 1);
       requestStream?.stop();
       if (binding === undefined) return;
       if (isCrash) void leaseBindings.onDisconnected(binding);

@@ -40,6 +40,7 @@ interface ServicesConfig
     Pick<ClusterServiceOptions, "initialClusterToken" | "maxLearners">,
     Pick<MaintenanceServiceOptions, "apiVersion"> {
   readonly maxTxnOps: number;
+  readonly maxConcurrentStreams: number;
   readonly watchProgressIntervalMs: number;
 }
 
@@ -126,7 +127,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
     watch,
     lease,
     createLeaseWireService(leaseOptions),
-    createLeaseBindingService({ replica, header, interceptor }),
+    createLeaseBindingService({ replica, header, interceptor, maxConcurrentStreams: config.maxConcurrentStreams }),
     createClusterService({ replica, header, interceptor, clock, initialClusterToken, maxLearners, checkPeerUrls }),
     createMaintenanceService({
       replica,

@@ -33,8 +33,8 @@ const classifiers: { readonly [path: string]: Classifier } = {
   },
   "/etcdserverpb.Lease/LeaseGrant": () => "write",
   "/etcdserverpb.Lease/LeaseRevoke": () => "release",
-  // A client that has lost its connection must be able to bind its leases again, whatever else it has written.
-  "/quoratepb.LeaseBinding/Bind": () => "release",
+  // A client that has lost its connection must be able to bind its leases again, or it loses them. The member batches these writes.
+  "/quoratepb.LeaseBinding/Bind": () => "exempt",
   // Clients call these two when they connect, before they can renew a lease.
   "/etcdserverpb.Maintenance/Status": () => "exempt",
   "/etcdserverpb.Cluster/MemberList": () => "exempt",

@@ -39,7 +39,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/grace-without-leader",
     description: "A grace period counts although the client had no leader to return to.",
     file: "server/replica/lease-bindings.ts",
-    line: "await checkpoint([]);",
+    line: "await this.#checkpoint();",
     broken: "return true;",
     killedBy: ["crash-detection", "the grace period starts again"],
   },
