@@ -113,15 +113,13 @@ export class ReadIndex {
     this.#timer = undefined;
     const nowMs = this.#options.clock.nowMs();
     for (const [id, batch] of this.#requested) {
-      if (!batch.isSlow && nowMs >= batch.deadlineMs - this.#options.timeoutMs + checkMs) {
-        batch.isSlow = true;
-        this.#slow.add(1);
-      }
+      this.#countIfSlow(batch, nowMs);
       if (batch.deadlineMs > nowMs) continue;
       this.#requested.delete(id);
       this.#fail(batch, "timed-out");
     }
     const waiting = this.#unrequested;
+    if (waiting !== undefined) this.#countIfSlow(waiting, nowMs);
     if (waiting !== undefined && waiting.deadlineMs <= nowMs) {
       this.#unrequested = undefined;
       this.#fail(waiting, "timed-out");
@@ -132,6 +130,12 @@ export class ReadIndex {
     if (this.#unrequested !== undefined || this.#requested.size > 0 || this.#confirmed.length > 0) {
       this.#timer = this.#options.clock.setTimer(checkMs, () => this.#onTimer());
     }
+  }
+
+  #countIfSlow(batch: Batch, nowMs: number): void {
+    if (batch.isSlow || nowMs < batch.deadlineMs - this.#options.timeoutMs + checkMs) return;
+    batch.isSlow = true;
+    this.#slow.add(1);
   }
 
   #fail(batch: Batch, code: "timed-out" | "stopped"): void {

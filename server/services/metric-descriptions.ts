@@ -118,7 +118,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   etcd_server_slow_apply_total: { kind: "counter", help: "Total number of apply batches that took 100 ms or longer." },
   etcd_server_slow_read_indexes_total: {
     kind: "counter",
-    help: "Total number of ReadIndex requests that were retried.",
+    help: "Total number of ReadIndex requests that waited 500 ms or longer for a leader or its response.",
   },
   etcd_server_read_indexes_failed_total: {
     kind: "counter",

@@ -12,6 +12,7 @@ class Scene {
   hasLeader = true;
   isSingleMemberLeader = false;
   applied = 10;
+  slowCount = 0;
   readonly reads: ReadIndex;
 
   constructor() {
@@ -24,7 +25,10 @@ class Scene {
         },
       },
       clock: this.clock,
-      metrics: noMetrics,
+      metrics: {
+        ...noMetrics,
+        counter: (name) => ({ add: (count) => void (this.slowCount += name.includes("slow") ? count : 0) }),
+      },
       timeoutMs: 7000,
       appliedIndex: () => this.applied,
       isSingleMemberLeader: () => this.isSingleMemberLeader,
@@ -156,4 +160,19 @@ test("a single member reads immediately, and a closed ReadIndex rejects reads", 
   const after = scene.read();
   await scene.clock.settle();
   assert.deepEqual([waiting.state(), after.state()], ["stopped", "stopped"]);
+});
+
+test("a read counts as slow once, whether it waits for a leader or for its response", async () => {
+  for (const hasLeader of [true, false]) {
+    const scene = new Scene();
+    scene.hasLeader = hasLeader;
+    scene.read();
+    await scene.clock.advance(499);
+    assert.equal(scene.slowCount, 0);
+    await scene.clock.advance(1);
+    assert.equal(scene.slowCount, 1);
+    scene.hasLeader = true;
+    await scene.clock.advance(2000);
+    assert.equal(scene.slowCount, 1);
+  }
 });
