@@ -78,8 +78,11 @@ const secureText = "serving client traffic securely";
 const plainText = "serving client traffic insecurely; this is strongly discouraged!";
 const trafficNames: { readonly [S in ServedProtocols]: string } = { all: "grpc+http", grpc: "grpc", http: "http" };
 
-/** Maximum length of the kernel's accept queue. */
-const listenBacklog = 1024;
+/**
+ * Maximum length of the kernel's accept queue. The kernel lowers it to `net.core.somaxconn`, which is what etcd gets. A client
+ * that finds the queue full retries only after a second or more.
+ */
+const listenBacklog = 65_535;
 
 export class ConnectionMux {
   readonly #options: ConnectionMuxOptions;
