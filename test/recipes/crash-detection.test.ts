@@ -252,14 +252,20 @@ test("SIGKILL frees a lock and removes an instance, on three members with auth",
   }
 });
 
+/** Returns a client logger that records the fields of each warning as JSON. */
+function recordingWarnings() {
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  return { logger, warnings };
+}
+
 test("a binding has only its caller's permissions, even for keys that are attached later", async () => {
   await using cluster = await LocalCluster.start(1);
   await using root = await cluster.connectAsRoot();
   await root.auth.users.add("guest", "secret");
   await using proxy = await TcpProxy.start(cluster.endpoints[0]!);
   const { middleware, reach } = countingBindings();
-  const warnings: string[] = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const { logger, warnings } = recordingWarnings();
   const credentials = { username: "guest", password: "secret" };
   await using guest = await connect({ endpoints: proxy.endpoint, credentials, middleware, logger });
   const lease = await guest.lease.open(options);
@@ -279,8 +285,7 @@ test("all leases return after a reset, despite the rate limit, in fewer writes",
   await root.auth.users.add("app", "secret");
   await using proxy = await TcpProxy.start(cluster.endpoints[0]!);
   const { middleware, reach } = countingBindings();
-  const warnings: string[] = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const { logger, warnings } = recordingWarnings();
   const credentials = { username: "app", password: "secret" };
   await using app = await connect({ endpoints: proxy.endpoint, credentials, middleware, logger });
   const leases = [];
@@ -303,8 +308,7 @@ test("all leases return after a reset, despite the rate limit, in fewer writes",
 test("bindings leave half of a connection's streams to other calls", async () => {
   await using cluster = await LocalCluster.start(1, ["--max-concurrent-streams=8"]);
   const { middleware, reach } = countingBindings();
-  const warnings: string[] = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (fields: object) => warnings.push(JSON.stringify(fields)) };
+  const { logger, warnings } = recordingWarnings();
   await using client = await connect({ endpoints: cluster.endpoints, middleware, logger });
   const leases = [];
   for (let i = 0; i < 10; i++) leases.push(await client.lease.open(options));
